@@ -8,7 +8,8 @@ use log::{Level, LevelFilter};
 
 use super::{EngineSetting, ShutdownPolicy};
 use crate::limits::{
-    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_TIMEOUT_MS, SOCKET_PATH_BYTES, WORKERS_MAX,
+    AGENT_LOG_MAX_BYTES, AGENT_LOG_MIN_BYTES, DRAIN_TIMEOUT_MS, NODE_BYTES, SOCKET_PATH_BYTES,
+    WORKERS_MAX,
 };
 use crate::util::duration;
 use crate::util::size::{format_size, size};
@@ -16,8 +17,6 @@ use crate::util::text::{join_limited, must_be, number_in, quoted};
 
 /// Maximum value of the `log.reconcileEvery` setting.
 const RECONCILE_EVERY_MAX: u64 = 1_000_000;
-/// Maximum length of the node name.
-const NODE_BYTES: usize = 128;
 /// Maximum number of sockets that `engineUrl` may list for engine detection.
 const MAX_ENGINE_SOCKETS: usize = 8;
 /// The `log.file` value that selects standard error instead of a file.

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
 use crate::limits;
 use crate::util::text::join_limited;
 
@@ -53,10 +55,74 @@ pub struct WorkloadKey {
     pub name: DnsLabel,
 }
 
+impl WorkloadKey {
+    /// Parses `application/name`. The error states the violated rule.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let (application, name) = text.split_once('/').ok_or("must be application/name")?;
+        Ok(Self { application: DnsLabel::parse(application)?, name: DnsLabel::parse(name)? })
+    }
+}
+
 impl fmt::Display for WorkloadKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.application, self.name)
     }
+}
+
+/// The name of a node in a cluster: letters, digits, `.`, `_` and `-`. It is part of keys in the
+/// cluster store, so it can contain neither a separator nor a wildcard.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct NodeName(Arc<str>);
+
+impl NodeName {
+    /// Validates `text` as a node name. The error states the violated rule.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        if text.is_empty() || text.len() > limits::NODE_BYTES {
+            return Err("must have 1 to 128 characters");
+        }
+        if !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
+            return Err("may only contain letters, digits, '.', '_' and '-'");
+        }
+        Ok(Self(text.into()))
+    }
+
+    /// Returns the node name as a string.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for NodeName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Serializes each type as its display text, and deserializes it with the given parser.
+macro_rules! serde_as_text {
+    ($($name:ident: $parse:expr,)*) => {$(
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                let parse: fn(&str) -> Result<Self, &'static str> = $parse;
+                parse(&String::deserialize(deserializer)?).map_err(de::Error::custom)
+            }
+        }
+    )*};
+}
+
+serde_as_text! {
+    DnsLabel: DnsLabel::parse,
+    WorkloadKey: WorkloadKey::parse,
+    NodeName: NodeName::parse,
+    Uid: |text| Ok(Uid::new(text)),
+    InstanceId: |text| Ok(InstanceId::new(text)),
+    Token: |text| Ok(Token::new(text)),
 }
 
 macro_rules! string_ids {
@@ -104,6 +170,12 @@ string_ids! {
     EngineId,
     /// A hash of all settings that a container is created from, in the form `<version>-<hex>`.
     SpecHash,
+    /// Identifies one placement of a cluster workload on one node. A lowercase UUID that is never
+    /// reused: a workload that leaves a node and returns is a new instance.
+    InstanceId,
+    /// A random identifier in the cluster store, such as that of the cluster, of a leader's term or
+    /// of one change.
+    Token,
 }
 
 impl Uid {
@@ -174,7 +246,8 @@ impl Source {
 }
 
 /// The container engines that bargee supports.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum EngineKind {
     /// Docker Engine, accessed through its HTTP API.
     Docker,

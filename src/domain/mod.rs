@@ -2,6 +2,7 @@
 //! use clocks, threads, channels, files, sockets, randomness or logging, and a test enforces that.
 
 pub(crate) mod admission;
+pub mod cluster;
 pub mod dependencies;
 pub mod engine;
 pub(crate) mod gc;

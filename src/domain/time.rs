@@ -15,7 +15,19 @@ use crate::util::duration;
 pub struct BootInstant(pub u64);
 
 /// A duration in milliseconds.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Debug,
+    Default,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 pub struct Millis(pub u64);
 
 /// The boot clock and the wall clock, read together before the reconciler handles events.

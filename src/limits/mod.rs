@@ -10,6 +10,7 @@
 mod agent;
 mod api;
 mod cli;
+mod cluster;
 mod engine;
 mod manifest;
 mod reconciler;
@@ -17,7 +18,8 @@ mod store;
 mod telemetry;
 
 pub use self::{
-    agent::*, api::*, cli::*, engine::*, manifest::*, reconciler::*, store::*, telemetry::*,
+    agent::*, api::*, cli::*, cluster::*, engine::*, manifest::*, reconciler::*, store::*,
+    telemetry::*,
 };
 
 // Compile-time checks between limits that are defined in different modules.

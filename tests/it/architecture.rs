@@ -19,8 +19,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("manifest", &["limits", "util", "yaml", "domain"]),
     ("engine", &["limits", "util", "os", "domain"]),
     ("store", &["limits", "util", "os", "domain"]),
-    ("api", &["limits", "util", "os", "domain"]),
-    ("testkit", &["limits", "util", "domain"]),
+    ("cluster", &["limits", "util", "os", "domain", "manifest"]),
+    ("api", &["limits", "util", "os", "domain", "cluster"]),
+    ("testkit", &["limits", "util", "domain", "cluster"]),
     (
         "agent",
         &[
@@ -33,6 +34,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "manifest",
             "engine",
             "store",
+            "cluster",
             "api",
             "testkit",
         ],

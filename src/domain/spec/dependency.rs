@@ -16,7 +16,10 @@ pub struct Dependency {
 }
 
 /// The condition that a dependency must meet before a dependent workload starts.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "lowercase")]
 pub enum Condition {
     /// The workload that is depended on must be running.
     Running,

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::dependency::Dependency;
 use super::health_check::HealthCheck;
 use super::security::SecurityContext;
@@ -127,7 +129,8 @@ pub struct EnvFile {
 }
 
 /// A container port published on the host.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Port {
     /// The host address that the published port binds to. `None` binds all addresses.
     pub host_ip: Option<IpAddr>,
@@ -168,7 +171,8 @@ impl Port {
 }
 
 /// The transport protocol of a published port.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Protocol {
     /// Forwards TCP connections, as in `8080:80/tcp`.
     Tcp,

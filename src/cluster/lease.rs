@@ -1,0 +1,74 @@
+//! Keeps a leased key alive: a node's heartbeat, or a coordinator's registration, leadership or
+//! replay lock.
+
+use super::Platform;
+use super::store::{ClusterStore, Lease, StoreResult};
+use crate::domain::cluster::transaction::{Entry, Transaction, Value};
+use crate::domain::time::{BootInstant, Millis};
+
+/// A leased key that this process has acquired, and the schedule of its renewals.
+#[derive(Debug)]
+pub struct HeldLease {
+    lease: Lease,
+    renew_at: BootInstant,
+    /// Counted from when the last acknowledged renewal was sent, so never later than in the store.
+    expires_at: BootInstant,
+}
+
+impl HeldLease {
+    /// Acquires `key` if its value is `expected`. Returns `None` if it has another value.
+    pub fn acquire(
+        store: &dyn ClusterStore,
+        platform: &dyn Platform,
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Self>> {
+        let sent_at = platform.now().instant;
+        Ok(store.acquire(expected, value, ttl)?.map(|lease| Self::renewed(lease, sent_at)))
+    }
+
+    fn renewed(lease: Lease, sent_at: BootInstant) -> Self {
+        Self { renew_at: sent_at + Millis(lease.ttl.0 / 3), expires_at: sent_at + lease.ttl, lease }
+    }
+
+    /// Renews the lease if that is due. Returns false if the store says that the lease is gone.
+    /// After an error the lease may still be held, and the next renewal is due soon.
+    pub fn renew(
+        &mut self,
+        store: &dyn ClusterStore,
+        platform: &dyn Platform,
+    ) -> StoreResult<bool> {
+        let sent_at = platform.now().instant;
+        if sent_at < self.renew_at {
+            return Ok(true);
+        }
+        self.renew_at = sent_at + platform.jitter(Millis(self.lease.ttl.0 / 10));
+        let is_held = store.keep_alive(&self.lease)?;
+        if is_held {
+            *self = Self::renewed(self.lease.clone(), sent_at);
+        }
+        Ok(is_held)
+    }
+
+    /// Returns when [`Self::renew`] must next be called.
+    pub fn renew_at(&self) -> BootInstant {
+        self.renew_at
+    }
+
+    /// Returns true if the TTL has run out since the last acknowledged renewal.
+    pub fn has_expired(&self, now: BootInstant) -> bool {
+        now >= self.expires_at
+    }
+
+    /// Returns the condition that makes a transaction fail unless the lease is still held.
+    pub fn fence(&self) -> Entry {
+        Entry { key: self.lease.key.clone(), value: Some(self.lease.value.clone()) }
+    }
+
+    /// Deletes the key if the lease is still held.
+    pub fn release(self, store: &dyn ClusterStore) -> StoreResult<()> {
+        let writes = vec![Entry { key: self.lease.key.clone(), value: None }];
+        store.commit(&Transaction { expected: vec![self.fence()], writes }).map(drop)
+    }
+}

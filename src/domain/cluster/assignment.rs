@@ -1,0 +1,135 @@
+//! The values that the leader writes for one node, and that the node acts on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::desired::{ClusterRegistry, Controls, Deletion, OneOff};
+use super::transaction::Value;
+use crate::domain::ids::{InstanceId, Token, Uid, WorkloadKey};
+use crate::domain::spec::{Condition, Port, WorkloadManifest};
+
+/// The commit point of a node's assignments. The leader writes it after all other keys of a change.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Head {
+    /// The ID of the cluster.
+    pub cluster: Token,
+    /// The IDs of the changes to the node's instances, oldest first, starting with the last one that
+    /// the node acknowledged. If the node's last applied change is missing, the store lost data.
+    pub changes: Vec<Token>,
+    /// The [`digest`] of the node's other keys. The node acts only when they match it, so it never
+    /// sees half of a change.
+    pub digest: String,
+}
+
+/// Returns the SHA-256, in hex, of keys and their values, which must be sorted by key.
+pub fn digest<'a>(entries: impl IntoIterator<Item = (&'a String, &'a Value)>) -> String {
+    let mut hasher = Sha256::new();
+    for part in entries.into_iter().flat_map(|(key, value)| [key.as_bytes(), &**value]) {
+        hasher.update((part.len() as u64).to_be_bytes());
+        hasher.update(part);
+    }
+    hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// One placement of a workload on a node.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(tag = "kind", rename_all = "camelCase")]
+pub enum Instance {
+    /// The node must have this instance.
+    Assignment(Box<Assignment>),
+    /// The node must remove this instance. Nothing else makes a node remove a cluster workload.
+    Tombstone(Tombstone),
+}
+
+impl Instance {
+    /// Returns the name of the instance's workload.
+    pub fn workload(&self) -> &WorkloadKey {
+        match self {
+            Self::Assignment(assignment) => &assignment.workload,
+            Self::Tombstone(tombstone) => &tombstone.workload,
+        }
+    }
+}
+
+/// The desired state of one instance.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Assignment {
+    /// The workload's `application/name`.
+    pub workload: WorkloadKey,
+    /// The workload's UID in the cluster. The node has its own UID for the instance.
+    pub uid: Uid,
+    /// The workload's generation in the cluster. The node counts its own generations.
+    pub generation: u64,
+    /// The manifest as [`WorkloadManifest::json`].
+    pub manifest: String,
+    /// The registry of the manifest's image, if the cluster defines one.
+    pub registry: Option<ClusterRegistry>,
+    /// The operator's lifecycle requests for the instance.
+    pub controls: Controls,
+    /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
+    /// there are any.
+    pub stopped_for: BTreeSet<WorkloadKey>,
+    /// Set if the instance is a job that `bargee run` started.
+    pub one_off: Option<OneOff>,
+    /// The resources that the manifest takes on the node.
+    pub allocation: Allocation,
+}
+
+/// The order to remove an instance. It stays until the node reports the removal.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Tombstone {
+    /// The workload's `application/name`.
+    pub workload: WorkloadKey,
+    /// The options of the removal.
+    pub deletion: Deletion,
+    /// The resources that the instance takes until it is gone.
+    pub allocation: Allocation,
+}
+
+/// The resources that one instance takes, or that all instances on a node take together.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Allocation {
+    /// Reserved memory in bytes.
+    pub memory_bytes: u64,
+    /// Exclusive CPUs (`cpuBind`), in thousandths of a CPU.
+    pub bound_cpus_milli: u64,
+    /// The port mappings that have a fixed host port.
+    pub ports: Vec<Port>,
+}
+
+/// The state of a workload on other nodes, copied for a node whose workloads depend on it.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct RemoteDependency {
+    /// The conditions that the workload's current generation meets.
+    pub met: BTreeSet<Condition>,
+    /// The workload's state for display, such as `Running(Ok)` or `AgentDisconnected`.
+    pub state: String,
+}
+
+/// Everything under a node's prefix at a moment when it matched the head.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct AssignmentSnapshot {
+    /// The node's head, or `None` if the store has none. The other fields are then empty.
+    pub head: Option<Head>,
+    /// The instances that the node must have.
+    pub assignments: BTreeMap<InstanceId, ParsedAssignment>,
+    /// The instances that the node must remove.
+    pub tombstones: BTreeMap<InstanceId, Tombstone>,
+    /// The workloads on other nodes that this node's instances depend on.
+    pub remote: BTreeMap<WorkloadKey, RemoteDependency>,
+}
+
+/// An assignment together with its parsed manifest.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ParsedAssignment {
+    /// The assignment as it is stored.
+    pub stored: Assignment,
+    /// The manifest with this node's secret files resolved, or why this node cannot use it.
+    pub manifest: Result<Arc<WorkloadManifest>, String>,
+}

@@ -1,0 +1,146 @@
+//! The desired state of a cluster: the objects that operators create through a coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, Uid};
+use crate::domain::spec::WorkloadManifest;
+use crate::domain::time::Millis;
+
+/// A workload of the cluster. It has at most one instance on each node.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterWorkload {
+    /// The workload's unique ID, which does not change on updates.
+    pub uid: Uid,
+    /// Starts at 1 and increases with each change to the manifest.
+    pub generation: u64,
+    /// The manifest as [`WorkloadManifest::json`], which does not include the placement.
+    pub manifest: String,
+    /// The nodes on which the workload runs. Without a placement it is not scheduled.
+    pub placement: Option<Placement>,
+    /// The lifecycle requests for instances that have no entry in `node_controls`.
+    pub controls: Controls,
+    /// The lifecycle requests for instances that an operator has addressed with `--node`. A request
+    /// for the whole workload also changes each of them.
+    pub node_controls: BTreeMap<NodeName, Controls>,
+    /// Set if the workload was started by `bargee run`.
+    pub one_off: Option<OneOff>,
+    /// Set if the workload is being removed. The leader deletes it once no instance remains.
+    pub deletion: Option<Deletion>,
+    /// When the workload was first accepted, in Unix milliseconds.
+    pub created_at_ms: u64,
+}
+
+impl ClusterWorkload {
+    /// Returns the lifecycle requests for the workload's instance on `node`.
+    pub fn controls_on(&self, node: &NodeName) -> Controls {
+        self.node_controls.get(node).copied().unwrap_or(self.controls)
+    }
+}
+
+/// A cluster workload together with its parsed manifest.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ParsedWorkload {
+    /// The workload as it is stored.
+    pub stored: ClusterWorkload,
+    /// The parsed form of `stored.manifest`.
+    pub manifest: Arc<WorkloadManifest>,
+}
+
+/// The nodes on which a cluster workload runs: `spec.placement` in its manifest.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum Placement {
+    /// Exactly this node, which need not have connected yet.
+    Node(NodeName),
+    /// Every node that has these labels, including nodes that join later.
+    Selector {
+        /// The labels that an operator must have set on the node.
+        labels: BTreeMap<String, String>,
+        /// The pool that the node must be in, or `None` for any pool.
+        pool: Option<DnsLabel>,
+    },
+}
+
+/// The lifecycle requests for an instance. Requests are counters, so that a node which was offline
+/// still carries them out, and carries them out only once.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct Controls {
+    /// True if the instance should be kept but not running.
+    pub stopped: bool,
+    /// The number of `start` requests. A new one also overrides a stop made on the node itself.
+    pub starts: u64,
+    /// The number of `restart` requests.
+    pub restarts: u64,
+    /// The number of `rebuild` requests.
+    pub rebuilds: u64,
+}
+
+/// The options of a job that `bargee run` started. It runs on one node and is never rescheduled.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OneOff {
+    /// Maximum time that the job may run.
+    pub timeout: Option<Millis>,
+    /// If true, the leader removes the job some time after its exit, unless the client does so.
+    pub auto_remove: bool,
+}
+
+/// The options of a workload's removal.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct Deletion {
+    /// If true, the removal does not wait for dependents.
+    pub force: bool,
+    /// If true, the workload's anonymous volumes are removed too.
+    pub volumes: bool,
+}
+
+/// An image registry of the cluster. Its files are read on the node, so it contains no secret.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterRegistry {
+    /// The registry's name in its manifest.
+    pub name: DnsLabel,
+    /// The registry host as it appears in image references.
+    pub host: String,
+    /// The registry credentials, or `None` for anonymous pulls.
+    pub login: Option<FileLogin>,
+    /// Path on the node of the CA certificate that signs the registry's certificate.
+    pub ca: Option<String>,
+    /// If true, the registry's certificate is not verified and plain HTTP is allowed.
+    pub insecure: bool,
+}
+
+/// Registry credentials whose password is in a file on each node.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct FileLogin {
+    /// The account name at the registry.
+    pub username: String,
+    /// Path on the node of the file that contains the password.
+    pub password_file: String,
+}
+
+/// The settings that operators make for a node. A node cannot change them.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NodeSettings {
+    /// The labels that selectors match.
+    pub labels: BTreeMap<String, String>,
+    /// The pool that the node is in, if any.
+    pub pool: Option<DnsLabel>,
+    /// If true, the node is cordoned: it gets no new instances and keeps those it has.
+    pub bypass: bool,
+    /// If true, the node counts as up without a heartbeat, unless it is also bypassed.
+    pub test: bool,
+    /// The last change that the node had applied when an operator ran `bargee cluster confirm`. The
+    /// leader adds it to the node's head, so that the node accepts the store again.
+    pub confirmed_change: Option<Token>,
+    /// Instances that the node runs without an assignment, and that an operator asked to remove.
+    pub remove_unassigned: BTreeSet<InstanceId>,
+}

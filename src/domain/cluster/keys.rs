@@ -1,0 +1,193 @@
+//! The layout of the cluster store. All keys are relative to the configured prefix.
+
+use std::fmt;
+
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
+use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, WorkloadKey};
+
+/// A key in the cluster store. Each variant names the type of its value.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Key {
+    /// The cluster's [`Meta`](super::coordination::Meta).
+    Meta,
+    /// The leased [`Holder`](super::coordination::Holder) that registers the coordinator with this
+    /// address.
+    Service(String),
+    /// The leased [`Holder`](super::coordination::Holder) that makes a coordinator the leader.
+    Leader,
+    /// The [`JournalEntry`](super::coordination::JournalEntry) with this address and sequence
+    /// number.
+    Journal(String, u64),
+    /// The leased [`Holder`](super::coordination::Holder) that may replay this address's journal.
+    ReplayLock(String),
+    /// The [`ApplyHead`](super::coordination::ApplyHead), which is the commit point of all applies.
+    ApplyHead,
+    /// An object of the desired state.
+    Object(ObjectKey),
+    /// The new value of an object in the large apply with this ID. JSON `null` deletes the object.
+    Staged(Token, ObjectKey),
+    /// The [`Processing`](super::coordination::Processing) counter of the apply with this ID.
+    Processing(Token),
+    /// A [`Token`] that asks the leader to derive this node's allocation again.
+    Repair(NodeName),
+    /// A node's [`Head`](super::assignment::Head).
+    Head(NodeName),
+    /// An [`Instance`](super::assignment::Instance) that the leader assigned to a node.
+    Instance(NodeName, InstanceId),
+    /// A [`RemoteDependency`](super::assignment::RemoteDependency) of a node's workloads.
+    RemoteDependency(NodeName, WorkloadKey),
+    /// A node's [`Allocation`](super::assignment::Allocation).
+    Allocation(NodeName),
+    /// A node's leased [`Heartbeat`](super::report::Heartbeat).
+    Heartbeat(NodeName),
+    /// A node's [`NodeReport`](super::report::NodeReport).
+    NodeReport(NodeName),
+    /// A node's [`InstanceReport`](super::report::InstanceReport).
+    InstanceReport(NodeName, InstanceId),
+}
+
+/// The key of an object that operators create and change.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ObjectKey {
+    /// A [`ClusterWorkload`](super::desired::ClusterWorkload).
+    Workload(WorkloadKey),
+    /// A [`ClusterRegistry`](super::desired::ClusterRegistry).
+    Registry(DnsLabel),
+    /// A node's [`NodeSettings`](super::desired::NodeSettings).
+    Node(NodeName),
+}
+
+/// The prefix of all coordinator registrations.
+pub const SERVICES_PREFIX: &str = "services/";
+/// The prefix of all journals.
+pub const JOURNALS_PREFIX: &str = "wal/";
+
+/// Returns the prefix of the keys that the leader writes for `node`, and that the node may read.
+pub fn assignments_prefix(node: &NodeName) -> String {
+    format!("assign/{node}/")
+}
+
+/// Returns the prefix of the keys that `node` may read and write.
+pub fn reports_prefix(node: &NodeName) -> String {
+    format!("report/{node}/")
+}
+
+/// Returns the prefix of the journal of the coordinator with this address.
+pub fn journal_prefix(address: &str) -> String {
+    format!("{JOURNALS_PREFIX}{}/", escape(address))
+}
+
+/// Returns the prefix of the objects that the apply with this ID has staged.
+pub fn staged_prefix(apply: &Token) -> String {
+    format!("staged/{apply}/")
+}
+
+/// Makes an address, which may be a URL, fit in one segment of a key.
+fn escape(address: &str) -> impl fmt::Display {
+    const SEPARATORS: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
+    utf8_percent_encode(address, SEPARATORS)
+}
+
+impl Key {
+    /// Parses a key. Returns `None` if this version of bargee does not know it.
+    pub fn parse(text: &str) -> Option<Self> {
+        let node = |text| NodeName::parse(text).ok();
+        let address = |text| Some(percent_decode_str(text).decode_utf8().ok()?.into_owned());
+        let segments: Vec<&str> = text.split('/').collect();
+        Some(match *segments {
+            ["meta"] => Self::Meta,
+            ["services", at] => Self::Service(address(at)?),
+            ["selfmon", "active"] => Self::Leader,
+            ["wal", at, seq] => Self::Journal(address(at)?, seq.parse().ok()?),
+            ["wal-replay", at] => Self::ReplayLock(address(at)?),
+            ["apply", "head"] => Self::ApplyHead,
+            ["staged", apply, ref object @ ..] => {
+                Self::Staged(Token::new(apply), ObjectKey::parse(object)?)
+            }
+            ["processing", apply] => Self::Processing(Token::new(apply)),
+            ["repair", name] => Self::Repair(node(name)?),
+            ["assign", name, "head"] => Self::Head(node(name)?),
+            ["assign", name, "instances", id] => Self::Instance(node(name)?, InstanceId::new(id)),
+            ["assign", name, "remote", application, workload] => {
+                Self::RemoteDependency(node(name)?, workload_key(application, workload)?)
+            }
+            ["alloc", name] => Self::Allocation(node(name)?),
+            ["report", name, "heartbeat"] => Self::Heartbeat(node(name)?),
+            ["report", name, "node"] => Self::NodeReport(node(name)?),
+            ["report", name, "instances", id] => {
+                Self::InstanceReport(node(name)?, InstanceId::new(id))
+            }
+            ref object => Self::Object(ObjectKey::parse(object)?),
+        })
+    }
+}
+
+impl ObjectKey {
+    fn parse(segments: &[&str]) -> Option<Self> {
+        match *segments {
+            ["workloads", application, name] => workload_key(application, name).map(Self::Workload),
+            ["registries", name] => DnsLabel::parse(name).ok().map(Self::Registry),
+            ["nodes", name] => NodeName::parse(name).ok().map(Self::Node),
+            _ => None,
+        }
+    }
+}
+
+fn workload_key(application: &str, name: &str) -> Option<WorkloadKey> {
+    let (application, name) = (DnsLabel::parse(application).ok()?, DnsLabel::parse(name).ok()?);
+    Some(WorkloadKey { application, name })
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Meta => f.write_str("meta"),
+            Self::Service(address) => write!(f, "{SERVICES_PREFIX}{}", escape(address)),
+            Self::Leader => f.write_str("selfmon/active"),
+            Self::Journal(address, seq) => write!(f, "{}{seq:020}", journal_prefix(address)),
+            Self::ReplayLock(address) => write!(f, "wal-replay/{}", escape(address)),
+            Self::ApplyHead => f.write_str("apply/head"),
+            Self::Object(object) => object.fmt(f),
+            Self::Staged(apply, object) => write!(f, "{}{object}", staged_prefix(apply)),
+            Self::Processing(apply) => write!(f, "processing/{apply}"),
+            Self::Repair(node) => write!(f, "repair/{node}"),
+            Self::Head(node) => write!(f, "assign/{node}/head"),
+            Self::Instance(node, id) => write!(f, "assign/{node}/instances/{id}"),
+            Self::RemoteDependency(node, key) => write!(f, "assign/{node}/remote/{key}"),
+            Self::Allocation(node) => write!(f, "alloc/{node}"),
+            Self::Heartbeat(node) => write!(f, "report/{node}/heartbeat"),
+            Self::NodeReport(node) => write!(f, "report/{node}/node"),
+            Self::InstanceReport(node, id) => write!(f, "report/{node}/instances/{id}"),
+        }
+    }
+}
+
+impl fmt::Display for ObjectKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Workload(key) => write!(f, "workloads/{key}"),
+            Self::Registry(name) => write!(f, "registries/{name}"),
+            Self::Node(name) => write!(f, "nodes/{name}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_round_trip() {
+        let keys = "meta services/https:%2F%2Fa:1 selfmon/active wal/a:1/00000000000000000007 \
+            wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
+            staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \
+            assign/n/remote/shop/db alloc/n report/n/heartbeat report/n/node report/n/instances/i";
+        for text in keys.split(' ') {
+            assert_eq!(Key::parse(text).map(|key| key.to_string()).as_deref(), Some(text));
+        }
+        for unknown in ["", "report/n/other", "report/*/node", "workloads/Shop/web", "staged/t"] {
+            assert_eq!(Key::parse(unknown), None, "{unknown}");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! The values that a node writes about itself. A coordinator treats them as untrusted input.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::assignment::Allocation;
+use super::desired::Controls;
+use crate::domain::ids::{EngineKind, Token, WorkloadKey};
+use crate::domain::spec::Condition;
+
+/// The leased value that shows that a node is up, and identifies the agent that holds its name.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Heartbeat {
+    /// The kernel's ID of the device's current boot.
+    pub boot_id: String,
+    /// The inode number of the agent's data directory. Together with `boot_id` it lets a restarted
+    /// agent recognize its own heartbeat.
+    pub data_dir_inode: u64,
+    /// Differs each time the heartbeat is acquired. The node's reports are conditional on it.
+    pub token: Token,
+}
+
+/// A node's description of itself.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NodeReport {
+    /// The version of bargee.
+    pub version: String,
+    /// The CPU architecture as image platforms name it, such as `arm64`.
+    pub architecture: String,
+    /// The container engine, or `None` if none has responded yet.
+    pub engine: Option<EngineKind>,
+    /// The number of CPUs.
+    pub cpus: u32,
+    /// The total memory in bytes that workloads may reserve.
+    pub memory_bytes: u64,
+    /// The resources that workloads from other sources than the cluster take.
+    pub other_sources: Allocation,
+    /// How a coordinator reaches the node for `logs` and `exec`, if it can.
+    pub api: Option<NodeApi>,
+    /// The last change to its instances that the node has durably applied.
+    pub applied_change: Option<Token>,
+    /// The node's active conditions.
+    pub conditions: Vec<ReportedCondition>,
+}
+
+/// The API of a node, for the coordinator's proxy.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct NodeApi {
+    /// The node's advertised address, as `host:port` or as an `http` or `https` URL.
+    pub address: String,
+    /// A bearer token that the node accepts only for the routes that coordinators proxy.
+    pub token: String,
+}
+
+/// A condition of a node or of the cluster.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct ReportedCondition {
+    /// The type of the condition, such as `DiskPressure`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// A description of the problem, with advice for the user.
+    pub message: String,
+}
+
+/// A node's report about one instance.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct InstanceReport {
+    /// The workload's `application/name`.
+    pub workload: WorkloadKey,
+    /// The instance's status, or `None` if the node does not have the instance.
+    pub status: Option<InstanceStatus>,
+    /// Set if the node rejected the instance's latest assignment.
+    pub rejection: Option<AssignmentRejection>,
+    /// True if the node has seen the instance's tombstone and the instance is gone.
+    pub removed: bool,
+}
+
+/// The status of an instance that exists on its node.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct InstanceStatus {
+    /// The cluster's generation of the last assignment that the node applied.
+    pub generation: u64,
+    /// The lifecycle requests of the last assignment that the node applied.
+    pub controls: Controls,
+    /// The instance's state for display, such as `Running(Ok)`.
+    pub state: String,
+    /// The dependency conditions that the instance meets. Empty while an update is pending.
+    pub met: BTreeSet<Condition>,
+    /// True if the instance needs its dependencies, because it is running or about to start.
+    pub active: bool,
+    /// The workload as the node's API shows it, without the manifest and without the fields that
+    /// change continuously. It is only displayed.
+    pub details: serde_json::Value,
+}
+
+/// A node's reason for not applying an assignment.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct AssignmentRejection {
+    /// The cluster's generation of the rejected assignment.
+    pub generation: u64,
+    /// Why the node rejected the assignment.
+    pub message: String,
+}

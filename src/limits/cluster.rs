@@ -1,0 +1,14 @@
+//! Limits of cluster mode. Its periods are in `domain::cluster::timing`.
+
+/// Maximum length of a node name.
+pub const NODE_BYTES: usize = 128;
+/// How long one request to the cluster store may take.
+pub const CLUSTER_STORE_TIMEOUT_MS: u64 = 3_000;
+/// Maximum number of conditions plus writes in one transaction. etcd's default limit is 128.
+pub const CLUSTER_TRANSACTION_OPERATIONS: usize = 128;
+/// Maximum size of the keys and values in one transaction. etcd's default limit is 1.5 MiB.
+pub const CLUSTER_TRANSACTION_BYTES: usize = 1 << 20;
+/// Maximum size of one value that a node writes. Coordinators ignore larger ones.
+pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
+/// Maximum number of instance reports that a coordinator keeps for one node.
+pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
