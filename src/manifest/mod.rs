@@ -5,12 +5,14 @@
 
 use std::cell::RefCell;
 
+use crate::domain::cluster::desired::{ClusterDocuments, Placement};
 use crate::domain::ids::EngineKind;
 use crate::domain::spec::{Registry, ValidationError, WorkloadManifest};
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
 use crate::yaml::field::Field;
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
+mod cluster;
 mod enums;
 mod quantity;
 mod registry;
@@ -19,6 +21,7 @@ mod strings;
 mod validate_set;
 mod workload;
 
+pub use cluster::export;
 use validate_set::ParseContext;
 use workload::decode::{self, Document};
 
@@ -55,22 +58,56 @@ pub fn parse(
     files: &[(String, String)],
     engine: Option<EngineKind>,
 ) -> Result<Documents, Vec<ValidationError>> {
-    let mut context = ParseContext::new(engine);
-    let mut errors = ErrorList::default();
     let mut all = Documents::default();
+    for document in decode_files(files, ParseContext::new(engine))? {
+        match document {
+            Document::Workload(workload, _) => all.workloads.push(*workload),
+            Document::Registry(registry) => all.registries.push(registry),
+            Document::Node(..) => unreachable!("a node is only decoded for a cluster"),
+        }
+    }
+    Ok(all)
+}
+
+/// Parses manifest files that are deployed to a cluster together. Unlike [`parse`], it accepts
+/// `spec.placement` and `kind: Node`, and rejects inline registry passwords. A workload without a
+/// placement gets `default`.
+///
+/// # Errors
+/// Returns all errors, as [`parse`] does.
+pub fn parse_for_cluster(
+    files: &[(String, String)],
+    default: Option<&Placement>,
+) -> Result<ClusterDocuments, Vec<ValidationError>> {
+    let mut all = ClusterDocuments::default();
+    for document in decode_files(files, ParseContext::for_cluster())? {
+        match document {
+            Document::Workload(workload, placement) => {
+                all.workloads.push((*workload, placement.or_else(|| default.cloned())));
+            }
+            Document::Registry(registry) => all.registries.push(cluster::registry(registry)),
+            Document::Node(name, settings) => all.nodes.push((name, settings)),
+        }
+    }
+    Ok(all)
+}
+
+/// Decodes all documents in `files`, of which there must be at least one.
+fn decode_files<'a>(
+    files: &'a [(String, String)],
+    mut context: ParseContext<'a>,
+) -> Result<Vec<Document>, Vec<ValidationError>> {
+    let mut errors = ErrorList::default();
+    let mut all = Vec::new();
     for (name, text) in files {
         context.begin_file(name);
         let mut diagnostics = RefCell::new(Diagnostics::default());
         for node in yaml::read(text, Bounds::FILE, diagnostics.get_mut()) {
-            match decode::document(&Field::root(&node, &diagnostics), &mut context) {
-                Some(Document::Workload(workload)) => all.workloads.push(*workload),
-                Some(Document::Registry(registry)) => all.registries.push(registry),
-                None => {}
-            }
+            all.extend(decode::document(&Field::root(&node, &diagnostics), &mut context));
         }
         errors.add(name, diagnostics.take());
     }
-    if all == Documents::default() && errors.kept.is_empty() {
+    if all.is_empty() && errors.kept.is_empty() {
         let file = files.first().map(|(name, _)| name.as_str()).unwrap_or_default();
         let message = match files.len() {
             0 | 1 => "no workload is defined in this file",
@@ -92,7 +129,7 @@ pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
         _ => None,
     };
     match (diagnostics.take().into_parts().0.into_iter().next(), manifest) {
-        (None, Some(Document::Workload(manifest))) => Ok(*manifest),
+        (None, Some(Document::Workload(manifest, _))) => Ok(*manifest),
         (None, _) => Err("the stored manifest does not contain exactly one workload".to_owned()),
         (Some(diagnostic), _) => Err(validation_error("stored manifest", diagnostic).to_string()),
     }

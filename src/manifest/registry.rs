@@ -18,18 +18,18 @@ pub fn registry(document: &Members, context: &mut ParseContext) -> Option<Regist
     let name = document.required("metadata", |field| {
         field.members(&schema::REGISTRY_METADATA)?.required("name", label)
     });
-    let registry = document.required("spec", |field| spec(field, name, context.engine))?;
+    let registry = document.required("spec", |field| spec(field, name, context))?;
     context.claim_registry(&document.get("metadata")?, &registry.name).then_some(registry)
 }
 
 /// Decodes the `spec` section of a `Registry` manifest. `name` is `None` if `metadata.name` was
 /// invalid.
-fn spec(field: &Field, name: Option<DnsLabel>, engine: Option<EngineKind>) -> Option<Registry> {
+fn spec(field: &Field, name: Option<DnsLabel>, context: &ParseContext) -> Option<Registry> {
     let members = field.members(&schema::REGISTRY)?;
     let host = members.required("url", host);
-    let login = login(&members);
+    let login = login(&members, context);
     let ca = members.optional("ca", strings::absolute);
-    let insecure = members.or("insecure", false, |field| insecure(field, engine));
+    let insecure = members.or("insecure", false, |field| insecure(field, context.engine));
     if insecure && let Some(ca) = members.get("ca") {
         return ca
             .reject("a CA file has no effect with insecure: true; remove either ca or insecure");
@@ -88,9 +88,9 @@ fn host(field: &Field) -> Option<String> {
 
 /// Decodes the username and password of a `Registry` manifest. Returns `Some(None)` if neither is
 /// set, and `None` after recording a validation error.
-fn login(members: &Members) -> Option<Option<Login>> {
+fn login(members: &Members, context: &ParseContext) -> Option<Option<Login>> {
     let username = members.get("username").map(|field| field.parse("a username", username));
-    let password = members.get("password").map(|field| password(&field));
+    let password = members.get("password").map(|field| password(&field, context));
     match (username, password) {
         (None, None) => Some(None),
         (Some(username), Some(password)) => {
@@ -110,10 +110,15 @@ fn username(text: &str) -> Result<String, String> {
 }
 
 /// Parses a registry password: either inline text or `{file: /path}`.
-fn password(field: &Field) -> Option<Password> {
+fn password(field: &Field, context: &ParseContext) -> Option<Password> {
     if field.is_mapping() {
         let members = field.members(&schema::PASSWORD)?;
         return members.required("file", strings::absolute).map(Password::File);
+    }
+    if context.is_cluster {
+        let message = "an inline password would be plain text in the cluster store; put it in a \
+             file on each node and use {file: /path}";
+        return field.reject(message);
     }
     let expected = "a string, or {file: /path}";
     field.parse(expected, credential).map(|text| Password::Text(Secret::new(text)))

@@ -9,10 +9,14 @@ pub const DOCUMENT: Schema = Schema { path: "", keys: &["apiVersion", "kind", "m
 /// The keys of a workload's `metadata`.
 pub const METADATA: Schema = Schema { path: "metadata", keys: &["name", "application", "labels"] };
 
-/// The keys of a workload's `spec`.
-pub const SPEC: Schema = Schema {
+/// The keys of a workload's `spec` outside a cluster: all except `placement`.
+pub const SPEC: Schema = Schema { path: "spec", keys: CLUSTER_SPEC.keys.split_at(1).1 };
+
+/// The keys of a cluster workload's `spec`.
+pub const CLUSTER_SPEC: Schema = Schema {
     path: "spec",
     keys: &[
+        "placement",
         "image",
         "pull",
         "platform",
@@ -95,6 +99,16 @@ pub const DEPENDENCY: Schema =
 
 /// The keys allowed under `spec.log` in a workload manifest.
 pub const LOG: Schema = Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"] };
+
+/// The keys allowed under `spec.placement` in a cluster workload's manifest.
+pub const PLACEMENT: Schema =
+    Schema { path: "spec.placement", keys: &["node", "selector", "pool"] };
+
+/// The keys allowed under `metadata` in a `Node` manifest.
+pub const NODE_METADATA: Schema = Schema { path: "metadata", keys: &["name", "labels"] };
+
+/// The keys allowed under `spec` in a `Node` manifest.
+pub const NODE: Schema = Schema { path: "spec", keys: &["pool", "bypass", "test"] };
 
 /// The keys allowed under `metadata` in a `Registry` manifest.
 pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"] };

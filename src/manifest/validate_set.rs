@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use crate::domain::ids::{DnsLabel, EngineKind, WorkloadKey};
+use crate::domain::ids::{DnsLabel, EngineKind, NodeName, WorkloadKey};
 use crate::domain::spec::{Port, Protocol};
 use crate::yaml::field::Field;
 
@@ -18,9 +18,12 @@ pub struct ParseContext<'a> {
     pub engine: Option<EngineKind>,
     /// True if the manifest comes from the store, and not from a user.
     pub is_stored: bool,
+    /// True if the manifests are deployed to a cluster, and not to this device.
+    pub is_cluster: bool,
     file: &'a str,
     names: BTreeMap<WorkloadKey, Location<'a>>,
     registries: BTreeMap<DnsLabel, Location<'a>>,
+    nodes: BTreeMap<NodeName, Location<'a>>,
     /// The application and name of the workload being parsed, once they are known.
     current_workload: Option<Rc<WorkloadKey>>,
     ports: BTreeMap<PortKey, PortClaim<'a>>,
@@ -77,6 +80,11 @@ impl<'a> ParseContext<'a> {
         Self { is_stored: true, ..Self::default() }
     }
 
+    /// Creates the state for parsing a set of manifests that are deployed to a cluster.
+    pub fn for_cluster() -> Self {
+        Self { is_cluster: true, ..Self::default() }
+    }
+
     /// Records the name of the manifest file that is parsed next, for use in error messages.
     pub fn begin_file(&mut self, file: &'a str) {
         self.file = file;
@@ -86,6 +94,11 @@ impl<'a> ParseContext<'a> {
     /// yet.
     pub fn begin_document(&mut self) {
         self.current_workload = None;
+        // Workloads of a cluster may publish the same host port on different nodes. The scheduler
+        // keeps them apart.
+        if self.is_cluster {
+            self.ports.clear();
+        }
     }
 
     /// Registers the application and name of the workload being parsed. Reports an error and
@@ -108,6 +121,18 @@ impl<'a> ParseContext<'a> {
         let message =
             format!("registry {name} is already defined in {}:{}", first.file, first.line);
         metadata.report_key("name", metadata.line(), message);
+        false
+    }
+
+    /// Registers the name of a node. Reports an error and returns false if another manifest being
+    /// applied already defines a node with that name.
+    pub fn claim_node(&mut self, field: &Field, name: &NodeName) -> bool {
+        let location = Location { file: self.file, line: field.line() };
+        let Some(first) = self.nodes.insert(name.clone(), location) else { return true };
+        field.report(format_args!(
+            "node {name} is already defined in {}:{}",
+            first.file, first.line
+        ));
         false
     }
 

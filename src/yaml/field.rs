@@ -189,11 +189,24 @@ impl<'a> Field<'a> {
     /// Returns the entries of a mapping and reports each key that `schema` does not allow. The
     /// mapping is still returned, so that its other keys can be validated.
     pub fn members<'s>(&'s self, schema: &Schema) -> Option<Members<'s>> {
+        self.members_rejecting(schema, &[])
+    }
+
+    /// Like [`Field::members`], but `rejected` gives the error message for particular keys that
+    /// `schema` does not allow.
+    pub fn members_rejecting<'s>(
+        &'s self,
+        schema: &Schema,
+        rejected: &[(&str, &str)],
+    ) -> Option<Members<'s>> {
         let members = self.mapping(&schema.expected())?;
         for (key, field) in members.all().filter(|(key, _)| !schema.keys.contains(key)) {
             // Report the line of the unknown YAML key and not of its value, because the key is the
             // error.
-            self.report_key(key, field.key_line, schema.unknown_key_message(key));
+            match rejected.iter().find(|(known, _)| *known == key) {
+                Some((_, message)) => self.report_key(key, field.key_line, message),
+                None => self.report_key(key, field.key_line, schema.unknown_key_message(key)),
+            }
         }
         Some(members)
     }

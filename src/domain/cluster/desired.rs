@@ -8,6 +8,18 @@ use serde::{Deserialize, Serialize};
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, Uid};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
+use crate::limits::MANIFEST_NAME_BYTES;
+
+/// The objects in a set of manifest files for a cluster. No two of one kind have the same name.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct ClusterDocuments {
+    /// The workloads, each with its placement if it has one.
+    pub workloads: Vec<(WorkloadManifest, Option<Placement>)>,
+    /// The image registries.
+    pub registries: Vec<ClusterRegistry>,
+    /// The nodes. A manifest sets only their `labels`, `pool`, `bypass` and `test`.
+    pub nodes: Vec<(NodeName, NodeSettings)>,
+}
 
 /// A workload of the cluster. It has at most one instance on each node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -143,4 +155,16 @@ pub struct NodeSettings {
     pub confirmed_change: Option<Token>,
     /// Instances that the node runs without an assignment, and that an operator asked to remove.
     pub remove_unassigned: BTreeSet<InstanceId>,
+}
+
+/// Validates a label of a node or in a selector. The error states the violated rule.
+pub fn check_label(key: &str, value: &str) -> Result<(), &'static str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte);
+    if key.is_empty() || key.len().max(value.len()) > MANIFEST_NAME_BYTES {
+        Err("a label's key must have 1 to 128 characters, and its value at most 128")
+    } else if !key.bytes().chain(value.bytes()).all(is_plain) {
+        Err("a label may only contain letters, digits, '.', '_', '-' and '/'")
+    } else {
+        Ok(())
+    }
 }

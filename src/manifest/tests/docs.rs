@@ -78,7 +78,7 @@ fn docs_match_the_engine_support_table() {
 
 #[test]
 fn docs_list_the_registry_fields() {
-    let section = PAGE.split("\n## Registries\n").nth(1).unwrap();
+    let section = PAGE.split("\n## Registries\n").nth(1).unwrap().split("\n## ").next().unwrap();
     let shapes = [&schema::REGISTRY_METADATA, &schema::REGISTRY, &schema::PASSWORD];
     let keys =
         |schema: &'static Schema| schema.keys.iter().map(|key| format!("{}.{key}", schema.path));
@@ -87,6 +87,20 @@ fn docs_list_the_registry_fields() {
     let example = section.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
     let all = parse(&[("f.yaml".to_owned(), example.to_owned())], None).unwrap();
     assert_eq!(all.registries[0].host, "registry.example:5000");
+}
+
+#[test]
+fn docs_list_the_cluster_fields() {
+    let section = PAGE.split("\n## Clusters\n").nth(1).unwrap();
+    let shapes = [&schema::PLACEMENT, &schema::NODE_METADATA, &schema::NODE];
+    let keys =
+        |schema: &'static Schema| schema.keys.iter().map(|key| format!("{}.{key}", schema.path));
+    let known: Vec<String> = shapes.into_iter().flat_map(keys).collect();
+    let rows = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    assert_eq!(rows.collect::<Vec<_>>(), known);
+    let example = section.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
+    let all = parse_for_cluster(&[("f.yaml".to_owned(), example.to_owned())], None).unwrap();
+    assert_eq!((all.nodes.len(), all.workloads.len()), (1, 1));
 }
 
 #[test]

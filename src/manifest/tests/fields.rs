@@ -86,7 +86,7 @@ fn validates_top_level_fields() {
     );
     assert_rejected(
         "apiVersion: v1\nkind: Pod\n",
-        &["f.yaml:2: kind: must be Workload or Registry, found \"Pod\""],
+        &["f.yaml:2: kind: must be Workload, Registry or Node, found \"Pod\""],
     );
     assert_rejected("a: 1\n", &["f.yaml:1: kind: is missing"]);
     assert_rejected(

@@ -3,6 +3,7 @@
 
 use super::*;
 
+mod cluster;
 mod depends;
 mod docs;
 mod fields;

@@ -1,10 +1,11 @@
-//! Decodes one YAML document into a workload manifest or a registry.
+//! Decodes one YAML document into a workload manifest, a registry or the settings of a node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{depends, env, health, kernel, ports, render, security, volumes};
-use crate::domain::ids::{DnsLabel, WorkloadKey};
+use crate::domain::cluster::desired::{NodeSettings, Placement};
+use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
     LogSpec, Network, PullPolicy, Registry, Rerun, Resources, RestartPolicy, RestartSpec, Spec,
     StopSpec, UpdateStrategy, WorkloadManifest, engine_support, image_ref,
@@ -13,7 +14,7 @@ use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
-use crate::manifest::{registry, schema, strings};
+use crate::manifest::{cluster, registry, schema, strings};
 use crate::util::size::format_size;
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
@@ -23,18 +24,23 @@ const MAX_LOG_FILES: u32 = 100;
 /// Maximum value of `spec.schedule`.
 const SCHEDULE_MAX: u32 = 1_000_000;
 const API_VERSIONS: &[(&str, ())] = &[("bargee/v1", ())];
-const KINDS: &[(&str, Kind)] = &[("Workload", Kind::Workload), ("Registry", Kind::Registry)];
+const KINDS: &[(&str, Kind)] =
+    &[("Workload", Kind::Workload), ("Registry", Kind::Registry), ("Node", Kind::Node)];
+/// The error message for a field or kind that is valid only in a cluster.
+const CLUSTER_ONLY: &str = "is only allowed in a cluster; use `bargee deploy --cluster`";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Workload,
     Registry,
+    Node,
 }
 
 /// A decoded manifest document.
 pub enum Document {
-    Workload(Box<WorkloadManifest>),
+    Workload(Box<WorkloadManifest>, Option<Placement>),
     Registry(Registry),
+    Node(NodeName, NodeSettings),
 }
 
 /// Decodes one manifest document. If it is invalid, records a validation error and returns `None`.
@@ -52,10 +58,16 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
         let registry = registry::registry(&document, context);
         return version.and(registry).map(Document::Registry);
     }
+    if kind == Kind::Node && !context.is_cluster {
+        return document.get("kind")?.reject(format_args!("Node {CLUSTER_ONLY}"));
+    } else if kind == Kind::Node {
+        let (name, settings) = cluster::node(&document, context)?;
+        return version.map(|()| Document::Node(name, settings));
+    }
     let metadata = document.required("metadata", |field| metadata(field, context));
     let spec = document.required("spec", |field| spec(field, context));
     version?;
-    let ((key, labels), spec) = (metadata?, spec?);
+    let ((key, labels), (spec, placement)) = (metadata?, spec?);
     if !context.is_stored {
         check_new_manifest(root, &labels, &spec)?;
     }
@@ -69,7 +81,10 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
         }
     }
     let manifest = Arc::from(render::manifest(&key, &labels, &spec));
-    Some(Document::Workload(Box::new(WorkloadManifest { key, labels, spec, json: manifest })))
+    Some(Document::Workload(
+        Box::new(WorkloadManifest { key, labels, spec, json: manifest }),
+        placement,
+    ))
 }
 
 /// Applies the validation rules that hold only for newly submitted manifests. A stored manifest is
@@ -124,8 +139,12 @@ pub fn label(field: &Field) -> Option<DnsLabel> {
 
 /// Decodes the `spec` section of a workload manifest. Every field is read even after an error, so
 /// that all errors are reported at once.
-fn spec(field: &Field, context: &mut ParseContext) -> Option<Spec> {
-    let members = field.members(&schema::SPEC)?;
+fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Placement>)> {
+    let schema = if context.is_cluster { &schema::CLUSTER_SPEC } else { &schema::SPEC };
+    let rejected = [("placement", CLUSTER_ONLY), ("rollout", cluster::NOT_SUPPORTED)];
+    let members = field.members_rejecting(schema, &rejected)?;
+    let placement =
+        if context.is_cluster { members.optional("placement", cluster::placement) } else { None };
     let (env, env_files) = members.or_default("env", env::env);
     let image = members.required("image", strings::image);
     // If `spec.restart` is invalid, treat the restart policy as unknown. Fields that are validated
@@ -163,7 +182,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<Spec> {
     };
     let spec = members.if_valid(spec)?;
     security::check_conflicts(&members, &spec)?;
-    Some(spec)
+    Some((spec, placement))
 }
 
 fn restart(field: &Field) -> Option<RestartSpec> {

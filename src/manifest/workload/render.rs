@@ -15,12 +15,12 @@ use crate::util::size::format_size;
 
 /// A JSON object that keeps its keys in insertion order, unlike [`Value`].
 #[derive(Default)]
-struct Object(Vec<(&'static str, Box<RawValue>)>);
+pub struct Object(Vec<(&'static str, Box<RawValue>)>);
 
 impl Object {
     /// Adds a field to the JSON object, unless `value` is `None`, `false`, or an empty list or
     /// mapping.
-    fn with(mut self, key: &'static str, value: impl Serialize) -> Self {
+    pub fn with(mut self, key: &'static str, value: impl Serialize) -> Self {
         let json = to_raw_value(&value).expect("string keys and plain values always serialize");
         if !matches!(json.get(), "null" | "false" | "[]" | "{}") {
             self.0.push((key, json));
@@ -47,15 +47,30 @@ impl Serialize for Object {
 
 /// Renders a manifest as one line of JSON. Parsing the result gives the same workload.
 pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spec) -> String {
+    placed_manifest(key, labels, spec, None)
+}
+
+/// Renders a manifest with the given `spec.placement` as one line of JSON.
+pub fn placed_manifest(
+    key: &WorkloadKey,
+    labels: &BTreeMap<String, String>,
+    spec: &Spec,
+    placement: Option<Value>,
+) -> String {
     let metadata = Object::default()
         .with("name", key.name.as_str())
         .with("application", key.application.as_str())
         .with("labels", labels);
+    document("Workload", metadata, spec_json(key, spec).with("placement", placement))
+}
+
+/// Renders a manifest document of any kind as one line of JSON.
+pub fn document(kind: &str, metadata: Object, spec: Object) -> String {
     let document = Object::default()
         .with("apiVersion", "bargee/v1")
-        .with("kind", "Workload")
+        .with("kind", kind)
         .with("metadata", metadata)
-        .with("spec", spec_json(key, spec));
+        .with("spec", spec);
     serde_json::to_string(&document).expect("string keys and plain values always serialize")
 }
 

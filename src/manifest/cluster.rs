@@ -1,0 +1,132 @@
+//! Decodes the parts of a manifest that exist only in a cluster, `spec.placement` and `kind: Node`,
+//! and renders a cluster's objects as manifests.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::validate_set::ParseContext;
+use super::workload::decode::label;
+use super::workload::render::{self, Object};
+use super::{enums, schema};
+use crate::domain::cluster::desired::{
+    ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, Placement, check_label,
+};
+use crate::domain::ids::NodeName;
+use crate::domain::spec::{Login, Password, Registry};
+use crate::util::text::quoted;
+use crate::yaml::field::{Field, Members};
+
+/// The error message for a field that a later version of bargee will have.
+pub const NOT_SUPPORTED: &str = "is not supported yet";
+
+/// Decodes `spec.placement`.
+pub fn placement(field: &Field) -> Option<Placement> {
+    let rejected =
+        ["replicas", "rescheduleAfter", "stopAfterDisconnect"].map(|key| (key, NOT_SUPPORTED));
+    let members = field.members_rejecting(&schema::PLACEMENT, &rejected)?;
+    let node = members.optional("node", node_name);
+    let labels = members.optional("selector", labels);
+    match members.if_valid((node, labels, members.optional("pool", label)))? {
+        (Some(node), None, None) => Some(Placement::Node(node)),
+        (None, Some(labels), pool) => Some(Placement::Selector { labels, pool }),
+        (Some(_), ..) => field.reject("node cannot be combined with selector or pool"),
+        (None, None, _) => {
+            field.reject("either node or selector must be set; selector: {} matches every node")
+        }
+    }
+}
+
+/// Decodes a manifest document of kind `Node`. If it is invalid, records a validation error and
+/// returns `None`.
+pub fn node(document: &Members, context: &mut ParseContext) -> Option<(NodeName, NodeSettings)> {
+    let metadata = document.required("metadata", |field| node_metadata(field, context));
+    let settings = document.or_default("spec", node_spec);
+    let (name, labels) = metadata?;
+    document.if_valid((name, NodeSettings { labels, ..settings }))
+}
+
+fn node_metadata(
+    field: &Field,
+    context: &mut ParseContext,
+) -> Option<(NodeName, BTreeMap<String, String>)> {
+    let members = field.members(&schema::NODE_METADATA)?;
+    let labels = members.or_default("labels", labels);
+    let name = members.required("name", node_name)?;
+    let is_first = context.claim_node(&members.get("name")?, &name);
+    members.if_valid((name, labels)).filter(|_| is_first)
+}
+
+fn node_spec(field: &Field) -> Option<NodeSettings> {
+    let members = field.members(&schema::NODE)?;
+    members.if_valid(NodeSettings {
+        pool: members.optional("pool", label),
+        bypass: members.or("bypass", false, enums::flag),
+        test: members.or("test", false, enums::flag),
+        ..NodeSettings::default()
+    })
+}
+
+fn node_name(field: &Field) -> Option<NodeName> {
+    field.parse("a node name such as gateway-7", |text| {
+        NodeName::parse(text).map_err(|rule| format!("{rule}, found {}", quoted(text)))
+    })
+}
+
+/// Decodes the labels of a node or of a selector.
+fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
+    let entries = field.mapping("a mapping such as {site: oslo}")?.all().map(|(key, value)| {
+        value.parse("a string, number or boolean", |text| {
+            check_label(key, text)?;
+            Ok((key.to_owned(), text.to_owned()))
+        })
+    });
+    entries.collect::<Vec<_>>().into_iter().collect()
+}
+
+/// Converts a registry that was decoded for a cluster, and so has no inline password.
+pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> ClusterRegistry {
+    let login = login.map(|Login { username, password }| match password {
+        Password::File(password_file) => FileLogin { username, password_file },
+        Password::Text(_) => unreachable!("an inline password is rejected in a cluster"),
+    });
+    ClusterRegistry { name, host, login, ca, insecure }
+}
+
+/// Renders a cluster's objects as a manifest file that [`parse_for_cluster`] reads back. Each
+/// document is one line of JSON, which YAML includes.
+///
+/// [`parse_for_cluster`]: super::parse_for_cluster
+pub fn export(documents: &ClusterDocuments) -> String {
+    let nodes = documents.nodes.iter().map(|(name, settings)| {
+        let NodeSettings { labels, pool, bypass, test, .. } = settings;
+        let metadata = Object::default().with("name", name).with("labels", labels);
+        let spec = Object::default().with("pool", pool).with("bypass", bypass).with("test", test);
+        render::document("Node", metadata, spec)
+    });
+    let registries = documents.registries.iter().map(|registry| {
+        let login = registry.login.as_ref();
+        let spec = Object::default()
+            .with("url", &registry.host)
+            .with("username", login.map(|login| &login.username))
+            .with("password", login.map(|login| json!({"file": login.password_file})))
+            .with("ca", &registry.ca)
+            .with("insecure", registry.insecure);
+        render::document("Registry", Object::default().with("name", &registry.name), spec)
+    });
+    let workloads = documents.workloads.iter().map(|(workload, placement)| {
+        let placement = placement.as_ref().map(placement_json);
+        render::placed_manifest(&workload.key, &workload.labels, &workload.spec, placement)
+    });
+    nodes.chain(registries).chain(workloads).map(|json| format!("---\n{json}\n")).collect()
+}
+
+fn placement_json(placement: &Placement) -> Value {
+    match placement {
+        Placement::Node(node) => json!({"node": node}),
+        Placement::Selector { labels, pool: None } => json!({"selector": labels}),
+        Placement::Selector { labels, pool: Some(pool) } => {
+            json!({"selector": labels, "pool": pool})
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Tests of the manifests for a cluster: placement, nodes, and export.
+
+use super::*;
+use crate::domain::cluster::desired::NodeSettings;
+use crate::domain::ids::{DnsLabel, NodeName};
+
+const NODE: &str = "apiVersion: bargee/v1\nkind: Node\nmetadata:\n  name: Gate.7\n";
+const REGISTRY: &str =
+    "apiVersion: bargee/v1\nkind: Registry\nmetadata: {name: hub}\nspec:\n  url: docker.io\n";
+
+fn for_cluster(text: &str, default: Option<&Placement>) -> Result<ClusterDocuments, Vec<String>> {
+    let parsed = parse_for_cluster(&[("f.yaml".to_owned(), text.to_owned())], default);
+    parsed.map_err(|errors| errors.iter().map(ValidationError::to_string).collect())
+}
+
+fn on_node(name: &str) -> Placement {
+    Placement::Node(NodeName::parse(name).unwrap())
+}
+
+#[test]
+fn placement_overrides_the_default_and_is_not_part_of_the_workload() {
+    let selector = |labels: &[(&str, &str)], pool| Placement::Selector {
+        labels: labels.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        pool: DnsLabel::parse(pool).ok(),
+    };
+    for (spec, expected) in [
+        ("", on_node("default")),
+        ("  placement: {node: n1}", on_node("n1")),
+        ("  placement: {selector: {}}", selector(&[], "")),
+        ("  placement: {selector: {site: 08}, pool: edge}", selector(&[("site", "08")], "edge")),
+    ] {
+        let parsed = for_cluster(&workload(spec), Some(&on_node("default"))).unwrap();
+        assert_eq!(parsed.workloads, [(accepted(&workload("")), Some(expected))], "{spec}");
+    }
+}
+
+#[test]
+fn invalid_and_unsupported_placements_are_rejected() {
+    for (spec, error) in [
+        ("placement: {pool: a}", "7: spec.placement: either node or selector must be set"),
+        ("placement: {node: a, selector: {}}", "7: spec.placement: node cannot be combined"),
+        ("placement: {node: a, pool: b}", "7: spec.placement: node cannot be combined"),
+        ("placement: {node: a/b}", "7: spec.placement.node: may only contain"),
+        ("placement: {selector: {a: b c}}", "7: spec.placement.selector.a: a label may only"),
+        ("placement: {node: a, replicas: 2}", "7: spec.placement.replicas: is not supported yet"),
+        (
+            "placement:\n    node: a\n    rescheduleAfter: 5m",
+            "9: spec.placement.rescheduleAfter: is not supported yet",
+        ),
+        (
+            "placement: {node: a, stopAfterDisconnect: 2m}",
+            "7: spec.placement.stopAfterDisconnect: is not supported yet",
+        ),
+        ("rollout:\n    batch: 1", "7: spec.rollout: is not supported yet"),
+        ("placment: {node: a}", "7: spec.placment: is unknown; did you mean placement?"),
+    ] {
+        let errors = for_cluster(&workload(&format!("  {spec}")), None).unwrap_err();
+        assert!(
+            errors.len() == 1 && errors[0].starts_with(&format!("f.yaml:{error}")),
+            "{errors:?}"
+        );
+    }
+}
+
+#[test]
+fn local_deploy_rejects_placement_and_nodes() {
+    let hint = "is only allowed in a cluster; use `bargee deploy --cluster`";
+    assert_each_rejected(&[("  placement:\n    node: a", &format!("7: spec.placement: {hint}"))]);
+    assert_rejected(NODE, &[&format!("f.yaml:2: kind: Node {hint}")]);
+}
+
+#[test]
+fn node_has_labels_and_settings_and_is_defined_once() {
+    let text = format!("{NODE}  labels: {{site: oslo}}\nspec: {{pool: edge, bypass: true}}");
+    let settings = NodeSettings {
+        labels: [("site".to_owned(), "oslo".to_owned())].into(),
+        pool: DnsLabel::parse("edge").ok(),
+        bypass: true,
+        ..NodeSettings::default()
+    };
+    let nodes = for_cluster(&text, None).unwrap().nodes;
+    assert_eq!(nodes, [(NodeName::parse("Gate.7").unwrap(), settings)]);
+    let errors = for_cluster(&format!("{NODE}---\n{NODE}"), None).unwrap_err();
+    assert_eq!(errors, ["f.yaml:9: metadata.name: node Gate.7 is already defined in f.yaml:4"]);
+}
+
+#[test]
+fn inline_registry_password_is_rejected() {
+    let text = format!("{REGISTRY}  username: me\n  password: hunter2");
+    let errors = for_cluster(&text, None).unwrap_err().join("\n");
+    assert!(errors.starts_with("f.yaml:7: spec.password: an inline password"), "{errors}");
+    assert!(!errors.contains("hunter2"));
+}
+
+#[test]
+fn host_port_may_repeat_across_workloads_but_not_within_one() {
+    let web = workload("  ports: ['80:80']\n");
+    assert!(for_cluster(&format!("{web}---\n{}", web.replace("web", "api")), None).is_ok());
+    assert!(for_cluster(&workload("  ports: ['80:80', '80:81']"), None).is_err());
+}
+
+#[test]
+fn export_parses_to_the_same_objects() {
+    let named = |name: &str, spec: &str| workload(spec).replace("web", name);
+    let text = [
+        NODE.replace("Gate.7", "'null'"),
+        format!(
+            "{NODE}  labels: {{a/b: '', c: 'null'}}\nspec: {{pool: p, bypass: true, test: true}}"
+        ),
+        format!("{REGISTRY}  username: me\n  password: {{file: /missing}}\n  ca: /ca.pem"),
+        format!("{}  insecure: true", REGISTRY.replace("hub", "open")),
+        named("a", "  env: {A: \"x\\n---\\ny\", B: {file: /missing}}\n  dependsOn: {b: running}"),
+        named("b", "  placement: {node: n1}"),
+        named("c", "  placement: {selector: {}}"),
+        named("d", "  placement: {selector: {site: oslo}, pool: edge}"),
+    ];
+    let documents = for_cluster(&text.join("\n---\n"), None).unwrap();
+    assert_eq!((documents.nodes.len(), documents.registries.len()), (2, 2));
+    assert_eq!(for_cluster(&export(&documents), None), Ok(documents));
+}
