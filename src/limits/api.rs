@@ -5,6 +5,9 @@
 pub const MAX_IDLE_UNIX_CONNECTIONS: usize = 128;
 /// Maximum number of idle TCP connections. A new connection evicts the oldest.
 pub const MAX_IDLE_TCP_CONNECTIONS: usize = 64;
+/// Maximum number of TLS connections that this process has closed, but whose peer has not yet read
+/// all data. The oldest is dropped.
+pub const MAX_CLOSING_TLS_CONNECTIONS: usize = 16;
 /// Maximum number of connections accepted from one listener before other sockets are served.
 pub const MAX_ACCEPTS_PER_POLL: usize = 16;
 /// How long the API server stops accepting connections after one could be neither accepted nor
@@ -65,6 +68,8 @@ pub const TOKEN_BYTES: usize = 32;
 pub const TOKEN_MIN_BYTES: usize = 16;
 /// Maximum size of an API token file.
 pub const TOKEN_FILE_BYTES: u64 = 16 << 10;
+/// Maximum size of a file with TLS certificates or a private key.
+pub const PEM_FILE_BYTES: u64 = 1 << 20;
 
 /// Maximum number of concurrent streaming requests: logs, events, execs, and engine calls made on
 /// behalf of a client.

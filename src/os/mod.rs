@@ -29,5 +29,6 @@ pub(crate) mod sync;
 pub(crate) mod tcp;
 pub mod terminal;
 pub mod thread;
+pub mod tls;
 pub(crate) mod unix_socket;
 pub(crate) mod write_watch;

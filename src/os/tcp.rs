@@ -1,12 +1,14 @@
-//! Opens TCP listening sockets.
+//! Opens TCP listening sockets, and sets the options of API connections.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 
 use nix::sys::socket::{
     self, AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt,
 };
+
+use crate::limits::KEEP_ALIVE_PROBE_S;
 
 /// Listens on `address`, even if no network interface has that address yet. The network may come up
 /// long after the agent, which must not wait for it.
@@ -23,4 +25,14 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket::bind(fd.as_raw_fd(), &SockaddrStorage::from(address))?;
     socket::listen(&fd, Backlog::MAXCONN)?;
     Ok(fd.into())
+}
+
+/// Turns off the Nagle delay, so that keystrokes are sent at once, and turns on keepalive, to
+/// detect a peer whose link dropped silently. Connections inherit both from their listener.
+pub fn set_options(socket: &impl AsFd) -> nix::Result<()> {
+    setsockopt(socket, sockopt::TcpNoDelay, &true)?;
+    setsockopt(socket, sockopt::KeepAlive, &true)?;
+    setsockopt(socket, sockopt::TcpKeepIdle, &KEEP_ALIVE_PROBE_S)?;
+    setsockopt(socket, sockopt::TcpKeepInterval, &KEEP_ALIVE_PROBE_S)?;
+    setsockopt(socket, sockopt::TcpKeepCount, &3)
 }

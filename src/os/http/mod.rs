@@ -1,5 +1,7 @@
-//! HTTP client support for Unix sockets, including uploads and the multiplexed streams of Docker.
+//! HTTP client support for Unix sockets and remote agents, including uploads and the multiplexed
+//! streams of Docker.
 
+pub mod remote;
 pub mod stdcopy;
 #[cfg(test)]
 pub(crate) mod stub;

@@ -1,5 +1,7 @@
-//! HTTP over a Unix socket. This is the transport behind every `ureq::Agent` in bargee.
+//! HTTP over a Unix socket, or over any other [`Endpoint`]. This is the transport to container
+//! engines and to agents.
 
+use std::fmt::Debug;
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd};
@@ -25,13 +27,37 @@ use crate::os::{ffi, unix_socket};
 /// size of a response's headers.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// Returns an HTTP client that makes all its connections to the Unix socket `socket`. The host part
-/// of request URLs is ignored.
+/// An HTTP server that can be connected to: the path of a Unix socket, or a remote agent.
+pub trait Endpoint: Debug + Send + Sync {
+    /// Opens a connection, waiting at most `wait`, which stays set as its write timeout.
+    fn connect(&self, wait: Option<Duration>) -> Result<UnixStream, Error>;
+
+    /// Returns the header lines that every request to this server needs, each ending in CRLF.
+    fn headers(&self) -> String;
+}
+
+impl Endpoint for PathBuf {
+    fn connect(&self, wait: Option<Duration>) -> Result<UnixStream, Error> {
+        connect(self, wait)
+    }
+
+    fn headers(&self) -> String {
+        "Host: local\r\n".to_owned()
+    }
+}
+
+/// Returns an [`agent_for`] the Unix socket `socket`.
+pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
+    agent_for(Arc::new(socket.to_owned()), connect_timeout)
+}
+
+/// Returns an HTTP client that makes all its connections to `endpoint`, whatever host a request's
+/// URL names. The caller adds the endpoint's headers.
 ///
 /// Error statuses are returned as responses, redirects are not followed, and proxy environment
 /// variables are ignored. Calling `Agent::shutdown` on a clone interrupts reads that are blocked in
 /// other threads.
-pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
+pub fn agent_for(endpoint: Arc<dyn Endpoint>, connect_timeout: Duration) -> Agent {
     let config = Config::builder()
         .proxy(None)
         .http_status_as_error(false)
@@ -44,7 +70,7 @@ pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
         .output_buffer_size(BUFFER_BYTES)
         .user_agent(concat!("bargee/", env!("CARGO_PKG_VERSION")))
         .build();
-    Agent::with_parts(config, UnixConnector(socket.to_owned()), NoLookup)
+    Agent::with_parts(config, UnixConnector(endpoint), NoLookup)
 }
 
 /// The reason why an HTTP request over a Unix socket got no response.
@@ -107,16 +133,17 @@ pub struct Upgraded {
 /// POSTs `body` as JSON with an `Upgrade: tcp` header and returns the raw connection, which an
 /// [`Agent`] does not expose. Errors are of the same kinds as for requests through an [`agent`].
 pub fn upgrade(
-    socket: &Path,
+    endpoint: &dyn Endpoint,
     target: &str,
     body: &[u8],
     timeout: Duration,
 ) -> Result<Upgraded, Error> {
-    let mut stream = connect(socket, Some(timeout))?;
+    let mut stream = endpoint.connect(Some(timeout))?;
     stream.set_read_timeout(Some(timeout))?;
     let head = format!(
-        "POST {target} HTTP/1.1\r\nHost: local\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\
+        "POST {target} HTTP/1.1\r\n{}Connection: Upgrade\r\nUpgrade: tcp\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+        endpoint.headers(),
         body.len()
     );
     send_all(&stream, &[head.as_bytes(), body].concat()).map_err(io::Error::from)?;
@@ -174,8 +201,8 @@ pub(crate) fn parse_head(head: &[u8]) -> Option<(u16, u64)> {
 /// The HTTP status with which a server accepts a connection upgrade.
 pub const SWITCHING_PROTOCOLS: u16 = 101;
 
-/// A resolver that returns a dummy address for every host, because connections go to the Unix
-/// socket's path instead.
+/// A resolver that returns a dummy address for every host, because connections go to the
+/// endpoint instead.
 #[derive(Debug)]
 struct NoLookup;
 
@@ -188,7 +215,7 @@ impl Resolver for NoLookup {
 }
 
 #[derive(Debug)]
-struct UnixConnector(PathBuf);
+struct UnixConnector(Arc<dyn Endpoint>);
 
 impl Connector for UnixConnector {
     type Out = UnixTransport;
@@ -199,7 +226,7 @@ impl Connector for UnixConnector {
         _: Option<()>,
     ) -> Result<Option<UnixTransport>, Error> {
         let wait = details.timeout.not_zero().map(|wait| *wait);
-        let socket = Arc::new(Socket(connect(&self.0, wait)?));
+        let socket = Arc::new(Socket(self.0.connect(wait)?));
         let handle: Weak<dyn ShutdownHandle> = Arc::<Socket>::downgrade(&socket);
         (details.register_shutdown)(handle)?;
         let config = details.config;

@@ -1,15 +1,13 @@
-//! Streams a chunked HTTP POST over a Unix socket, and stops as soon as the server rejects it. The
-//! regular HTTP client would keep reading its source after a rejection, which can take hours over a
-//! slow link.
+//! Streams a chunked HTTP POST, and stops as soon as the server rejects it. The regular HTTP client
+//! would keep reading its source after a rejection, which can take hours over a slow link.
 
 use std::io::{self, ErrorKind, Read};
-use std::path::Path;
 use std::time::Duration;
 
 use nix::errno::Errno;
 use ureq::{Error, Timeout};
 
-use super::unix::{connect, parse_head, send_all};
+use super::unix::{Endpoint, parse_head, send_all};
 use crate::limits::UPLOAD_CHUNK_BYTES;
 
 /// Maximum size of the engine's response to an image archive upload.
@@ -53,17 +51,18 @@ impl From<io::Error> for UploadError {
 /// # Errors
 /// Fails if `source` cannot be read, or if the response is missing or incomplete.
 pub fn upload(
-    socket: &Path,
+    endpoint: &dyn Endpoint,
     target: &str,
     source: &mut dyn Read,
     timeouts: UploadTimeouts,
 ) -> Result<(u16, Vec<u8>), UploadError> {
-    let mut stream = connect(socket, Some(timeouts.connect))?;
+    let mut stream = endpoint.connect(Some(timeouts.connect))?;
     stream.set_write_timeout(Some(timeouts.chunk))?;
     stream.set_read_timeout(Some(timeouts.response))?;
     let head = format!(
-        "POST {target} HTTP/1.1\r\nHost: local\r\nConnection: close\r\n\
-         Content-Type: application/x-tar\r\nTransfer-Encoding: chunked\r\n\r\n"
+        "POST {target} HTTP/1.1\r\n{}Connection: close\r\n\
+         Content-Type: application/x-tar\r\nTransfer-Encoding: chunked\r\n\r\n",
+        endpoint.headers()
     );
     let send = |bytes: &[u8]| match send_all(&stream, bytes) {
         Ok(()) => Ok(true),

@@ -15,6 +15,7 @@ use bargee::os::clock;
 use serde::de::DeserializeOwned;
 
 pub mod agent;
+pub mod certificates;
 pub mod converged;
 pub mod cri;
 pub mod device;

@@ -1,0 +1,231 @@
+//! Connects to the API of an agent on another device, over HTTP or HTTPS. Used by the CLI's
+//! `--host` and by a coordinator that proxies a request to a node.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::net::{Ipv6Addr, TcpStream, ToSocketAddrs};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection};
+
+use super::unix::Endpoint;
+use crate::limits::CLI_CONNECT_TIMEOUT_MS;
+use crate::os::tls::relay::RelayThread;
+use crate::os::tls::{self, ClientOptions, TlsError};
+use crate::os::{clock, tcp};
+use crate::util::text::digits;
+
+/// The address of a remote agent's API.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RemoteUrl {
+    uses_tls: bool,
+    /// A DNS name or an IP address, without brackets.
+    host: String,
+    port: u16,
+}
+
+impl RemoteUrl {
+    /// Parses `http://HOST[:PORT]`, `https://HOST[:PORT]`, or `HOST:PORT` for plain HTTP. The error
+    /// message does not include the input, which may contain a password.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let url = || {
+            let (uses_tls, default_port, rest) = match text.split_once("://") {
+                Some(("http", rest)) => (false, Some(80), rest),
+                Some(("https", rest)) => (true, Some(443), rest),
+                Some(_) => return None,
+                None => (false, None, text),
+            };
+            let authority = rest.strip_suffix('/').unwrap_or(rest);
+            let (host, port) = match authority.rsplit_once(':') {
+                Some((host, port)) if !port.ends_with(']') => (host, digits(port)?),
+                _ => (authority, default_port?),
+            };
+            let host = match host.strip_prefix('[') {
+                Some(ip) => ip.strip_suffix(']').filter(|ip| ip.parse::<Ipv6Addr>().is_ok())?,
+                None if host.contains(':') || ServerName::try_from(host).is_err() => return None,
+                None => host,
+            };
+            Some(Self { uses_tls, host: host.to_owned(), port })
+        };
+        url().ok_or_else(|| "must be http://HOST:PORT, https://HOST:PORT or HOST:PORT".to_owned())
+    }
+
+    /// Returns the DNS name or IP address, without brackets or port.
+    pub fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// Returns `HOST:PORT`, as in a `Host` header.
+    fn authority(&self) -> String {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
+
+impl fmt::Display for RemoteUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", if self.uses_tls { "https" } else { "http" }, self.authority())
+    }
+}
+
+/// Why there is no connection to a remote agent. No request has been sent in any of these cases.
+#[derive(Debug, thiserror::Error)]
+pub enum RemoteError {
+    /// The token cannot be sent in an HTTP header.
+    #[error("invalid API token: a token must consist of printable ASCII characters without spaces")]
+    Token,
+    /// A certificate or key file cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The name lookup, the TCP connection or the TLS handshake failed.
+    #[error("failed to connect to {url}: {}", tls::explain(cause))]
+    Connect {
+        /// The agent's address.
+        url: RemoteUrl,
+        /// The error of the step that failed.
+        cause: io::Error,
+    },
+}
+
+/// A remote agent's API, with the token and the TLS settings that are used to reach it.
+pub struct Remote {
+    url: RemoteUrl,
+    token: Option<String>,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Remote {
+    /// Prepares connections to `url`. Reads the files in `tls` only if the URL uses HTTPS.
+    pub fn new(
+        url: RemoteUrl,
+        token: Option<&str>,
+        tls: &ClientOptions,
+    ) -> Result<Self, RemoteError> {
+        if token.is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic())) {
+            return Err(RemoteError::Token);
+        }
+        let tls = url.uses_tls.then(|| tls::client_config(tls)).transpose()?;
+        Ok(Self { url, token: token.map(str::to_owned), tls })
+    }
+
+    /// Returns the agent's address.
+    pub fn url(&self) -> &RemoteUrl {
+        &self.url
+    }
+
+    /// Opens a connection and returns a blocking socket for its plaintext. Each of the host's
+    /// addresses, and then the TLS handshake, may take up to `timeout`.
+    ///
+    /// Without TLS the result is really a TCP socket, on which everything except the address
+    /// methods of `UnixStream` works the same way.
+    pub fn open(&self, timeout: Duration) -> Result<UnixStream, RemoteError> {
+        let open = || -> io::Result<UnixStream> {
+            let mut stream = self.connect_tcp(timeout)?;
+            tcp::set_options(&stream)?;
+            let Some(config) = &self.tls else { return Ok(OwnedFd::from(stream).into()) };
+            let name = ServerName::try_from(self.url.host.clone()).map_err(io::Error::other)?;
+            let tls = ClientConnection::new(Arc::clone(config), name);
+            let mut tls = tls.map_err(io::Error::other)?;
+            handshake(&mut tls, &mut stream, timeout)?;
+            RelayThread::spawn(())?.add(tls.into(), stream)
+        };
+        open().map_err(|cause| RemoteError::Connect { url: self.url.clone(), cause })
+    }
+
+    fn connect_tcp(&self, timeout: Duration) -> io::Result<TcpStream> {
+        let mut result = Err(io::Error::other("the host name has no address"));
+        for address in (self.url.host(), self.url.port).to_socket_addrs()? {
+            result = result.or_else(|_| TcpStream::connect_timeout(&address, timeout));
+        }
+        result
+    }
+}
+
+/// Completes the TLS handshake within `timeout`, however slowly the server sends its bytes.
+fn handshake(
+    tls: &mut ClientConnection,
+    stream: &mut TcpStream,
+    timeout: Duration,
+) -> io::Result<()> {
+    let started_ms = clock::boot_ms();
+    let timed_out = || io::Error::new(ErrorKind::TimedOut, "the TLS handshake timed out");
+    stream.set_write_timeout(Some(timeout))?;
+    while tls.is_handshaking() {
+        let remaining =
+            timeout.saturating_sub(Duration::from_millis(clock::boot_ms() - started_ms));
+        if remaining.is_zero() {
+            return Err(timed_out());
+        }
+        stream.set_read_timeout(Some(remaining))?;
+        match if tls.wants_write() { tls.write_tls(stream) } else { tls.read_tls(stream) } {
+            Ok(0) => return Err(io::Error::other("the server ended the TLS handshake")),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(timed_out()),
+            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
+            _ => {}
+        }
+        tls.process_new_packets().map_err(|error| match error {
+            rustls::Error::InvalidMessage(_) => io::Error::other("the server does not use TLS"),
+            error => io::Error::other(error),
+        })?;
+    }
+    Ok(())
+}
+
+impl Endpoint for Remote {
+    /// Opens a connection. If that fails, the error is `ureq::Error::Other` with a [`RemoteError`].
+    fn connect(&self, wait: Option<Duration>) -> Result<UnixStream, ureq::Error> {
+        let limit = Duration::from_millis(CLI_CONNECT_TIMEOUT_MS);
+        let stream = self.open(wait.map_or(limit, |wait| wait.min(limit)));
+        let stream = stream.map_err(|error| ureq::Error::Other(error.into()))?;
+        stream.set_write_timeout(wait)?;
+        Ok(stream)
+    }
+
+    fn headers(&self) -> String {
+        let authorization =
+            self.token.as_ref().map(|token| format!("Authorization: Bearer {token}\r\n"));
+        format!("Host: {}\r\n{}", self.url.authority(), authorization.unwrap_or_default())
+    }
+}
+
+/// Formats the address only, because the token is a secret.
+impl fmt::Debug for Remote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Remote({})", self.url)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn url_has_only_a_scheme_a_host_and_a_port() {
+        let parse = |text| RemoteUrl::parse(text).ok().map(|url| url.to_string());
+        for (text, canonical) in [
+            ("gate-1:7373", "http://gate-1:7373"),
+            ("http://10.0.0.1", "http://10.0.0.1:80"),
+            ("https://gate.example:7373/", "https://gate.example:7373"),
+            ("https://[::1]", "https://[::1]:443"),
+            ("[::1]:7373", "http://[::1]:7373"),
+        ] {
+            assert_eq!(parse(text).as_deref(), Some(canonical));
+        }
+        let invalid =
+            "gate,:1,::1:1,[a]:1,a:65536,a:+1,tcp://a:1,http://u:p@a:1,http://a/v1,a\r\nb:1";
+        for text in invalid.split(',') {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn token_cannot_inject_a_header() {
+        let url = RemoteUrl::parse("a:1").unwrap();
+        let remote = Remote::new(url, Some("x\r\nHost:b"), &ClientOptions::default());
+        assert!(matches!(remote, Err(RemoteError::Token)));
+    }
+}
