@@ -49,6 +49,8 @@ pub struct ServerOptions {
     pub local: UnixListener,
     /// The TCP listener, if one is configured.
     pub network: Option<TcpListener>,
+    /// If set, the TCP listener serves HTTPS instead of HTTP.
+    pub tls: Option<Arc<rustls::ServerConfig>>,
     /// A directory that only the agent can access, for the socket of the internal tiny_http server.
     pub private_dir: PathBuf,
     /// The tokens and host names that clients may use.
@@ -69,7 +71,7 @@ pub struct Server {
 /// Starts the API server. Fails if a thread cannot be spawned or the internal socket cannot be
 /// created.
 pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Server> {
-    let ServerOptions { local, network, private_dir, access, debug } = options;
+    let ServerOptions { local, network, tls, private_dir, access, debug } = options;
     let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private_dir)?);
     let (quotas, sessions) = Default::default();
     let state =
@@ -87,7 +89,8 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
         let guard = worker_guard.clone();
         thread::spawn(&format!("api-{number}"), move || pool::run_worker(&guard)).map(drop)
     });
-    if let Err(error) = started.and_then(|()| acceptor::start(local, network, front_end_guard)) {
+    let started = started.and_then(|()| acceptor::start(local, network, tls, front_end_guard));
+    if let Err(error) = started {
         server.stop();
         return Err(error);
     }

@@ -23,6 +23,10 @@ pub struct AccessConfig {
     pub token_file: Setting<PathBuf>,
     /// The file of tokens with read-only access to the API.
     pub read_token_file: Setting<PathBuf>,
+    /// The PEM certificate chain with which the TCP address serves HTTPS instead of HTTP.
+    pub cert_file: Setting<Option<PathBuf>>,
+    /// The PEM private key of `cert_file`. Either both are set or neither is.
+    pub key_file: Setting<Option<PathBuf>>,
 }
 
 impl ConfigBuilder {
@@ -37,7 +41,12 @@ impl ConfigBuilder {
             public: self.resolve("api.public", Vec::new(), |text| list(text, public)),
             token_file: self.resolve("api.tokenFile", token, absolute_path),
             read_token_file: self.resolve("api.readTokenFile", read_token, absolute_path),
+            cert_file: self.resolve("api.certFile", None, |text| optional(text, absolute_path)),
+            key_file: self.resolve("api.keyFile", None, |text| optional(text, absolute_path)),
         };
+        if access.cert_file.value.is_some() != access.key_file.value.is_some() {
+            self.errors.push("api.certFile and api.keyFile must be set together".to_owned());
+        }
         if access.token_file.value == access.read_token_file.value {
             self.errors
                 .push("api.tokenFile and api.readTokenFile must be two different files".to_owned());

@@ -25,7 +25,17 @@ pub(super) const ROOT: Schema = Schema {
 };
 pub(super) const API: Schema = Schema {
     path: "api",
-    keys: &["socket", "group", "listen", "hosts", "public", "tokenFile", "readTokenFile"],
+    keys: &[
+        "socket",
+        "group",
+        "listen",
+        "hosts",
+        "public",
+        "tokenFile",
+        "readTokenFile",
+        "certFile",
+        "keyFile",
+    ],
 };
 pub(super) const ENGINE_RECOVERY: Schema =
     Schema { path: "engineRecovery", keys: &["command", "minInterval"] };
@@ -36,6 +46,9 @@ pub(super) const SHUTDOWN: Schema = Schema { path: "shutdown", keys: &["policy",
 
 pub(super) const IMAGE_GC: Schema =
     Schema { path: "imageGc", keys: &["highThresholdPercent", "lowThresholdPercent"] };
+
+/// The environment variables that only the CLI reads.
+pub(super) const CLI_VARIABLES: [&str; 3] = ["BARGEE_HOST", "BARGEE_TOKEN", "BARGEE_CA_FILE"];
 
 /// A configuration key, with the environment variable and the flag that can also set it.
 pub(super) struct Key {
@@ -50,7 +63,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 27] = [
+pub(super) const KEYS: [&Key; 29] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -65,6 +78,8 @@ pub(super) const KEYS: [&Key; 27] = [
     &key("api.public", "BARGEE_API_PUBLIC", ""),
     &key("api.tokenFile", "BARGEE_API_TOKEN_FILE", ""),
     &key("api.readTokenFile", "BARGEE_API_READ_TOKEN_FILE", ""),
+    &key("api.certFile", "BARGEE_API_CERT_FILE", ""),
+    &key("api.keyFile", "BARGEE_API_KEY_FILE", ""),
     &key("workers", "BARGEE_WORKERS", "--workers"),
     &key("log.level", "BARGEE_LOG_LEVEL", "--log-level"),
     &key("log.file", "BARGEE_LOG_FILE", "--log-file"),

@@ -250,6 +250,12 @@ impl Config {
             access.public.entry("api.public", |endpoints| or_none(endpoints)),
             access.token_file.entry("api.tokenFile", path),
             access.read_token_file.entry("api.readTokenFile", path),
+            access
+                .cert_file
+                .entry("api.certFile", |file| or_none(file.as_ref().map(path).as_slice())),
+            access
+                .key_file
+                .entry("api.keyFile", |file| or_none(file.as_ref().map(path).as_slice())),
             self.workers.entry("workers", usize::to_string),
             self.log_level.entry("log.level", |level| level.as_str().to_ascii_lowercase()),
             self.log_file.entry("log.file", |file| file.as_ref().map_or(STDERR.to_owned(), path)),
@@ -366,7 +372,7 @@ impl ConfigBuilder {
         for (name, value) in variables.filter(|(name, _)| name.starts_with("BARGEE_")) {
             if let Some(key) = KEYS.into_iter().find(|key| key.variable == name) {
                 self.add(key, &value, Origin::Environment(key.variable));
-            } else {
+            } else if !keys::CLI_VARIABLES.contains(&name.as_str()) {
                 let hint = did_you_mean(&name, KEYS.into_iter().map(|key| key.variable));
                 self.warnings.push(format!("{name}: unknown variable, ignored{hint}"));
             }

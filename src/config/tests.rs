@@ -58,6 +58,8 @@ fn empty_config_uses_defaults() {
             "api.public=none",
             "api.tokenFile=/var/lib/bargee/token",
             "api.readTokenFile=/var/lib/bargee/read-token",
+            "api.certFile=none",
+            "api.keyFile=none",
             "workers=4",
             "log.level=info",
             "log.file=stderr",
@@ -81,7 +83,8 @@ fn empty_config_uses_defaults() {
 fn every_key_is_read_from_the_file() {
     let file = "node: n-1\nengine: docker\nengineUrl: unix:///d.sock\ndataDir: /d\n\
                 manifestsDir: /m\napi: {socket: /a.sock, group: g, listen: '[::]:1', \
-                hosts: 'a.b,c.d', public: health, tokenFile: /t, readTokenFile: /r}\n\
+                hosts: 'a.b,c.d', public: health, tokenFile: /t, readTokenFile: /r, \
+                certFile: /c, keyFile: /k}\n\
                 workers: 8\n\
                 memory: 512Mi\nlog:\n  level: debug\n\
                 \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
@@ -107,6 +110,8 @@ fn every_key_is_read_from_the_file() {
             "api.public=health",
             "api.tokenFile=/t",
             "api.readTokenFile=/r",
+            "api.certFile=/c",
+            "api.keyFile=/k",
             "workers=8",
             "log.level=debug",
             "log.file=/l",
@@ -161,6 +166,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "shutdown.perContainer" => "500ms",
         "api.group" | "api.listen" | "api.hosts" | "api.public" | "statsd" | "sentryDsn" => "none",
         "api.readTokenFile" => "/y",
+        "api.certFile" | "api.keyFile" => "none",
         "debug" => "true",
         _ => "/x",
     };
@@ -223,7 +229,7 @@ fn file_errors_include_line_number() {
         "api:\n  sockt: x\n  listen: y\n",
         &[
             "c.yaml:2: api.sockt: is unknown; did you mean socket? Allowed keys: socket, group, \
-             listen, hosts, public, tokenFile, readTokenFile",
+             listen, hosts, public, tokenFile, readTokenFile, certFile, keyFile",
             "c.yaml:3: api.listen: must be an address and a port, such as 127.0.0.1:7373, \
              0.0.0.0:7373 or [::]:7373, found \"y\"",
         ],
@@ -341,22 +347,28 @@ fn rejects_invalid_values() {
 fn reports_errors_from_every_source() {
     let flags = Flags { log_level: Some("x".to_owned()), ..Flags::default() };
     let environment =
-        [("BARGEE_WORKERS", ""), ("BARGEE_SENTRY_DSN", "https://key@h/1"), ("PATH", "/bin")];
+        [("BARGEE_WORKERS", ""), ("BARGEE_SENTRY_DSN", "ftp://key@h/1"), ("PATH", "/bin")];
     assert_eq!(
         load_from("workers: many\n", &environment, &flags).unwrap_err(),
         [
             "c.yaml:1: workers: must be a number from 1 to 32, found \"many\"",
             "BARGEE_WORKERS: must be a number from 1 to 32, found \"\"",
             "--log-level: must be error, warn, info, debug or trace, found \"x\"",
-            "BARGEE_SENTRY_DSN: the Sentry DSN uses https, but this build has no TLS support; \
-             use a relay that accepts http",
+            "BARGEE_SENTRY_DSN: the Sentry DSN must be http[s]://KEY@HOST[:PORT]/PROJECT, or none",
         ]
     );
 }
 
 #[test]
+fn api_certificate_requires_its_key() {
+    let errors = load_from("api: {certFile: /c}", &[], &Flags::default()).unwrap_err();
+    assert_eq!(errors, ["api.certFile and api.keyFile must be set together"]);
+}
+
+#[test]
 fn warns_about_unknown_variables() {
-    let environment = [("BARGEE_SOKET", "x"), ("BARGEE_DATADIR", "/d"), ("BARGEEX", "y")];
+    let environment =
+        [("BARGEE_HOST", "a:1"), ("BARGEE_SOKET", "x"), ("BARGEE_DATADIR", "/d"), ("BARGEEX", "y")];
     let (config, warnings) = load_from("", &environment, &Flags::default()).unwrap();
     assert_eq!(
         warnings,

@@ -12,10 +12,10 @@ use crate::agent::AgentError;
 use crate::api::ServerOptions;
 use crate::api::auth::AccessControl;
 use crate::config::Config;
-use crate::os::{group, tcp};
+use crate::os::{group, tcp, tls};
 
-/// Binds the API's Unix socket. If `api.listen` is set, also loads the tokens and binds the TCP
-/// port. No requests are served yet.
+/// Binds the API's Unix socket. If `api.listen` is set, also loads the tokens and the TLS
+/// certificate, and binds the TCP port. No requests are served yet.
 pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     let settings = &config.access;
     let hosts = [&settings.hosts.value[..], std::slice::from_ref(&config.node.value)].concat();
@@ -27,9 +27,13 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
         group::id(name).ok_or(AgentError::Config(missing))
     });
     let group = group.transpose()?;
-    let mut network = None;
+    let (mut network, mut tls) = (None, None);
     if let Some(address) = settings.listen.value {
         tokens.load(settings).map_err(AgentError::Config)?;
+        if let (Some(cert), Some(key)) = (&settings.cert_file.value, &settings.key_file.value) {
+            let failed = |error| AgentError::Config(format!("api.certFile, api.keyFile: {error}"));
+            tls = Some(tls::server_config(cert, key).map_err(failed)?);
+        }
         let failed = |error| format!("api.listen: failed to listen on {address}: {error}");
         let listener = tcp::listen(address).map_err(|error| AgentError::Config(failed(error)))?;
         log::info!("API listening on TCP address {}", listener.local_addr()?);
@@ -37,7 +41,7 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     }
     let local = bind_unix_socket(&config.api_socket.value, group)?;
     let (private_dir, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
-    Ok((ServerOptions { local, network, private_dir, access, debug }, tokens))
+    Ok((ServerOptions { local, network, tls, private_dir, access, debug }, tokens))
 }
 
 /// Binds the API's Unix socket, accessible to its owner and group. A stale socket left by a dead

@@ -1,11 +1,14 @@
 //! Accepts connections and reads request heads on a single epoll thread, so that a slow or
 //! unauthenticated client costs only a file descriptor and cannot occupy a worker. Also detects
 //! when the client of a streaming response disconnects.
+//!
+//! With TLS, a relay thread takes each TCP connection, and the acceptor watches the socket with its
+//! plaintext instead. The timeout for the request head therefore includes the handshake.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::sys::epoll::{EpollEvent, EpollFlags, EpollTimeout};
-use nix::sys::socket::{setsockopt, sockopt};
+use rustls::{ServerConfig, ServerConnection};
 
 use super::handoff::{AcceptorHandle, PendingConnection, Phase, WAKEUP_KEY};
 use super::request::AdmittedRequest;
@@ -24,7 +27,8 @@ use crate::api::http::head;
 use crate::api::http::response::Reply;
 use crate::api::state::ThreadGuard;
 use crate::limits::{self, BODY_DRAIN_BYTES};
-use crate::os::{clock, thread};
+use crate::os::tls::relay::RelayThread;
+use crate::os::{clock, tcp, thread};
 
 /// The epoll keys of the two listeners. All higher keys identify pending connections or streaming
 /// requests.
@@ -35,6 +39,8 @@ const TCP_LISTENER_KEY: u64 = 2;
 struct Acceptor {
     local: UnixListener,
     network: Option<TcpListener>,
+    /// The TLS settings of the TCP listener and the thread that encrypts its connections.
+    tls: Option<(Arc<ServerConfig>, RelayThread)>,
     /// The client connections that the acceptor thread is watching, oldest first.
     connections: BTreeMap<u64, PendingConnection>,
     last_number: u64,
@@ -48,6 +54,7 @@ struct Acceptor {
 pub fn start(
     local: UnixListener,
     network: Option<TcpListener>,
+    tls: Option<Arc<ServerConfig>>,
     guard: ThreadGuard,
 ) -> io::Result<()> {
     let epoll = &guard.state.acceptor.epoll;
@@ -55,23 +62,16 @@ pub fn start(
     epoll.add(&local, EpollEvent::new(EpollFlags::EPOLLIN, UNIX_LISTENER_KEY))?;
     if let Some(network) = &network {
         network.set_nonblocking(true)?;
-        set_tcp_options(network)?;
+        tcp::set_options(network)?;
         epoll.add(network, EpollEvent::new(EpollFlags::EPOLLIN, TCP_LISTENER_KEY))?;
     }
-    let (connections, last_number) = (BTreeMap::new(), TCP_LISTENER_KEY);
-    let mut acceptor =
-        Acceptor { local, network, connections, last_number, spare_fd: open_spare_fd(), guard };
+    let tls = match tls {
+        Some(config) => Some((config, RelayThread::spawn(guard._alive.clone())?)),
+        None => None,
+    };
+    let (connections, last_number, spare_fd) = (BTreeMap::new(), TCP_LISTENER_KEY, open_spare_fd());
+    let mut acceptor = Acceptor { local, network, tls, connections, last_number, spare_fd, guard };
     thread::spawn("api-acceptor", move || while acceptor.poll_once() {}).map(drop)
-}
-
-/// Sets the socket options that accepted TCP connections inherit: no Nagle delay, so keystrokes are
-/// sent at once, and keepalive, to detect clients whose link dropped silently.
-fn set_tcp_options(listener: &TcpListener) -> nix::Result<()> {
-    setsockopt(listener, sockopt::TcpNoDelay, &true)?;
-    setsockopt(listener, sockopt::KeepAlive, &true)?;
-    setsockopt(listener, sockopt::TcpKeepIdle, &limits::KEEP_ALIVE_PROBE_S)?;
-    setsockopt(listener, sockopt::TcpKeepInterval, &limits::KEEP_ALIVE_PROBE_S)?;
-    setsockopt(listener, sockopt::TcpKeepCount, &3)
 }
 
 fn open_spare_fd() -> Option<File> {
@@ -137,12 +137,20 @@ impl Acceptor {
     fn accept(&self, listener: Listener) -> io::Result<PendingConnection> {
         let (socket, peer): (OwnedFd, _) = match (listener, &self.network) {
             (Listener::Tcp, Some(network)) => {
-                network.accept().map(|(stream, peer)| (stream.into(), peer.to_string()))?
+                let (stream, peer) = network.accept()?;
+                (self.plaintext_socket(stream)?, peer.to_string())
             }
             _ => (self.local.accept()?.0.into(), "socket".to_owned()),
         };
         let (connection, phase) = (Arc::new(Connection::new(socket)), Phase::ReadingHead);
         Ok(PendingConnection { connection, peer, listener, unread: vec![], phase, deadline_ms: 0 })
+    }
+
+    /// Returns the socket that carries a TCP client's unencrypted HTTP messages.
+    fn plaintext_socket(&self, stream: TcpStream) -> io::Result<OwnedFd> {
+        let Some((config, relay)) = &self.tls else { return Ok(stream.into()) };
+        let tls = ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
+        Ok(relay.add(tls.into(), stream)?.into())
     }
 
     fn handle_fd_exhaustion(&mut self, listener: Listener) {

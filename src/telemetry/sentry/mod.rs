@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use self::dsn::Dsn;
 use crate::limits;
 use crate::os::log_context::{self, LogContext};
-use crate::os::{clock, ffi, random, thread};
+use crate::os::{clock, ffi, random, thread, tls};
 use crate::telemetry::log::dedup::{Deduplicator, Line};
 
 /// How long queued error reports may take to be sent when the process exits.
@@ -108,9 +108,6 @@ impl ErrorReporter {
 }
 
 fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
-    let timeout = Some(Duration::from_millis(SEND_TIMEOUT_MS));
-    let config = ureq::Agent::config_builder().proxy(None).timeout_global(timeout);
-    let client: ureq::Agent = config.max_redirects(0).max_idle_connections(0).build().into();
     let mut deduplicator = Deduplicator::default();
     let (mut hour, mut count, mut is_failing) = (0, 0, false);
     for message in messages {
@@ -127,14 +124,27 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
             continue;
         }
         count += 1;
-        let request = client.post(dsn.url()).header("X-Sentry-Auth", dsn.auth_header());
-        let sent =
-            request.content_type("application/x-sentry-envelope").send(envelope(&report, node));
+        let sent = send(dsn, &envelope(&report, node));
         if let Some(error) = sent.as_ref().err().filter(|_| !is_failing) {
             log::warn!("failed to send an error report to {dsn}: {error}");
         }
         is_failing = sent.is_err();
     }
+}
+
+/// Sends one report with a new client, so that the trust store is not kept in memory between
+/// reports.
+fn send(dsn: &Dsn, envelope: &str) -> Result<(), String> {
+    let timeout = Some(Duration::from_millis(SEND_TIMEOUT_MS));
+    let mut config = ureq::Agent::config_builder().proxy(None).timeout_global(timeout);
+    if dsn.uses_tls() {
+        let tls = tls::ureq_config(&tls::ClientOptions::default());
+        config = config.tls_config(tls.map_err(|error| error.to_string())?);
+    }
+    let client: ureq::Agent = config.max_redirects(0).build().into();
+    let request = client.post(dsn.url()).header("X-Sentry-Auth", dsn.auth_header());
+    let sent = request.content_type("application/x-sentry-envelope").send(envelope);
+    sent.map(drop).map_err(|error| tls::explain(&error))
 }
 
 fn envelope(report: &Report, node: &str) -> String {

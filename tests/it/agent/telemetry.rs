@@ -12,6 +12,7 @@ use bargee::telemetry::sentry::dsn::Dsn;
 use bargee::telemetry::sentry::{self, ErrorReporter};
 use serde_json::{Value, json};
 
+use crate::support::certificates::Certificates;
 use crate::support::device::{Device, TIMING, service};
 use crate::support::scripted_engine::Route;
 use crate::support::timing::SHORT;
@@ -108,7 +109,11 @@ fn fake_sentry() -> (TcpListener, String) {
 
 /// Waits for the next Sentry report and returns its event payload.
 fn next_report(sink: &TcpListener) -> Value {
-    let mut stream = BufReader::new(until("a report", || sink.accept().ok()).0);
+    read_report(until("a report", || sink.accept().ok()).0)
+}
+
+fn read_report(stream: impl Read + Write) -> Value {
+    let mut stream = BufReader::new(stream);
     let head: Vec<_> =
         (&mut stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
     assert_eq!(head[0], "POST /api/7/envelope/ HTTP/1.1");
@@ -145,6 +150,20 @@ fn errors_and_fatal_exits_are_reported_to_sentry() {
         scope.spawn(|| assert_eq!(device.fail_to_start().code, 1));
         assert_eq!(next_report(&sink)["level"], "fatal");
     });
+}
+
+#[test]
+fn report_is_sent_over_https_to_a_server_in_the_trust_store() {
+    let ((sink, dsn), certificates) = (fake_sentry(), Certificates::new());
+    let mut device = Device::new();
+    device.set_env("SSL_CERT_FILE", certificates.ca.to_str().unwrap());
+    device.configure(&format!("sentryDsn: {}", dsn.replace("http", "https")));
+    device.start();
+    device.configure("workers: many");
+    device.reload();
+    let tls = rustls::ServerConnection::new(certificates.server_config()).unwrap();
+    let stream = rustls::StreamOwned::new(tls, until("a report", || sink.accept().ok()).0);
+    assert_eq!(read_report(stream)["level"], "error");
 }
 
 /// A logger that forwards to Sentry only the records of the test's panicking thread.

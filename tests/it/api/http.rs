@@ -58,7 +58,7 @@ impl Connection {
         Self::from_stream(OwnedFd::from(TcpStream::connect(address).unwrap()).into())
     }
 
-    fn from_stream(stream: UnixStream) -> Self {
+    pub fn from_stream(stream: UnixStream) -> Self {
         stream.set_read_timeout(Some(IO_TIMEOUT)).unwrap();
         stream.set_write_timeout(Some(IO_TIMEOUT)).unwrap();
         Self { reader: BufReader::new(stream) }

@@ -7,4 +7,5 @@ mod openapi;
 mod request_validation;
 mod routes;
 mod streams;
+mod tls;
 mod workload_selection;

@@ -34,6 +34,8 @@ use bargee::domain::time::{BootInstant, Millis, Now};
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
 
+use super::certificates::Certificates;
+
 pub use statuses::{downloading, modified, restarting, stopped, transition, view};
 
 /// The fake backend's fixed time, on both the boot clock and the wall clock.
@@ -515,6 +517,19 @@ pub fn serve(fake: Arc<FakeBackend>) -> TestServer {
 /// Serves the API for the fake backend `fake`, with the route groups in `public` accessible over
 /// TCP without a token.
 pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServer {
+    start(fake, public, None)
+}
+
+/// Serves the API for the fake backend `fake`, with HTTPS on the TCP port.
+pub fn serve_tls(fake: Arc<FakeBackend>, certificates: &Certificates) -> TestServer {
+    start(fake, Vec::new(), Some(certificates.server_config()))
+}
+
+fn start(
+    fake: Arc<FakeBackend>,
+    public: Vec<&'static str>,
+    tls: Option<Arc<rustls::ServerConfig>>,
+) -> TestServer {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("bargee.sock");
     let (local, network) =
@@ -527,6 +542,7 @@ pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServ
     let setup = ServerOptions {
         local,
         network: Some(network),
+        tls,
         private_dir: private,
         access: access.clone(),
         debug: false,
