@@ -1,7 +1,6 @@
 //! The state that every client command works with: API client, output format and I/O.
 
 use std::io::Read;
-use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -29,8 +28,7 @@ pub(crate) struct Context<'a, 'io> {
 }
 
 impl<'a, 'io> Context<'a, 'io> {
-    pub(crate) fn new(socket: &Path, format: Format, io: &'a mut Io<'io>) -> Self {
-        let client = Client::new(socket);
+    pub(crate) fn new(client: Client, format: Format, io: &'a mut Io<'io>) -> Self {
         Self { client, format, io, recovering_since_ms: None, recovery_reported: false }
     }
 

@@ -1,10 +1,17 @@
 //! Options that every command accepts, and value parsers that several commands share.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
+use super::client::Client;
+use super::error::{CliError, Exit};
 use super::io::{Io, LoadedConfig};
 use super::output::Format;
 use crate::domain::time::Millis;
+use crate::limits::TOKEN_FILE_BYTES;
+use crate::os::http::remote::{Remote, RemoteUrl};
+use crate::os::tls::ClientOptions;
 
 const DEFAULT_SOCKET: &str = "/run/bargee/bargee.sock";
 
@@ -15,6 +22,15 @@ pub(crate) struct GlobalArgs {
     /// /run/bargee/bargee.sock]
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<String>,
+    /// Remote agent, or a comma-separated list to try in order [default: $BARGEE_HOST]
+    #[arg(long, global = true, value_name = "URL")]
+    host: Option<String>,
+    /// File with the API token for --host [default: the token in $BARGEE_TOKEN]
+    #[arg(long, global = true, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Additional CA certificates to trust for --host [default: $BARGEE_CA_FILE]
+    #[arg(long, global = true, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
     /// Config file [default: /etc/bargee/config.yaml]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
@@ -32,9 +48,47 @@ impl GlobalArgs {
         (io.load_config)(self.config.as_deref())
     }
 
+    /// Returns the client for the agent that the options and the environment select. A flag
+    /// overrides the environment, and `BARGEE_HOST` overrides `BARGEE_API_SOCKET`.
+    pub(crate) fn client(&self, io: &mut Io) -> Result<Client, CliError> {
+        let hosts = self.host.as_deref().or(io.env_var("BARGEE_HOST"));
+        let Some(hosts) = hosts.filter(|_| self.socket.is_none()) else {
+            let is_socket = self.socket.is_some();
+            let reason =
+                if is_socket { "cannot be used with '--socket'" } else { "requires '--host'" };
+            self.reject_remote_options(reason)?;
+            return Ok(Client::local(self.resolve_socket(io)));
+        };
+        let token = self.token_file.as_deref().map(read_token).transpose()?;
+        let token = token.as_deref().or(io.env_var("BARGEE_TOKEN"));
+        let ca_file = self.ca_file.clone().or(io.env_var("BARGEE_CA_FILE").map(PathBuf::from));
+        let tls = ClientOptions { ca_file, ..ClientOptions::default() };
+        let source = if self.host.is_some() { "--host" } else { "BARGEE_HOST" };
+        let remote = |text: &str| {
+            let url = RemoteUrl::parse(text.trim()).map_err(|rule| {
+                CliError::new(Exit::Usage, format!("each address in {source} {rule}"))
+            })?;
+            Remote::new(url, token, &tls).map_err(|error| CliError::failed(error.to_string()))
+        };
+        Ok(Client::remote(hosts.split(',').map(remote).collect::<Result<_, _>>()?))
+    }
+
+    /// Fails with a usage error that ends in `reason` if any option for a remote agent is given.
+    pub(crate) fn reject_remote_options(&self, reason: &str) -> Result<(), CliError> {
+        let options = [
+            ("--host", self.host.is_some()),
+            ("--token-file", self.token_file.is_some()),
+            ("--ca-file", self.ca_file.is_some()),
+        ];
+        match options.iter().find(|(_, is_given)| *is_given) {
+            Some((name, _)) => Err(CliError::new(Exit::Usage, format!("'{name}' {reason}"))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the path of the agent's socket. An invalid configuration is only a warning, so that
     /// the user can still reach a running agent while fixing it.
-    pub(crate) fn resolve_socket(&self, io: &mut Io) -> PathBuf {
+    fn resolve_socket(&self, io: &mut Io) -> PathBuf {
         if let Some(socket) = self.socket.as_deref().or(io.env_var("BARGEE_API_SOCKET")) {
             return socket.into();
         }
@@ -47,6 +101,19 @@ impl GlobalArgs {
             }
         }
     }
+}
+
+/// Returns the first token in a file that has the format of the agent's token files.
+fn read_token(path: &Path) -> Result<String, CliError> {
+    let failed = |cause: String| {
+        CliError::failed(format!("failed to read a token from {}: {cause}", path.display()))
+    };
+    let mut text = String::new();
+    File::open(path)
+        .and_then(|file| file.take(TOKEN_FILE_BYTES).read_to_string(&mut text))
+        .map_err(|error| failed(error.to_string()))?;
+    let token = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
+    token.map(str::to_owned).ok_or_else(|| failed("the file contains no token".to_owned()))
 }
 
 pub(crate) fn parse_duration(text: &str) -> Result<Millis, &'static str> {

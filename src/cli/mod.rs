@@ -58,6 +58,9 @@ pub fn run(args: Vec<OsString>, io: &mut Io) -> Outcome {
 }
 
 fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcome> {
+    if !matches!(command, Command::Client(_)) {
+        global.reject_remote_options("does not apply to this command")?;
+    }
     match command {
         Command::Agent(args) => return Ok(Outcome::Agent(Box::new(args.into_flags(global)))),
         Command::Config(command) => command.run(global, io)?,
@@ -68,10 +71,11 @@ fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcom
 }
 
 fn run_client_command(global: &GlobalArgs, command: ClientCommand, io: &mut Io) -> Result {
-    let socket = global.resolve_socket(io);
-    let result = command.run(&mut Context::new(&socket, global.format(), io));
+    let client = global.client(io)?;
+    let is_local = client.is_local();
+    let result = command.run(&mut Context::new(client, global.format(), io));
     result.map_err(|error| match (error.exit, &error.hint) {
-        (Exit::Unreachable, Some(hint)) => {
+        (Exit::Unreachable, Some(hint)) if is_local => {
             let hint = format!("{hint}; {}", troubleshooting_hint(global, io));
             error.with_hint(hint)
         }

@@ -1,13 +1,33 @@
 //! Maps API and connection errors to messages, hints and exit codes.
 
 use std::error::Error as _;
+use std::fmt;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::PathBuf;
 
 use crate::api::wire::{ErrorDetail, NameMatch, RecoveryProgress};
 use crate::cli::error::{CliError, Exit};
+use crate::os::http::remote::RemoteUrl;
 
 const START_HINT: &str = "start the agent with `systemctl start bargee` or `bargee agent`";
+const REMOTE_HINT: &str = "check that the agent is running with api.listen set, and that the URL \
+     uses https:// if the agent has api.certFile and http:// otherwise";
+
+/// Where the CLI reaches the agent.
+#[derive(Clone)]
+pub(super) enum Address {
+    Socket(PathBuf),
+    Remote(RemoteUrl),
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Socket(path) => write!(f, "{}", path.display()),
+            Self::Remote(url) => write!(f, "{url}"),
+        }
+    }
+}
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum ApiError {
@@ -24,18 +44,28 @@ impl ApiError {
         CliError::from(self).with_not_found_hint(hint)
     }
 
-    pub(super) fn invalid_response(socket: &Path, cause: &str) -> Self {
-        let error =
-            CliError::failed(format!("invalid response from {}: {cause}", socket.display()))
-                .with_hint("check that the socket belongs to a bargee agent of the same version");
-        Self::NoResponse(error)
+    pub(super) fn invalid_response(address: &Address, cause: &str) -> Self {
+        let kind = if matches!(address, Address::Socket(_)) { "socket" } else { "address" };
+        let hint = format!("check that the {kind} belongs to a bargee agent of the same version");
+        let error = CliError::failed(format!("invalid response from {address}: {cause}"));
+        Self::NoResponse(error.with_hint(hint))
     }
 
-    pub(super) fn connection(socket: &Path, error: &ureq::Error) -> Self {
-        let socket = socket.display();
-        let connect = format!("failed to connect to the agent at {socket}");
+    /// Returns the error for remote addresses that all failed to connect, each with its message.
+    pub(super) fn no_remote_reachable(failures: &[String]) -> Self {
+        Self::NoResponse(
+            CliError::new(Exit::Unreachable, failures.join("; ")).with_hint(REMOTE_HINT),
+        )
+    }
+
+    pub(super) fn connection(address: &Address, error: &ureq::Error) -> Self {
+        let connect = format!("failed to connect to the agent at {address}");
         let unreachable = |message: String| CliError::new(Exit::Unreachable, message);
         Self::NoResponse(match io_error_kind(error) {
+            _ if matches!(address, Address::Remote(_)) => {
+                unreachable(format!("no response from the agent at {address}: {error}"))
+                    .with_hint(REMOTE_HINT)
+            }
             Some(ErrorKind::NotFound) => unreachable(format!("{connect}: no such socket"))
                 .with_hint(format!("{START_HINT}, or pass --socket")),
             Some(ErrorKind::ConnectionRefused) => {
@@ -46,10 +76,10 @@ impl ApiError {
                     .with_hint("run as root, or as a member of the group that owns the socket")
             }
             Some(ErrorKind::TimedOut) => {
-                unreachable(format!("timed out waiting for the agent at {socket}"))
+                unreachable(format!("timed out waiting for the agent at {address}"))
                     .with_hint("the agent may be blocked on disk I/O")
             }
-            _ => unreachable(format!("lost the connection to the agent at {socket}: {error}"))
+            _ => unreachable(format!("lost the connection to the agent at {address}: {error}"))
                 .with_hint(format!("if it has exited, {START_HINT}")),
         })
     }
@@ -69,6 +99,7 @@ impl From<ApiError> for CliError {
         };
         let is_ambiguous = detail.read::<Vec<NameMatch>>().is_some();
         let hint = match status {
+            401 => Some("pass a valid token with --token-file or BARGEE_TOKEN"),
             404 => Some("run `bargee ps -a` to list all workloads"),
             409 if is_ambiguous => Some("use APPLICATION/NAME or the UID"),
             429 => Some("the agent is busy; try again in a moment"),
@@ -109,7 +140,8 @@ mod tests {
     #[test]
     fn permission_denied_has_its_own_exit_code() {
         let exit = |kind: ErrorKind| {
-            let error = ApiError::connection(Path::new("/s"), &ureq::Error::Io(kind.into()));
+            let error =
+                ApiError::connection(&Address::Socket("/s".into()), &ureq::Error::Io(kind.into()));
             CliError::from(error).exit
         };
         assert_eq!(exit(ErrorKind::PermissionDenied), Exit::PermissionDenied);

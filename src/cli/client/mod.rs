@@ -1,10 +1,12 @@
-//! HTTP client for the agent's Unix socket.
+//! HTTP client for the agent's API, on its Unix socket or at remote addresses.
 
 mod error;
 
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -13,11 +15,13 @@ use ureq::{Agent, AsSendBody, Body};
 
 pub(crate) use self::error::{ApiError, is_recovering, stream_error};
 
+use self::error::Address;
 use super::error::CliError;
 use crate::api::http::query::encode;
 use crate::api::wire::ErrorBody;
 use crate::limits;
-use crate::os::http::unix;
+use crate::os::http::remote::{Remote, RemoteError};
+use crate::os::http::unix::{self, Endpoint};
 use crate::os::http::upload::{self, UploadError, UploadTimeouts};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(limits::CLI_CONNECT_TIMEOUT_MS);
@@ -41,21 +45,51 @@ enum ResponseKind {
     Stream,
 }
 
-/// The CLI's HTTP client for the agent's Unix socket. Connects on the first request.
+/// One address at which the agent's API can be reached.
+#[derive(Clone)]
+struct Target {
+    address: Address,
+    endpoint: Arc<dyn Endpoint>,
+    agent: Agent,
+}
+
+impl Target {
+    fn new(address: Address, endpoint: Arc<dyn Endpoint>) -> Self {
+        Self { address, agent: unix::agent_for(Arc::clone(&endpoint), CONNECT_TIMEOUT), endpoint }
+    }
+}
+
+/// The CLI's HTTP client for the agent's API. Connects on the first request.
 #[derive(Clone)]
 pub(crate) struct Client {
-    agent: Agent,
-    socket: PathBuf,
+    /// The addresses to try, in order. Never empty.
+    targets: Vec<Target>,
+    /// The index of the last target that accepted a connection, which is tried first.
+    current: Arc<AtomicUsize>,
     timeout: Duration,
 }
 
 impl Client {
-    pub(crate) fn new(socket: &Path) -> Self {
-        Self {
-            agent: unix::agent(socket, CONNECT_TIMEOUT),
-            socket: socket.to_owned(),
-            timeout: Duration::from_millis(limits::CLI_RESPONSE_TIMEOUT_MS),
-        }
+    pub(crate) fn local(socket: PathBuf) -> Self {
+        Self::new(vec![Target::new(Address::Socket(socket.clone()), Arc::new(socket))])
+    }
+
+    /// Creates a client that uses the first of `remotes` that accepts a connection. There must be
+    /// at least one.
+    pub(crate) fn remote(remotes: Vec<Remote>) -> Self {
+        let target =
+            |remote: Remote| Target::new(Address::Remote(remote.url().clone()), Arc::new(remote));
+        Self::new(remotes.into_iter().map(target).collect())
+    }
+
+    fn new(targets: Vec<Target>) -> Self {
+        let timeout = Duration::from_millis(limits::CLI_RESPONSE_TIMEOUT_MS);
+        Self { targets, current: Arc::default(), timeout }
+    }
+
+    /// Returns true if the client talks to the agent on this device through its Unix socket.
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(self.address(), Address::Socket(_))
     }
 
     /// Sets the response timeout, for requests that wait for the container engine.
@@ -86,11 +120,17 @@ impl Client {
         let timeout = Duration::from_millis(limits::CLI_IMAGE_TIMEOUT_MS);
         let timeouts =
             UploadTimeouts { connect: CONNECT_TIMEOUT, chunk: timeout, response: timeout };
-        match upload::upload(&self.socket, path, source, timeouts) {
+        let result = self.with_failover(|target| {
+            match upload::upload(&*target.endpoint, path, source, timeouts) {
+                Ok(response) => Ok(Ok(response)),
+                Err(UploadError::Source(error)) => Ok(Err(error)),
+                Err(UploadError::Request(error)) => Err(error),
+            }
+        });
+        match result? {
             Ok((200, body)) => self.parse(&body),
             Ok((status, body)) => Err(self.rejection(status, &body)),
-            Err(UploadError::Source(error)) => Err(ApiError::NoResponse(source_error(&error))),
-            Err(UploadError::Request(error)) => Err(self.connection_error(&error)),
+            Err(error) => Err(ApiError::NoResponse(source_error(&error))),
         }
     }
 
@@ -101,8 +141,8 @@ impl Client {
         path: &str,
         json: &[u8],
     ) -> Result<(Vec<u8>, UnixStream), ApiError> {
-        let response = unix::upgrade(&self.socket, path, json, self.timeout)
-            .map_err(|error| self.connection_error(&error))?;
+        let response = self
+            .with_failover(|target| unix::upgrade(&*target.endpoint, path, json, self.timeout))?;
         if response.status != unix::SWITCHING_PROTOCOLS {
             return Err(self.rejection(response.status, &response.initial_bytes));
         }
@@ -114,16 +154,21 @@ impl Client {
 
     fn send(&self, request: Request, kind: ResponseKind) -> Result<Response<Body>, ApiError> {
         let (Request::Get(path) | Request::Delete(path) | Request::Post(path, _)) = request;
-        let builder = http::Request::builder().uri(format!("http://local{path}"));
-        let result = match request {
-            Request::Get(_) => self.execute(builder.method(Method::GET), (), kind),
-            Request::Delete(_) => self.execute(builder.method(Method::DELETE), (), kind),
-            Request::Post(_, json) => {
-                let builder = builder.header("content-type", "application/json");
-                self.execute(builder.method(Method::POST), json, kind)
+        let mut response = self.with_failover(|Target { endpoint, agent, .. }| {
+            let mut builder = http::Request::builder().uri(format!("http://local{path}"));
+            for (name, value) in endpoint.headers().lines().filter_map(|line| line.split_once(": "))
+            {
+                builder = builder.header(name, value);
             }
-        };
-        let mut response = result.map_err(|error| self.connection_error(&error))?;
+            match request {
+                Request::Get(_) => self.execute(agent, builder.method(Method::GET), (), kind),
+                Request::Delete(_) => self.execute(agent, builder.method(Method::DELETE), (), kind),
+                Request::Post(_, json) => {
+                    let builder = builder.header("content-type", "application/json");
+                    self.execute(agent, builder.method(Method::POST), json, kind)
+                }
+            }
+        })?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -131,8 +176,35 @@ impl Client {
         Err(self.rejection(response.status().as_u16(), &body))
     }
 
+    /// Calls `send` for each target until one accepts the connection. A request that may have
+    /// reached an agent is never sent again, because it may have taken effect.
+    fn with_failover<T>(
+        &self,
+        mut send: impl FnMut(&Target) -> Result<T, ureq::Error>,
+    ) -> Result<T, ApiError> {
+        let first = self.current.load(Ordering::Relaxed);
+        let mut failures = Vec::new();
+        for index in (first..self.targets.len()).chain(0..first) {
+            match send(&self.targets[index]) {
+                Err(ureq::Error::Other(error)) if error.is::<RemoteError>() => {
+                    failures.push(error.to_string());
+                }
+                result => {
+                    self.current.store(index, Ordering::Relaxed);
+                    return result.map_err(|error| self.connection_error(&error));
+                }
+            }
+        }
+        Err(ApiError::no_remote_reachable(&failures))
+    }
+
+    fn address(&self) -> &Address {
+        &self.targets[self.current.load(Ordering::Relaxed)].address
+    }
+
     fn execute(
         &self,
+        agent: &Agent,
         builder: http::request::Builder,
         body: impl AsSendBody,
         kind: ResponseKind,
@@ -140,31 +212,31 @@ impl Client {
         let timeout = Some(self.timeout);
         let request = match kind {
             ResponseKind::Complete => {
-                self.agent.configure_request(builder.body(body)?).timeout_global(timeout)
+                agent.configure_request(builder.body(body)?).timeout_global(timeout)
             }
             ResponseKind::Stream => {
                 // With `Connection: close`, a truncated streaming response is distinguishable from
                 // a complete one.
                 let request = builder.header("connection", "close").body(body)?;
-                self.agent.configure_request(request).timeout_recv_response(timeout)
+                agent.configure_request(request).timeout_recv_response(timeout)
             }
         };
-        self.agent.run(request.build())
+        agent.run(request.build())
     }
 
     fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, ApiError> {
         serde_json::from_slice(json)
-            .map_err(|error| ApiError::invalid_response(&self.socket, &error.to_string()))
+            .map_err(|error| ApiError::invalid_response(self.address(), &error.to_string()))
     }
 
     fn rejection(&self, status: u16, body: &[u8]) -> ApiError {
         match serde_json::from_slice::<ErrorBody>(body) {
             Ok(body) => ApiError::Rejected(status, body.error),
-            Err(_) => ApiError::invalid_response(&self.socket, &format!("HTTP status {status}")),
+            Err(_) => ApiError::invalid_response(self.address(), &format!("HTTP status {status}")),
         }
     }
 
     fn connection_error(&self, error: &ureq::Error) -> ApiError {
-        ApiError::connection(&self.socket, error)
+        ApiError::connection(self.address(), error)
     }
 }

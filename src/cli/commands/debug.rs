@@ -64,10 +64,14 @@ impl Command {
         }
         let symbols = match &self.source().symbols {
             Some(binary) => Symbols::read(binary)?,
-            None => Symbols::read(&env::current_exe()?).unwrap_or_else(|_| {
-                cx.io.warn("no symbols available; see `bargee debug --help`");
-                Symbols::default()
-            }),
+            None => {
+                // A remote agent may run another build, whose addresses differ from this binary's.
+                let binary = cx.client.is_local().then(env::current_exe).transpose()?;
+                binary.and_then(|binary| Symbols::read(&binary).ok()).unwrap_or_else(|| {
+                    cx.io.warn("no symbols available; see `bargee debug --help`");
+                    Symbols::default()
+                })
+            }
         };
         match self {
             Self::Threads(_) => print_threads(cx, &stacks, &symbols),

@@ -20,4 +20,5 @@ mod service_manager;
 mod slow_stops;
 mod store_corruption;
 mod telemetry;
+mod tls;
 mod tokens_and_reload;

@@ -12,6 +12,7 @@ mod logs;
 mod ps;
 mod quiesce;
 mod recovery;
+mod remote;
 mod run;
 mod set;
 mod status;

@@ -120,6 +120,10 @@ fn invalid_command_lines_exit_with_code_2() {
         ("debug profile --symbols f -o json", "cannot be used with"),
         ("config check -o json", "does not support '--output'"),
         ("completion", "<SHELL>"),
+        ("agent --host a:1", "'--host' does not apply to this command"),
+        ("--host a:1 ps --socket /s", "'--host' cannot be used with '--socket'"),
+        ("ps --host a:1,b", "each address in --host must be http://"),
+        ("ps --ca-file f", "'--ca-file' requires '--host'"),
         ("agent now", "unexpected argument 'now'"),
     ];
     for (command, message) in cases {
