@@ -156,6 +156,7 @@ impl Identity {
     }
 }
 
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but is small and portable")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
