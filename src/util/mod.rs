@@ -4,4 +4,5 @@ pub(crate) mod duration;
 pub mod rfc3339;
 pub(crate) mod signal;
 pub(crate) mod size;
+pub mod store_url;
 pub(crate) mod text;
