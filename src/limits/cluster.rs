@@ -12,3 +12,5 @@ pub const CLUSTER_TRANSACTION_BYTES: usize = 1 << 20;
 pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
 /// Maximum number of instance reports that a coordinator keeps for one node.
 pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
+/// Maximum number of batches of changes that wait in a watch's channel.
+pub const CLUSTER_WATCH_QUEUE: usize = 256;

@@ -1,10 +1,32 @@
-//! The interface to the cluster store, which etcd and Redis implement.
+//! The interface to the cluster store, and its implementations for etcd and Redis.
 
-use crossbeam_channel::Receiver;
+mod etcd;
+mod options;
+mod redis;
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded, select};
+
+pub use self::options::{ConnectError, Credentials, StoreOptions};
+use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::transaction::{Entry, Transaction, Value};
 use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
+use crate::util::store_url::check_prefix;
+pub use crate::util::store_url::{StoreKind, StoreUrl};
+use crate::{limits, os};
+
+/// Creates the client of a cluster store. The client opens connections when calls need them, so
+/// this fails only for invalid options.
+pub fn connect(options: &StoreOptions) -> Result<Arc<dyn ClusterStore>, ConnectError> {
+    check_prefix(&options.prefix).map_err(ConnectError::Prefix)?;
+    Ok(match options.url.kind() {
+        StoreKind::Etcd => Arc::new(etcd::EtcdStore::new(options)?),
+        StoreKind::Redis => Arc::new(redis::RedisStore::new(options)?),
+    })
+}
 
 /// A key-value store with conditional transactions, leases and watches. Keys are relative to the
 /// configured prefix. Every call blocks, for a bounded time.
@@ -20,7 +42,8 @@ pub trait ClusterStore: Send + Sync {
     fn commit(&self, transaction: &Transaction) -> StoreResult<bool>;
 
     /// Sets the key of `expected` to `value` until `ttl` has passed without a keep-alive. Returns
-    /// `None`, and writes nothing, if the store does not hold `expected`.
+    /// `None`, and writes nothing, if the store does not hold `expected`. A node's assignments
+    /// cannot be leased.
     fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>>;
 
     /// Restarts the TTL of a lease in one request. Returns false if it has expired. If its key was
@@ -50,15 +73,93 @@ pub struct Lease {
     pub id: i64,
 }
 
+impl Lease {
+    /// Returns the transaction that writes the leased key if the store holds `expected`.
+    pub(crate) fn transaction(&self, expected: &Entry) -> StoreResult<Transaction> {
+        if self.key.starts_with("assign/") {
+            return Err(ClusterStoreError::Rejected(format!("{} cannot be leased", self.key)));
+        }
+        let write = Entry { key: self.key.clone(), value: Some(self.value.clone()) };
+        Ok(Transaction { expected: vec![expected.clone()], writes: vec![write] })
+    }
+}
+
 /// The entries under a prefix and their later changes. Dropping it ends the watch.
 pub struct Watch {
     /// The entries when the watch began, sorted by key.
     pub initial: Vec<Entry>,
-    /// Batches of changes, in order. A batch never splits a transaction. The channel disconnects
-    /// when changes may have been missed, and the caller must then watch again.
+    /// Batches of changes, in order. A batch never splits a transaction, but it may merge several
+    /// and leave out values that were overwritten. A node's reports may overtake other changes.
+    /// The channel disconnects when changes may have been missed, and the caller must then watch
+    /// again.
     pub changes: Receiver<Vec<Entry>>,
     /// Stops the watch's thread and closes its connection when it is dropped.
     pub guard: Box<dyn Send>,
+}
+
+impl Watch {
+    /// Starts a thread that sends the batches that `next` returns, until `next` fails. `interrupt`
+    /// must make a blocked `next` fail.
+    fn spawn(
+        initial: Vec<Entry>,
+        mut next: impl FnMut() -> StoreResult<Vec<Entry>> + Send + 'static,
+        interrupt: impl Fn() + Send + 'static,
+    ) -> StoreResult<Self> {
+        let (sender, changes) = bounded(limits::CLUSTER_WATCH_QUEUE);
+        let (stop, stopped) = bounded::<()>(0);
+        let run = move || {
+            loop {
+                match next() {
+                    Ok(batch) if batch.is_empty() => {}
+                    Ok(batch) => select! {
+                        send(sender, batch) -> sent => if sent.is_err() { return },
+                        recv(stopped) -> _ => return,
+                    },
+                    Err(_) if stopped.try_recv() == Err(TryRecvError::Disconnected) => return,
+                    Err(error) => return log::info!("watch of the cluster store ended: {error}"),
+                }
+            }
+        };
+        os::thread::spawn("cluster-watch", run).map_err(|error| {
+            ClusterStoreError::Unreachable(format!("failed to start a watch thread: {error}"))
+        })?;
+        let guard = Box::new(WatchGuard { stop: Some(stop), interrupt: Box::new(interrupt) });
+        Ok(Self { initial, changes, guard })
+    }
+}
+
+/// Ends a watch's thread, whether the thread is waiting for the store or for room in its channel.
+struct WatchGuard {
+    stop: Option<Sender<()>>,
+    interrupt: Box<dyn Fn() + Send>,
+}
+
+impl Drop for WatchGuard {
+    fn drop(&mut self) {
+        drop(self.stop.take());
+        (self.interrupt)();
+    }
+}
+
+/// Rejects a transaction that at least one kind of store cannot apply.
+pub(crate) fn check_transaction(transaction: &Transaction) -> StoreResult<()> {
+    let keys: BTreeSet<&str> = transaction.writes.iter().map(|entry| entry.key.as_str()).collect();
+    let cause = if !transaction.fits() {
+        "the transaction is too large"
+    } else if keys.len() < transaction.writes.len() {
+        "the transaction writes a key twice"
+    } else {
+        return Ok(());
+    };
+    Err(ClusterStoreError::Rejected(cause.to_owned()))
+}
+
+/// Rejects a prefix that at least one kind of store cannot watch.
+pub(crate) fn check_watch(prefix: &str) -> StoreResult<()> {
+    if prefix.is_empty() || matches!(Key::parse(&format!("{prefix}head")), Some(Key::Head(_))) {
+        return Ok(());
+    }
+    Err(ClusterStoreError::Rejected(format!("{prefix} cannot be watched")))
 }
 
 /// The result of a call to the cluster store.

@@ -1,0 +1,232 @@
+//! A RESP3 connection to Redis. The `redis` crate encodes the commands and parses the replies. Its
+//! own connection type is not used, because another thread cannot interrupt a blocked read on it.
+
+use std::fmt::Display;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::sync::Arc;
+use std::time::Duration;
+
+use redis::{Cmd, FromRedisValue, Parser, RedisResult, ToRedisArgs, Value as Reply, cmd};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+
+use crate::cluster::store::{
+    ClusterStoreError, ConnectError, Credentials, StoreOptions, StoreResult,
+};
+use crate::limits::CLUSTER_STORE_TIMEOUT_MS;
+use crate::os::tls;
+
+const TIMEOUT: Duration = Duration::from_millis(CLUSTER_STORE_TIMEOUT_MS);
+const LIBRARY: &str = include_str!("functions.lua");
+/// The start of the name of each function in [`LIBRARY`].
+const FUNCTION_PREFIX: &str = "bargee_v1_";
+
+/// The settings for opening a [`Connection`].
+pub struct Server {
+    /// The start of the name of each Redis key of the cluster. It includes the database, because an
+    /// ACL applies to all databases.
+    pub namespace: String,
+    address: String,
+    database: u32,
+    credentials: Option<Credentials>,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Server {
+    pub fn new(options: &StoreOptions) -> Result<Self, ConnectError> {
+        let StoreOptions { url, prefix, .. } = options;
+        Ok(Self {
+            namespace: format!("{prefix}@{}", url.database()),
+            address: url.endpoints()[0].clone(),
+            database: url.database(),
+            credentials: options.credentials.clone(),
+            tls: url.uses_tls().then(|| tls::client_config(&options.tls)).transpose()?,
+        })
+    }
+
+    /// Connects, authenticates and selects the database.
+    pub fn connect(&self) -> StoreResult<Connection> {
+        let mut connection = self.open().map_err(|error| {
+            unreachable(format!("failed to connect to {}: {error}", self.address))
+        })?;
+        let mut hello = cmd("HELLO");
+        hello.arg(3);
+        if let Some(Credentials { user, password }) = &self.credentials {
+            hello.arg("AUTH").arg(user).arg(password);
+        }
+        connection.query::<()>(&hello)?;
+        if self.database != 0 {
+            connection.query::<()>(cmd("SELECT").arg(self.database))?;
+        }
+        match connection.query::<String>(cmd("INFO").arg("memory")) {
+            Ok(info) if !info.contains("maxmemory_policy:noeviction") => {
+                let cause = "Redis may evict keys; set its maxmemory-policy to noeviction";
+                Err(ClusterStoreError::Rejected(cause.to_owned()))
+            }
+            // A node's user may not run INFO.
+            Ok(_) | Err(ClusterStoreError::Denied(_)) => Ok(connection),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn open(&self) -> io::Result<Connection> {
+        let mut connected = Err(io::Error::other("the host has no address"));
+        for address in self.address.to_socket_addrs()? {
+            connected = connected.or_else(|_| TcpStream::connect_timeout(&address, TIMEOUT));
+        }
+        let socket = connected?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
+        let stream: Box<dyn Stream> = match &self.tls {
+            None => Box::new(socket.try_clone()?),
+            Some(config) => {
+                let host = self.address.rsplit_once(':').unwrap_or_default().0;
+                let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+                let session =
+                    ClientConnection::new(config.clone(), name.map_err(io::Error::other)?);
+                Box::new(StreamOwned::new(session.map_err(io::Error::other)?, socket.try_clone()?))
+            }
+        };
+        let (socket, namespace) = (Arc::new(socket), self.namespace.clone());
+        Ok(Connection { namespace, socket, stream, parser: Parser::new(), pushes: Vec::new() })
+    }
+}
+
+trait Stream: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Stream for T {}
+
+/// Repeats a read that a signal interrupted, which the kernel does not do if it has a timeout.
+struct Uninterrupted<'a>(&'a mut dyn Stream);
+
+impl Read for Uninterrupted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.0.read(buffer) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                result => return result,
+            }
+        }
+    }
+}
+
+/// A connection to Redis. It must not be used again after [`ClusterStoreError::Unreachable`].
+pub struct Connection {
+    /// See [`Server::namespace`].
+    pub namespace: String,
+    socket: Arc<TcpStream>,
+    stream: Box<dyn Stream>,
+    parser: Parser,
+    /// The push messages that arrived during queries.
+    pushes: Vec<Vec<Reply>>,
+}
+
+impl Connection {
+    /// Sends a command and returns its reply.
+    pub fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> StoreResult<T> {
+        self.query_within(command, Some(TIMEOUT))
+    }
+
+    /// Sends a blocking command and waits for its reply without a timeout.
+    pub fn block_on(&mut self, command: &Cmd) -> StoreResult<()> {
+        self.query_within(command, None)
+    }
+
+    /// Calls a function of the library, and first loads the library if Redis does not have it.
+    pub fn call<T: FromRedisValue>(
+        &mut self,
+        function: &str,
+        args: impl ToRedisArgs,
+    ) -> StoreResult<T> {
+        let mut command = cmd("FCALL");
+        command.arg(format!("{FUNCTION_PREFIX}{function}")).arg(0).arg(&self.namespace).arg(args);
+        match self.query(&command) {
+            Err(ClusterStoreError::Rejected(cause)) if cause.contains("Function not found") => {}
+            result => return result,
+        }
+        match self.query::<()>(cmd("FUNCTION").arg("LOAD").arg("REPLACE").arg(LIBRARY)) {
+            Err(ClusterStoreError::Denied(_)) => Err(ClusterStoreError::Rejected(
+                "no coordinator has loaded bargee's functions into Redis yet".to_owned(),
+            )),
+            loaded => loaded.and_then(|()| self.query(&command)),
+        }
+    }
+
+    /// Returns the push messages that have arrived. If there are none, waits at most `timeout`.
+    pub fn take_pushes(&mut self, timeout: Option<Duration>) -> StoreResult<Vec<Vec<Reply>>> {
+        if self.pushes.is_empty() {
+            match self.receive(timeout) {
+                Ok(Reply::Push { data, .. }) => self.pushes.push(data),
+                Ok(_) => return Err(unreachable("Redis sent a reply without a request")),
+                Err(error) if error.is_timeout() => {}
+                Err(error) => return Err(unreachable(error)),
+            }
+        }
+        Ok(std::mem::take(&mut self.pushes))
+    }
+
+    /// Returns a function that makes current and later reads fail, from any thread.
+    pub fn interrupter(&self) -> impl Fn() + Send + use<> {
+        let socket = Arc::downgrade(&self.socket);
+        move || {
+            if let Some(socket) = socket.upgrade() {
+                // Shutting down fails only if the connection is already closed.
+                let _ = socket.shutdown(Shutdown::Both);
+            }
+        }
+    }
+
+    /// Returns false if Redis has closed this idle connection.
+    pub fn is_open(&self) -> bool {
+        let peeked = self.socket.set_nonblocking(true).and_then(|()| self.socket.peek(&mut [0]));
+        peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+            && self.socket.set_nonblocking(false).is_ok()
+    }
+
+    fn query_within<T: FromRedisValue>(
+        &mut self,
+        command: &Cmd,
+        timeout: Option<Duration>,
+    ) -> StoreResult<T> {
+        let sent = self.stream.write_all(&command.get_packed_command());
+        sent.and_then(|()| self.stream.flush()).map_err(unreachable)?;
+        loop {
+            match self.receive(timeout) {
+                Ok(Reply::Push { data, .. }) => self.pushes.push(data),
+                Ok(Reply::ServerError(error)) => return Err(classify(&error)),
+                Ok(reply) => return decode(reply),
+                Err(error) if error.is_timeout() => {
+                    return Err(unreachable("Redis did not reply in time"));
+                }
+                Err(error) => return Err(unreachable(error)),
+            }
+        }
+    }
+
+    fn receive(&mut self, timeout: Option<Duration>) -> RedisResult<Reply> {
+        self.socket.set_read_timeout(timeout)?;
+        self.parser.parse_value(Uninterrupted(&mut *self.stream))
+    }
+}
+
+/// Converts a reply or a part of one.
+pub fn decode<T: FromRedisValue>(reply: Reply) -> StoreResult<T> {
+    T::from_redis_value(reply).map_err(|error| {
+        unreachable(format!("failed to decode a reply: {:.200}", error.to_string()))
+    })
+}
+
+fn classify(error: &redis::ServerError) -> ClusterStoreError {
+    let cause = format!("{} {}", error.code(), error.details().unwrap_or_default());
+    match error.code() {
+        "NOAUTH" | "WRONGPASS" | "NOPERM" => ClusterStoreError::Denied(cause),
+        "LOADING" | "BUSY" | "MASTERDOWN" | "READONLY" => ClusterStoreError::Unreachable(cause),
+        _ => ClusterStoreError::Rejected(cause),
+    }
+}
+
+fn unreachable(cause: impl Display) -> ClusterStoreError {
+    ClusterStoreError::Unreachable(tls::explain(&cause))
+}
