@@ -2,6 +2,7 @@
 //!
 //! Compiled only with the `testkit` feature, which the crate's dev-dependency on itself enables.
 
+pub mod cluster;
 mod engine;
 pub mod timing;
 
