@@ -6,6 +6,7 @@ mod agent;
 mod api;
 mod architecture;
 mod cli;
+mod cluster;
 mod conformance;
 mod crash;
 mod e2e;

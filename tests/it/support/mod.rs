@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 pub mod agent;
 pub mod certificates;
+pub mod cluster_store;
 pub mod converged;
 pub mod cri;
 pub mod device;

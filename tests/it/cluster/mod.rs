@@ -1,0 +1,3 @@
+//! Tests of cluster mode.
+
+mod store;
