@@ -131,7 +131,7 @@ fn every_key_is_read_from_the_file() {
     let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
     assert_eq!(
         lines.join(" "),
-        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22"
+        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22"
     );
 }
 
