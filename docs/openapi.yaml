@@ -1231,8 +1231,11 @@ components:
           description: The latest generation whose container has started.
         state:
           type: string
-          enum: [Pending, Running, Stopping, Stopped, Succeeded, Failed]
-          description: The workload's state; see docs/states.md.
+          enum: [Pending, Running, Stopping, Stopped, Succeeded, Failed, AgentDisconnected,
+            NotScheduled, Unassigned]
+          description: >-
+            The workload's state; see docs/states.md. The last three occur only in a cluster, and
+            their `substate` is `Unknown`.
         substate:
           type: string
           enum: [Initial, WaitingToStart, Starting, StartingFailed, Ok, Stopping, WaitingToStop,
@@ -1247,7 +1250,8 @@ components:
             StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
             Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
             ContainerLost, Paused, ContainerStatusUnknown, Terminating, Stopped, RemovalFailed,
-            EngineError]
+            EngineError, AgentDisconnected, NotScheduled, Unassigned, WaitingForNode,
+            RejectedByNode]
           description: |
             Why the workload is in its state.
 
@@ -1285,6 +1289,11 @@ components:
             - `Stopped`: The workload was stopped on request.
             - `RemovalFailed`: The engine failed to remove the container. The removal is retried.
             - `EngineError`: An engine call that the workload needs keeps failing. It is retried.
+            - `AgentDisconnected`: The instance's node is down. The container may still be running.
+            - `NotScheduled`: The cluster workload has no placement, or no node fits it.
+            - `Unassigned`: The node runs the instance, but the cluster has no record of it.
+            - `WaitingForNode`: The instance's node has not applied the latest change yet.
+            - `RejectedByNode`: The instance's node rejected the latest generation.
         stateInfo:
           type: string
           description: >-
@@ -1357,6 +1366,7 @@ components:
           type: object
           additionalProperties: {type: string}
           description: The labels from the manifest.
+        cluster: {$ref: "#/components/schemas/ClusterInstance"}
         manifest:
           type: object
           description: The applied manifest, with defaults filled in. Omitted for read-only tokens.
@@ -1530,17 +1540,21 @@ components:
           type: array
           items: {$ref: "#/components/schemas/AppliedRegistry"}
           description: The result for each registry.
+        nodes:
+          type: array
+          items: {$ref: "#/components/schemas/AppliedRegistry"}
+          description: The result for each node of a cluster.
         warnings:
           type: array
           items: {type: string}
           description: Warnings about settings that were accepted but may be unintended.
     AppliedRegistry:
-      description: The change to one registry.
+      description: The change to one registry or node.
       type: object
       additionalProperties: false
       required: [name, change]
       properties:
-        name: {type: string, description: "Registry name."}
+        name: {type: string, description: "Name of the registry or node."}
         change:
           type: string
           description: The kind of change.
@@ -1636,6 +1650,7 @@ components:
         containerId:
           type: string
           description: ID of the container that the transition concerns.
+        node: {type: string, description: "The instance's node. Only in a cluster's events."}
     Status:
       description: The status of the agent.
       type: object
@@ -1676,6 +1691,7 @@ components:
           items: {$ref: "#/components/schemas/Registry"}
           description: The configured registries.
         manifests: {$ref: "#/components/schemas/ManifestsDirectory"}
+        cluster: {$ref: "#/components/schemas/ClusterMembership"}
         conditions:
           type: array
           items: {$ref: "#/components/schemas/Condition"}
@@ -1866,6 +1882,7 @@ components:
       properties:
         uid: {type: string, description: "The workload's UID."}
         key: {type: string, description: "The workload's `application/name`."}
+        node: {type: string, description: "The node of one instance of a cluster workload."}
     ThreadSamples:
       description: A thread dump or CPU profile of the agent.
       type: object
@@ -2089,3 +2106,244 @@ components:
           type: array
           items: {type: string}
           description: Workloads as `application/name`, and other containers as `container NAME`.
+    ClusterMembership:
+      description: An agent's roles in its cluster, and its connection to the cluster store.
+      type: object
+      additionalProperties: false
+      required: [roles, store, identifier, connected]
+      properties:
+        roles:
+          type: array
+          items: {type: string, enum: [node, coordinator]}
+          description: >-
+            The agent's roles. An agent without the `node` role has no engine and no workloads.
+        store: {type: string, description: "The URL of the cluster store, without credentials."}
+        identifier:
+          type: string
+          description: The SHA-256 of the store settings, which cluster containers carry as a label.
+        connected:
+          type: boolean
+          description: Whether each of the agent's roles is connected to the cluster store.
+        error: {type: string, description: "Why the agent is not connected to the cluster store."}
+        leader:
+          type: boolean
+          description: Whether the agent is the coordinator that currently leads the cluster.
+    ClusterInfo:
+      description: The state of a cluster, as one coordinator sees it.
+      type: object
+      additionalProperties: false
+      required: [id, identifier, store, coordinators, revision, nodes, nodesUp, workloads, inFlight,
+        journalEntries]
+      properties:
+        id:
+          type: string
+          description: The cluster's random ID, which changes if the cluster store is wiped.
+        identifier:
+          type: string
+          description: The SHA-256 of the store settings, which cluster containers carry as a label.
+        store: {type: string, description: "The URL of the cluster store, without credentials."}
+        leader:
+          type: string
+          description: The address of the leader. Omitted while there is none.
+        coordinators:
+          type: array
+          items: {type: string}
+          description: The addresses of the registered coordinators.
+        revision:
+          type: integer
+          description: Number of committed changes to the cluster's desired state.
+        nodes: {type: integer, description: "Number of nodes."}
+        nodesUp: {type: integer, description: "Number of nodes that are up."}
+        workloads:
+          type: integer
+          description: Number of workloads. A workload with several instances counts once.
+        inFlight:
+          type: integer
+          description: Number of objects that large applies are currently writing.
+        journalEntries:
+          type: integer
+          description: Number of entries in the journals of all coordinators.
+        conditions:
+          type: array
+          items: {$ref: "#/components/schemas/ClusterCondition"}
+          description: Problems of the cluster and of its nodes that need the operator's attention.
+    ClusterCondition:
+      description: A problem of a cluster or of one of its nodes.
+      type: object
+      additionalProperties: false
+      required: [type, message]
+      properties:
+        type:
+          type: string
+          description: Machine-readable name of the condition, such as `DiskPressure`.
+        message: {type: string, description: "Human-readable description of the condition."}
+        node:
+          type: string
+          description: The node that has the condition. Omitted if it concerns the whole cluster.
+    ClusterInstance:
+      description: >-
+        The fields that an instance of a cluster workload has in addition to those of a local
+        workload.
+      type: object
+      additionalProperties: false
+      properties:
+        id:
+          type: string
+          description: The instance's unique ID. Omitted if the workload is not assigned to a node.
+        placement:
+          type: string
+          description: >-
+            The workload's placement, such as `node gateway-7` or `selector site=oslo`. Omitted if
+            the workload has none.
+        pending:
+          type: boolean
+          description: >-
+            True until the node has reported that it applied the latest generation and the latest
+            start, stop, restart, rebuild or removal. Until then the state describes the time before
+            them.
+        nodeOffline:
+          type: boolean
+          description: True if the instance's node has no heartbeat, so it cannot apply a change.
+        rejection:
+          type: string
+          description: Why the node rejected the workload's latest generation.
+    ClusterAccepted:
+      description: >-
+        The response when an action on a cluster workload has been stored. The nodes carry it out
+        later.
+      type: object
+      additionalProperties: false
+      required: [key, uid, revision]
+      properties:
+        key: {type: string, description: "The workload's `application/name`."}
+        uid:
+          type: string
+          description: The workload's UID in the cluster, as the list of workloads shows it.
+        revision:
+          type: integer
+          description: >-
+            The revision of the cluster's desired state that includes the action. Every later read
+            from the same coordinator reflects at least this revision.
+    ClusterNode:
+      description: >-
+        A node of a cluster. The node itself reports its version, engine, capacity and conditions.
+      type: object
+      additionalProperties: false
+      required: [name, state, resources, instances]
+      properties:
+        name: {type: string, description: "The node's name."}
+        state:
+          type: string
+          enum: [Up, Down, NeverConnected]
+          description: Whether the node is up.
+        bypass:
+          type: boolean
+          description: >-
+            Whether the node is cordoned: it gets no new instances and keeps those it has.
+        test: {type: boolean, description: "Whether the node counts as up without a heartbeat."}
+        pool: {type: string, description: "The pool that the node is in."}
+        labels:
+          type: object
+          additionalProperties: {type: string}
+          description: The labels that selectors match.
+        version: {type: string, description: "The version of bargee on the node."}
+        architecture: {type: string, description: "The node's CPU architecture, such as `arm64`."}
+        engine: {type: string, description: "The node's container engine, such as `docker`."}
+        address:
+          type: string
+          description: >-
+            The node's advertised API address. Without one, `logs` and `exec` cannot reach the node.
+        resources: {$ref: "#/components/schemas/ClusterResources"}
+        instances:
+          type: integer
+          description: >-
+            Number of instances that are assigned to the node or are being removed from it.
+        conditions:
+          type: array
+          items: {$ref: "#/components/schemas/ClusterCondition"}
+          description: The node's active conditions.
+    ClusterResources:
+      description: The capacity of a node or pool, and how much of it is taken.
+      type: object
+      additionalProperties: false
+      required: [cpus, memory, allocatedCpus, allocatedMemory, otherCpus, otherMemory]
+      properties:
+        cpus: {type: integer, description: "Number of CPUs."}
+        memory: {type: integer, description: "Total memory that workloads may reserve, in bytes."}
+        allocatedCpus:
+          type: number
+          description: Number of CPUs that cluster workloads reserve exclusively.
+        allocatedMemory:
+          type: integer
+          description: Memory that cluster workloads reserve, in bytes.
+        otherCpus:
+          type: number
+          description: Number of CPUs that workloads from other sources reserve exclusively.
+        otherMemory:
+          type: integer
+          description: Memory that workloads from other sources reserve, in bytes.
+    NodePatch:
+      description: A change to a node's settings. A setting that is omitted keeps its value.
+      type: object
+      additionalProperties: false
+      properties:
+        labels:
+          type: object
+          additionalProperties: {type: string, nullable: true}
+          description: The labels to set. A `null` value removes the label.
+        pool:
+          type: string
+          description: The node's new pool. An empty string takes the node out of its pool.
+        test: {type: boolean, description: "Whether the node counts as up without a heartbeat."}
+    Pool:
+      description: The nodes that have the same `pool` setting.
+      type: object
+      additionalProperties: false
+      required: [name, nodes, nodesUp, resources]
+      properties:
+        name: {type: string, description: "The pool's name."}
+        nodes: {type: integer, description: "Number of nodes in the pool."}
+        nodesUp: {type: integer, description: "Number of the pool's nodes that are up."}
+        resources: {$ref: "#/components/schemas/ClusterResources"}
+    ResourceCheck:
+      description: >-
+        The result of comparing a node's allocation with its assignments and with its containers.
+      type: object
+      additionalProperties: false
+      required: [node, resources, differences, fixed]
+      properties:
+        node: {type: string, description: "The node's name."}
+        resources: {$ref: "#/components/schemas/ClusterResources"}
+        differences:
+          type: array
+          items: {type: string}
+          description: >-
+            One message for each difference between the node's allocation, assignments and reports.
+        engineCheck: {$ref: "#/components/schemas/NodeResources"}
+        engineCheckError:
+          type: string
+          description: >-
+            Why the node's own check is missing, for example because the node has no API address.
+        fixed:
+          type: boolean
+          description: Whether the leader was asked to derive the node's allocation again.
+    NodeCredentials:
+      description: >-
+        A newly created user of the cluster store. The API returns its password only once.
+      type: object
+      additionalProperties: false
+      required: [username, password]
+      properties:
+        username:
+          type: string
+          description: The name of the user, who can access only the keys of one node.
+        password: {type: string, description: "The user's password."}
+    ClusterExport:
+      description: The desired state of a cluster, in a form that can be deployed again.
+      type: object
+      additionalProperties: false
+      required: [text]
+      properties:
+        text:
+          type: string
+          description: The manifests of all workloads, registries and nodes, as YAML documents.

@@ -8,6 +8,7 @@
 
 pub mod auth;
 pub mod backend;
+mod cluster;
 mod context;
 pub(crate) mod convert;
 mod dispatch;
@@ -34,6 +35,7 @@ use crossbeam_channel::Receiver;
 
 use self::auth::AccessControl;
 use self::backend::Backend;
+pub use self::cluster::ClusterOptions;
 pub use self::route::parse_route;
 use self::server::handoff::AcceptorHandle;
 use self::server::tiny_http::TinyHttpServer;
@@ -57,6 +59,8 @@ pub struct ServerOptions {
     pub access: Arc<AccessControl>,
     /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
+    /// The agent's part in a cluster, if one is configured.
+    pub cluster: Option<ClusterOptions>,
 }
 
 /// A running API server.
@@ -71,11 +75,19 @@ pub struct Server {
 /// Starts the API server. Fails if a thread cannot be spawned or the internal socket cannot be
 /// created.
 pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Server> {
-    let ServerOptions { local, network, tls, private_dir, access, debug } = options;
+    let ServerOptions { local, network, tls, private_dir, access, debug, cluster } = options;
     let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private_dir)?);
     let (quotas, sessions) = Default::default();
-    let state =
-        Arc::new(ApiState { backend, access, debug, acceptor, http_server, quotas, sessions });
+    let state = Arc::new(ApiState {
+        backend,
+        access,
+        debug,
+        cluster,
+        acceptor,
+        http_server,
+        quotas,
+        sessions,
+    });
     let new_guard = || {
         let (alive, exited) = crossbeam_channel::bounded(0);
         (ThreadGuard { state: Arc::clone(&state), _alive: alive }, exited)

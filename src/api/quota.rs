@@ -86,11 +86,11 @@ impl Quotas {
     pub fn acquire(&self, client: &Principal, route: Option<&Route>) -> ApiResult<Permits> {
         let quotas: &[&Quota] = match (route, client.role) {
             (Some(Route::Streaming(StreamingRoute::Output { .. })), _) => &[&self.outputs],
-            (Some(Route::Streaming(_)), Role::Admin) => &[&self.streams],
+            (Some(Route::Streaming(_)), Role::Admin | Role::Proxy) => &[&self.streams],
             (Some(Route::Streaming(_)), _) => &[&self.read_only_streams, &self.streams],
             (_, Role::Admin) if client.listener == Listener::Unix => &[&self.unix_admin],
             (_, Role::Admin) => &[&self.tcp_admin],
-            (_, Role::ReadOnly) => &[&self.read_only],
+            (_, Role::ReadOnly | Role::Proxy) => &[&self.read_only],
             (_, Role::Anonymous) => &[&self.anonymous],
         };
         quotas.iter().map(|quota| quota.acquire()).collect()

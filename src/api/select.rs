@@ -68,6 +68,7 @@ fn ambiguous(name: &str, candidates: &[&Arc<WorkloadStatus>]) -> ApiError {
     let to_match = |workload: &&Arc<WorkloadStatus>| wire::NameMatch {
         uid: workload.uid.to_string(),
         key: workload.manifest.key.to_string(),
+        node: String::new(),
     };
     let matches: Vec<_> = candidates.iter().map(to_match).collect();
     let listed: Vec<_> =

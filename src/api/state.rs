@@ -6,6 +6,7 @@ use crossbeam_channel::Sender;
 
 use super::auth::AccessControl;
 use super::backend::Backend;
+use super::cluster::ClusterOptions;
 use super::exec_sessions::Sessions;
 use super::quota::Quotas;
 use super::server::handoff::AcceptorHandle;
@@ -17,6 +18,7 @@ pub(crate) struct ApiState {
     pub access: Arc<AccessControl>,
     /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
+    pub cluster: Option<ClusterOptions>,
     pub acceptor: AcceptorHandle,
     pub http_server: TinyHttpServer,
     pub quotas: Quotas,

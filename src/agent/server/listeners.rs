@@ -41,7 +41,7 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     }
     let local = bind_unix_socket(&config.api_socket.value, group)?;
     let (private_dir, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
-    Ok((ServerOptions { local, network, tls, private_dir, access, debug }, tokens))
+    Ok((ServerOptions { local, network, tls, private_dir, access, debug, cluster: None }, tokens))
 }
 
 /// Binds the API's Unix socket, accessible to its owner and group. A stale socket left by a dead

@@ -19,7 +19,8 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
         change: applied.change.into(),
     });
     let warnings = memory_overcommit_warning(backend, workloads).into_iter().collect();
-    wire::Applied { revision, items: items.collect(), registries: registries.collect(), warnings }
+    let (items, registries) = (items.collect(), registries.collect());
+    wire::Applied { revision, items, registries, nodes: Vec::new(), warnings }
 }
 
 /// Returns a warning if the applied workloads have a memory limit and all limits together exceed

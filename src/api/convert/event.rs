@@ -21,5 +21,6 @@ pub fn transition(seq: u64, transition: &Transition, role: Role) -> wire::Transi
         health: transition.health.map(Into::into),
         message: visible_text(&transition.message, role),
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
+        node: String::new(),
     }
 }

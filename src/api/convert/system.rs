@@ -58,6 +58,7 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
         recovering: recovering(&status).map(|progress| progress.to_string()).unwrap_or_default(),
         registries: registries(&status.registries, backend.now()),
         manifests: status.manifests.as_deref().map(manifests),
+        cluster: None,
         conditions: conditions.collect(),
     }
 }

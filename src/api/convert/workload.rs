@@ -113,6 +113,7 @@ pub fn workload(
         }),
         dependencies: context.dependency_index.dependencies(status, context.now),
         labels: status.manifest.labels.clone(),
+        cluster: None,
         manifest: (context.role == Role::Admin)
             .then(|| status.manifest.json.to_string())
             .and_then(|text| RawValue::from_string(text).ok()),

@@ -33,12 +33,15 @@ pub struct Applied {
     /// registry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<AppliedRegistry>,
+    /// The result of applying each node's manifest to a cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<AppliedRegistry>,
     /// Warnings about manifest settings that were accepted but may be unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// The change that applying manifests made, or would make, to one registry.
+/// The change that applying manifests made, or would make, to one registry or node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
     /// The name in the registry's manifest, which may differ from its host.

@@ -46,8 +46,12 @@ macro_rules! api_enum {
 }
 
 api_enum! {
-    /// A workload's top-level state, such as `Running` in `Running(Ok)`.
-    State { Pending, Running, Stopping, Stopped, Succeeded, Failed, }
+    /// A workload's top-level state, such as `Running` in `Running(Ok)`. The last three occur only
+    /// in a cluster, and have no substate.
+    State {
+        Pending, Running, Stopping, Stopped, Succeeded, Failed,
+        AgentDisconnected, NotScheduled, Unassigned,
+    }
 }
 
 api_enum! {
@@ -71,6 +75,7 @@ api_enum! {
         #[serde(rename = "OOMKilled")] OomKilled,
         Completed, Error, ContainerLost, Paused, ContainerStatusUnknown,
         Terminating, Stopped, RemovalFailed, EngineError,
+        AgentDisconnected, NotScheduled, Unassigned, WaitingForNode, RejectedByNode,
     }
 }
 
@@ -119,4 +124,15 @@ api_enum! {
     TransitionReason from transition::TransitionReason {
         AgentStart, AgentStop, SpecChanged, Request, Dependency, Exit, Health, Timer, Engine,
     }
+}
+
+api_enum! {
+    /// A role of an agent in a cluster.
+    #[serde(rename_all = "camelCase")]
+    ClusterRole { Node, Coordinator, }
+}
+
+api_enum! {
+    /// Whether a node of a cluster is up.
+    NodeState { Up, Down, NeverConnected, }
 }

@@ -42,4 +42,7 @@ pub struct Transition {
     /// ID of the container that the workload's state transition concerns, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub container_id: String,
+    /// The node of the instance that changed state. Set only in the events of a cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub node: String,
 }

@@ -2,6 +2,7 @@
 //!
 //! Fields that are empty, unknown, or zero by default are omitted rather than guessed.
 
+pub mod cluster;
 mod common;
 pub mod config;
 mod debug;
@@ -19,13 +20,18 @@ mod task;
 mod workload;
 
 pub use crate::domain::status::state::RuntimeState;
+pub use cluster::{
+    ClusterAccepted, ClusterCondition, ClusterExport, ClusterInfo, ClusterInstance,
+    ClusterMembership, ClusterNode, ClusterResources, NodeCredentials, NodePatch, Pool,
+    ResourceCheck,
+};
 pub use common::{List, MessageResponse};
 pub use config::Settings;
 pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile};
 pub use enums::{
-    Action, Change, DesiredState, Health, Reason, RolloutPhase, State, Substate, TaskState,
-    TransitionReason,
+    Action, Change, ClusterRole, DesiredState, Health, NodeState, Reason, RolloutPhase, State,
+    Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;

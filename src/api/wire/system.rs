@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::cluster::ClusterMembership;
 use super::common::is_zero;
 
 /// A configured image registry. Its credentials are never returned.
@@ -68,6 +69,9 @@ pub struct Status {
     /// Status of the manifests directory. Omitted if the directory does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifests: Option<ManifestsDirectory>,
+    /// The agent's roles in a cluster. Omitted unless `cluster.store` is configured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterMembership>,
     /// Problems and notices that need the operator's attention.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,

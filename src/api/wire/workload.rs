@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::cluster::ClusterInstance;
 use super::common::is_zero;
 use super::enums::{DesiredState, Health, Reason, RolloutPhase, State, Substate};
 use crate::domain::status::RuntimeState;
@@ -96,6 +97,10 @@ pub struct Workload {
     pub dependencies: Vec<Dependency>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// Set in the responses of a coordinator, where the item is one instance of a cluster workload,
+    /// and the UID and the generations are those of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterInstance>,
     /// The applied manifest as JSON, with defaults filled in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Box<RawValue>>,
@@ -107,9 +112,15 @@ impl Workload {
         format!("{}/{}", self.application, self.name)
     }
 
-    /// Returns the workload's state formatted as `State(Substate)`.
+    /// Returns the workload's state formatted as `State(Substate)`, or as just the state if it has
+    /// no substate.
     pub fn full_state(&self) -> String {
-        format!("{}({})", self.state, self.substate)
+        match self.state {
+            State::AgentDisconnected | State::NotScheduled | State::Unassigned => {
+                self.state.to_string()
+            }
+            _ => format!("{}({})", self.state, self.substate),
+        }
     }
 
     /// Returns the state as `State(Substate)`, followed by the health if the workload has a health

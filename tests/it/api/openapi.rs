@@ -168,6 +168,8 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         JournalEntry MessageResponse Condition Token Version HealthResponse ErrorBody ErrorDetail
         NameMatch ThreadSamples StackSample ExecBody ExecControl ExecResult ExecSession
         NodeResources NodeUsage NodeWorkload OutputEvent Image PrunedImages Volume
+        ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
+        ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport
     }
     assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
 }
@@ -191,4 +193,5 @@ fn documented_enum_values_are_known_to_the_wire_types() {
     check::<wire::TaskState>("Task", "state");
     check::<wire::Change>("AppliedWorkload", "change");
     check::<wire::TransitionReason>("Transition", "reason");
+    check::<wire::NodeState>("ClusterNode", "state");
 }

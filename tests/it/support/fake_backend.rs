@@ -546,6 +546,7 @@ fn start(
         private_dir: private,
         access: access.clone(),
         debug: false,
+        cluster: None,
     };
     let server = api::serve(setup, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
     TestServer { fake, socket, address, access, server: Some(server), _directory: directory }

@@ -1,0 +1,237 @@
+//! JSON types of the routes under `/v1/cluster`. Workloads, manifests, registries and events use
+//! the same types as the local routes.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::common::is_zero;
+use super::enums::{ClusterRole, NodeState};
+use super::node::NodeResources;
+
+/// An agent's roles in its cluster, and its connection to the cluster store.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterMembership {
+    /// The agent's roles. An agent without the `node` role has no engine and no workloads.
+    pub roles: Vec<ClusterRole>,
+    /// The URL of the cluster store, without credentials.
+    pub store: String,
+    /// The SHA-256 of the store settings, which cluster containers carry as a label.
+    pub identifier: String,
+    /// Whether each of the agent's roles is connected to the cluster store.
+    pub connected: bool,
+    /// Why the agent is not connected to the cluster store.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub error: String,
+    /// Whether the agent is the coordinator that currently leads the cluster.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub leader: bool,
+}
+
+/// The state of a cluster, as one coordinator sees it.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterInfo {
+    /// The cluster's random ID, which changes if the cluster store is wiped.
+    pub id: String,
+    /// The SHA-256 of the store settings, which cluster containers carry as a label.
+    pub identifier: String,
+    /// The URL of the cluster store, without credentials.
+    pub store: String,
+    /// The address of the leader. Omitted while there is none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub leader: String,
+    /// The addresses of the registered coordinators.
+    pub coordinators: Vec<String>,
+    /// Number of committed changes to the cluster's desired state.
+    pub revision: u64,
+    /// Number of nodes.
+    pub nodes: usize,
+    /// Number of nodes that are up.
+    pub nodes_up: usize,
+    /// Number of workloads. A workload with several instances counts once.
+    pub workloads: usize,
+    /// Number of objects that large applies are currently writing.
+    pub in_flight: usize,
+    /// Number of entries in the journals of all coordinators.
+    pub journal_entries: usize,
+    /// Problems of the cluster and of its nodes that need the operator's attention.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<ClusterCondition>,
+}
+
+/// A problem of a cluster or of one of its nodes.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct ClusterCondition {
+    /// Machine-readable name of the condition, such as `DiskPressure`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Human-readable description of the condition.
+    pub message: String,
+    /// The node that has the condition. Omitted if it concerns the whole cluster.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub node: String,
+}
+
+/// The fields that an instance of a cluster workload has in addition to those of a local workload.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterInstance {
+    /// The instance's unique ID. Omitted if the workload is not assigned to a node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub id: String,
+    /// The workload's placement, such as `node gateway-7` or `selector site=oslo`. Omitted if the
+    /// workload has none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub placement: String,
+    /// True until the node has reported that it applied the latest generation and the latest start,
+    /// stop, restart, rebuild or removal. Until then the state describes the time before them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub pending: bool,
+    /// True if the instance's node has no heartbeat, so it cannot apply a change.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub node_offline: bool,
+    /// Why the node rejected the workload's latest generation.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub rejection: String,
+}
+
+/// The response when an action on a cluster workload has been stored. The nodes carry it out later.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct ClusterAccepted {
+    /// The workload's `application/name`.
+    pub key: String,
+    /// The workload's UID in the cluster, as the list of workloads shows it.
+    pub uid: String,
+    /// The revision of the cluster's desired state that includes the action. Every later read from
+    /// the same coordinator reflects at least this revision.
+    pub revision: u64,
+}
+
+/// A node of a cluster. The node itself reports its version, engine, capacity and conditions.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterNode {
+    /// The node's name.
+    pub name: String,
+    /// Whether the node is up.
+    pub state: NodeState,
+    /// Whether the node is cordoned: it gets no new instances and keeps those it has.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub bypass: bool,
+    /// Whether the node counts as up without a heartbeat.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub test: bool,
+    /// The pool that the node is in.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub pool: String,
+    /// The labels that selectors match.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// The version of bargee on the node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub version: String,
+    /// The node's CPU architecture, such as `arm64`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub architecture: String,
+    /// The node's container engine, such as `docker`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub engine: String,
+    /// The node's advertised API address. Without one, `logs` and `exec` cannot reach the node.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub address: String,
+    /// The node's capacity, and how much of it is taken.
+    pub resources: ClusterResources,
+    /// Number of instances that are assigned to the node or are being removed from it.
+    pub instances: usize,
+    /// The node's active conditions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<ClusterCondition>,
+}
+
+/// The capacity of a node or pool, and how much of it is taken.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterResources {
+    /// Number of CPUs.
+    pub cpus: u64,
+    /// Total memory that workloads may reserve, in bytes.
+    pub memory: u64,
+    /// Number of CPUs that cluster workloads reserve exclusively.
+    pub allocated_cpus: f64,
+    /// Memory that cluster workloads reserve, in bytes.
+    pub allocated_memory: u64,
+    /// Number of CPUs that workloads from other sources reserve exclusively.
+    pub other_cpus: f64,
+    /// Memory that workloads from other sources reserve, in bytes.
+    pub other_memory: u64,
+}
+
+/// A change to a node's settings. A setting that is omitted keeps its value.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(deny_unknown_fields, default)]
+pub struct NodePatch {
+    /// The labels to set. A `null` value removes the label.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, Option<String>>,
+    /// The node's new pool. An empty string takes the node out of its pool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// Whether the node counts as up without a heartbeat.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub test: Option<bool>,
+}
+
+/// The nodes that have the same `pool` setting.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Pool {
+    /// The pool's name.
+    pub name: String,
+    /// Number of nodes in the pool.
+    pub nodes: usize,
+    /// Number of the pool's nodes that are up.
+    pub nodes_up: usize,
+    /// The sum of the resources of the pool's nodes.
+    pub resources: ClusterResources,
+}
+
+/// The result of comparing a node's allocation with its assignments and with its containers.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ResourceCheck {
+    /// The node's name.
+    pub node: String,
+    /// The node's capacity, and how much of it is taken.
+    pub resources: ClusterResources,
+    /// One message for each difference between the node's allocation, assignments and reports.
+    pub differences: Vec<String>,
+    /// The node's own check of the containers of its cluster workloads. Only `bargee node resources
+    /// --fix` on the node fixes the differences that it finds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine_check: Option<NodeResources>,
+    /// Why the node's own check is missing, for example because the node has no API address.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub engine_check_error: String,
+    /// Whether the leader was asked to derive the node's allocation again.
+    pub fixed: bool,
+}
+
+/// A newly created user of the cluster store. The API returns its password only once.
+#[derive(Serialize, Deserialize)]
+pub struct NodeCredentials {
+    /// The name of the user, who can access only the keys of one node.
+    pub username: String,
+    /// The user's password.
+    pub password: String,
+}
+
+/// The desired state of a cluster, in a form that can be deployed again.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct ClusterExport {
+    /// The manifests of all workloads, registries and nodes, as YAML documents.
+    pub text: String,
+}
