@@ -14,3 +14,6 @@ pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
 pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
 /// Maximum number of batches of changes that wait in a watch's channel.
 pub const CLUSTER_WATCH_QUEUE: usize = 256;
+/// Maximum number of change IDs in a node's head. A node that stays offline for more changes than
+/// this still finds its last applied one, because IDs are dropped from the middle.
+pub const CLUSTER_HEAD_CHANGES: usize = 64;

@@ -16,8 +16,8 @@ use crate::domain::spec::{Condition, Port, WorkloadManifest};
 pub struct Head {
     /// The ID of the cluster.
     pub cluster: Token,
-    /// The IDs of the changes to the node's instances, oldest first, starting with the last one that
-    /// the node acknowledged. If the node's last applied change is missing, the store lost data.
+    /// The IDs of the changes to the node's instances, oldest first, from the last one that the
+    /// node acknowledged. If the node's last applied change is missing, the store lost data.
     pub changes: Vec<Token>,
     /// The [`digest`] of the node's other keys. The node acts only when they match it, so it never
     /// sees half of a change.
@@ -50,6 +50,22 @@ impl Instance {
         match self {
             Self::Assignment(assignment) => &assignment.workload,
             Self::Tombstone(tombstone) => &tombstone.workload,
+        }
+    }
+
+    /// Returns the resources that the instance takes on its node.
+    pub fn allocation(&self) -> &Allocation {
+        match self {
+            Self::Assignment(assignment) => &assignment.allocation,
+            Self::Tombstone(tombstone) => &tombstone.allocation,
+        }
+    }
+
+    /// Returns the instance's assignment, or `None` if it is a tombstone.
+    pub fn assignment(&self) -> Option<&Assignment> {
+        match self {
+            Self::Assignment(assignment) => Some(assignment),
+            Self::Tombstone(_) => None,
         }
     }
 }
@@ -101,6 +117,33 @@ pub struct Allocation {
     pub bound_cpus_milli: u64,
     /// The port mappings that have a fixed host port.
     pub ports: Vec<Port>,
+}
+
+impl Allocation {
+    /// Returns the resources that one instance of `manifest` takes.
+    pub fn of(manifest: &WorkloadManifest) -> Self {
+        let (resources, ports) = (&manifest.spec.resources, manifest.spec.ports.iter());
+        let bound_cpus = resources.cpus_milli.filter(|_| resources.cpu_bind);
+        Self {
+            memory_bytes: resources.memory_reservation_bytes.unwrap_or(0),
+            bound_cpus_milli: bound_cpus.map_or(0, u64::from),
+            ports: ports.filter(|port| port.host_port.is_some()).cloned().collect(),
+        }
+    }
+
+    /// Returns the resources that `allocations` take together.
+    pub fn sum<'a>(allocations: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut total = Self::default();
+        allocations.into_iter().for_each(|allocation| total.add(allocation));
+        total
+    }
+
+    /// Adds the resources of `other`.
+    pub fn add(&mut self, other: &Self) {
+        self.memory_bytes = self.memory_bytes.saturating_add(other.memory_bytes);
+        self.bound_cpus_milli = self.bound_cpus_milli.saturating_add(other.bound_cpus_milli);
+        self.ports.extend(other.ports.iter().cloned());
+    }
 }
 
 /// The state of a workload on other nodes, copied for a node whose workloads depend on it.

@@ -6,9 +6,14 @@
 
 pub mod assignment;
 pub mod coordination;
+mod dependencies;
 pub mod desired;
 pub mod keys;
+pub mod leader;
 pub mod report;
+pub mod resources;
+pub mod scheduler;
+pub mod status;
 pub mod timing;
 pub mod transaction;
 pub mod view;

@@ -93,6 +93,8 @@ pub struct InstanceStatus {
     pub met: BTreeSet<Condition>,
     /// True if the instance needs its dependencies, because it is running or about to start.
     pub active: bool,
+    /// True if the applied generation needs a new container that has not started yet.
+    pub updating: bool,
     /// The workload as the node's API shows it, without the manifest and without the fields that
     /// change continuously. It is only displayed.
     pub details: serde_json::Value,

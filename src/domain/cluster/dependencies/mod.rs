@@ -1,0 +1,242 @@
+//! Dependencies across nodes. A node only delays starts, based on the [`remote_state`] that the
+//! leader copies to it. The leader orders removals, stops and updates by holding them back.
+//!
+//! As on one node, only the `dependsOn` of current manifests counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::assignment::{Assignment, RemoteDependency};
+use super::desired::ParsedWorkload;
+use super::scheduler;
+use super::view::{ClusterView, NodeState, PlacedInstance};
+use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
+use crate::domain::spec::Condition;
+use crate::domain::status::State;
+use crate::util::text::truncate;
+
+mod update;
+
+/// The state of an instance whose node is down.
+pub(super) const AGENT_DISCONNECTED: &str = "AgentDisconnected";
+/// The state of a workload that has no instance.
+pub(super) const NOT_SCHEDULED: &str = "NotScheduled";
+/// Maximum length of a reported state that is copied to other nodes.
+const STATE_BYTES: usize = 64;
+
+/// Returns the state of a workload for dependents on other nodes, or `None` if it does not exist.
+pub(super) fn remote_state(view: &ClusterView, key: &WorkloadKey) -> Option<RemoteDependency> {
+    let workload = view.workloads().get(key)?;
+    let states: Vec<RemoteDependency> = view
+        .instances_of(key)
+        .filter(|placed| !scheduler::excludes(workload, placed.node_name, placed.node))
+        .filter_map(|placed| Some(instance_state(workload, placed, placed.assignment()?)))
+        .collect();
+    let Some(best) = states.iter().max_by_key(|state| (state.met.len(), &state.state)) else {
+        return Some(RemoteDependency { met: BTreeSet::new(), state: NOT_SCHEDULED.to_owned() });
+    };
+    let is_met = |condition: &Condition| match condition.requires_running() {
+        true => states.iter().any(|state| state.met.contains(condition)),
+        false => states.iter().all(|state| state.met.contains(condition)),
+    };
+    let met = Condition::NAMES.iter().map(|(_, condition)| *condition).filter(is_met).collect();
+    Some(RemoteDependency { met, state: best.state.clone() })
+}
+
+fn instance_state(
+    workload: &ParsedWorkload,
+    placed: PlacedInstance,
+    assignment: &Assignment,
+) -> RemoteDependency {
+    let stored = &workload.stored;
+    let unmet = |state: String| RemoteDependency { met: BTreeSet::new(), state };
+    if placed.node.state() == NodeState::Down {
+        return unmet(AGENT_DISCONNECTED.to_owned());
+    }
+    if stored.deletion.is_some() {
+        return unmet(State::StoppingWaitingToStop.text());
+    }
+    let Some(status) = placed.trusted_status() else { return unmet(State::PendingInitial.text()) };
+    let is_current = assignment.uid == stored.uid
+        && status.generation == stored.generation
+        && status.controls == stored.controls_on(placed.node_name);
+    let met = if is_current { status.met.clone() } else { BTreeSet::new() };
+    RemoteDependency { met, state: truncate(&status.state, STATE_BYTES).to_owned() }
+}
+
+/// The nodes on which a change is held back, each with the workloads that the change waits for.
+pub(super) type Waits = BTreeMap<NodeName, BTreeSet<WorkloadKey>>;
+
+/// The changes to one workload that the leader holds back.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Hold {
+    /// The instances that get no tombstone yet.
+    pub removal: Waits,
+    /// The instances that are not told to stop yet.
+    pub stop: Waits,
+    /// The instances that keep their old manifest.
+    pub update: Waits,
+    /// The instances of other workloads that must be stopped for the update.
+    pub stopped_dependents: BTreeMap<NodeName, BTreeSet<InstanceId>>,
+}
+
+impl Hold {
+    /// Returns the nodes whose assignments differ between this hold and `other`.
+    fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a NodeName> {
+        let is_held = |waits: &Waits, node: &NodeName| waits.contains_key(node);
+        let waits = [
+            (&self.removal, &other.removal),
+            (&self.stop, &other.stop),
+            (&self.update, &other.update),
+        ];
+        let held = waits.into_iter().flat_map(move |(a, b)| {
+            a.keys().chain(b.keys()).filter(move |node| is_held(a, node) != is_held(b, node))
+        });
+        let (a, b) = (&self.stopped_dependents, &other.stopped_dependents);
+        held.chain(a.keys().chain(b.keys()).filter(move |node| a.get(*node) != b.get(*node)))
+    }
+}
+
+/// The holds of all workloads whose assignments lag behind their desired state. Holds follow from
+/// the view alone, so a new leader continues where the previous one stopped.
+#[derive(Debug, Default)]
+pub(super) struct Holds(BTreeMap<WorkloadKey, Hold>);
+
+impl Holds {
+    /// Computes the holds of the workloads named `keys`.
+    pub fn of<'a>(view: &'a ClusterView, keys: impl IntoIterator<Item = &'a WorkloadKey>) -> Self {
+        let (mut holds, mut seen) = (Self::default(), BTreeSet::new());
+        // A workload's hold needs those of its dependencies, so each is visited before and after
+        // its dependencies.
+        let mut stack: Vec<_> = keys.into_iter().map(|key| (key, false)).collect();
+        while let Some((key, is_second_visit)) = stack.pop() {
+            let Some(workload) = view.workloads().get(key) else { continue };
+            if is_second_visit {
+                let hold = holds.compute(view, workload);
+                holds.0.insert(key.clone(), hold);
+            } else if seen.insert(key) && has_edges(view, key) && lags(view, workload) {
+                stack.push((key, true));
+                stack.extend(workload.manifest.spec.depends_on.keys().map(|key| (key, false)));
+            }
+        }
+        holds
+    }
+
+    fn compute(&self, view: &ClusterView, workload: &ParsedWorkload) -> Hold {
+        let (key, stored) = (&workload.manifest.key, &workload.stored);
+        let mut hold = Hold::default();
+        let assigned = view.instances_of(key).filter(|placed| placed.assignment().is_some());
+        if let Some(deletion) = stored.deletion {
+            let running = assigned.filter(|placed| !deletion.force && placed.may_be_active());
+            hold.removal = waits_for_dependents(view, key, running.collect(), |_, _| true);
+            return hold;
+        }
+        let stopping = assigned.filter(|placed| is_stop_pending(workload, *placed));
+        // A stop waits only for the dependents that are being stopped too, as with `--cascade`.
+        hold.stop = waits_for_dependents(view, key, stopping.collect(), |dependent, placed| {
+            placed.node.is_reachable() && dependent.stored.controls_on(placed.node_name).stopped
+        });
+        update::hold_update(view, self, workload, &mut hold);
+        hold
+    }
+
+    /// Returns the workloads that have a change which is held back or about to be released.
+    pub fn keys(&self) -> impl Iterator<Item = &WorkloadKey> {
+        self.0.keys()
+    }
+
+    /// Returns the hold of the workload named `key`.
+    pub fn get(&self, key: &WorkloadKey) -> Option<&Hold> {
+        self.0.get(key)
+    }
+
+    /// Returns the workload's dependencies whose updates are held back on `node`. The node would
+    /// start a new version of the workload against their old versions.
+    pub fn held_dependencies(
+        &self,
+        workload: &ParsedWorkload,
+        node: &NodeName,
+    ) -> BTreeSet<WorkloadKey> {
+        let is_held = |key: &&WorkloadKey| {
+            self.0.get(*key).is_some_and(|hold| hold.update.contains_key(node))
+        };
+        workload.manifest.spec.depends_on.keys().filter(is_held).cloned().collect()
+    }
+
+    /// Returns the instances on `node` that must be stopped, each with the workloads whose updates
+    /// require that.
+    pub fn stopped_on(&self, node: &NodeName) -> BTreeMap<&InstanceId, BTreeSet<WorkloadKey>> {
+        let mut stopped: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (key, hold) in &self.0 {
+            for id in hold.stopped_dependents.get(node).into_iter().flatten() {
+                stopped.entry(id).or_default().insert(key.clone());
+            }
+        }
+        stopped
+    }
+
+    /// Returns the nodes whose assignments differ between these holds and `other`.
+    pub fn differences(&self, other: &Self) -> BTreeSet<NodeName> {
+        let (none, mut nodes) = (Hold::default(), BTreeSet::new());
+        for key in self.keys().chain(other.keys()) {
+            let (a, b) = (self.get(key).unwrap_or(&none), other.get(key).unwrap_or(&none));
+            nodes.extend(a.differences(b).cloned());
+        }
+        nodes
+    }
+}
+
+/// Returns true if the workload named `key` has dependencies or dependents.
+pub(super) fn has_edges(view: &ClusterView, key: &WorkloadKey) -> bool {
+    let workload = view.workloads().get(key);
+    workload.is_some_and(|workload| !workload.manifest.spec.depends_on.is_empty())
+        || view.dependents_of(key).next().is_some()
+}
+
+/// Returns true if a removal, stop or update has not reached all of the workload's assignments.
+fn lags(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    let stored = &workload.stored;
+    view.instances_of(&workload.manifest.key).any(|placed| {
+        placed.assignment().is_some_and(|assignment| {
+            stored.deletion.is_some()
+                || assignment.manifest != stored.manifest
+                || is_stop_pending(workload, placed)
+        })
+    })
+}
+
+fn is_stop_pending(workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
+    workload.stored.controls_on(placed.node_name).stopped
+        && placed.assignment().is_some_and(|assignment| !assignment.controls.stopped)
+}
+
+/// Returns the active dependents that need each of `instances` to run, among those that `counts`
+/// selects. A dependent needs the instance on its own node, or all of them if there is none.
+fn waits_for_dependents(
+    view: &ClusterView,
+    key: &WorkloadKey,
+    instances: Vec<PlacedInstance>,
+    counts: impl Fn(&ParsedWorkload, PlacedInstance) -> bool,
+) -> Waits {
+    if instances.is_empty() {
+        return Waits::new();
+    }
+    let hosts: BTreeSet<_> = view.instances_of(key).map(|placed| placed.node_name).collect();
+    let (mut local, mut remote) = (Waits::new(), BTreeSet::new());
+    let dependents = view.dependents_of(key).filter(|(_, edge)| edge.condition.requires_running());
+    for (dependent, _) in dependents {
+        let all = view.instances_of(&dependent.manifest.key);
+        for placed in all.filter(|placed| placed.may_be_active() && counts(dependent, *placed)) {
+            let blockers = match hosts.contains(placed.node_name) {
+                true => local.entry(placed.node_name.clone()).or_default(),
+                false => &mut remote,
+            };
+            blockers.insert(dependent.manifest.key.clone());
+        }
+    }
+    let waits = instances.into_iter().filter_map(|placed| {
+        let mut blockers = local.remove(placed.node_name).unwrap_or_default();
+        blockers.extend(remote.iter().cloned());
+        (!blockers.is_empty()).then(|| (placed.node_name.clone(), blockers))
+    });
+    waits.collect()
+}

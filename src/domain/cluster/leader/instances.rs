@@ -1,0 +1,146 @@
+//! Decides which assignments and tombstones a node should have.
+//!
+//! A tombstone needs an operator's stored request: a deletion, a changed placement or label, or the
+//! removal of an unassigned instance. A value that is missing from the view never causes one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::domain::cluster::assignment::{Allocation, Assignment, Instance, Tombstone};
+use crate::domain::cluster::dependencies::Holds;
+use crate::domain::cluster::desired::{Deletion, ParsedWorkload};
+use crate::domain::cluster::scheduler::{self, NodeLoad};
+use crate::domain::cluster::view::{ClusterView, NodeView};
+use crate::domain::ids::{InstanceId, NodeName, Uid, WorkloadKey};
+use crate::domain::spec::image_ref::host_of;
+
+/// The options of removals other than a workload's deletion. Such a removal cannot wait for
+/// dependents, because they are not going away.
+const FORCED: Deletion = Deletion { force: true, volumes: false };
+
+/// The inputs for the decisions about one node's instances.
+pub(super) struct InstancePlanner<'a> {
+    pub view: &'a ClusterView,
+    pub holds: &'a Holds,
+    pub name: &'a NodeName,
+    pub node: &'a NodeView,
+}
+
+impl InstancePlanner<'_> {
+    /// Returns the assignments and tombstones that the node should have.
+    pub fn plan(&self, random: &mut dyn FnMut() -> [u8; 16]) -> BTreeMap<InstanceId, Instance> {
+        let mut new_id = || InstanceId::new(Uid::from_random(random()).as_str());
+        let mut stopped_for = self.holds.stopped_on(self.name);
+        let mut instances = BTreeMap::new();
+        for (id, old) in &self.node.instances {
+            let new = match old {
+                Instance::Assignment(old) => {
+                    self.follow_workload(id, old, stopped_for.remove(id).unwrap_or_default())
+                }
+                Instance::Tombstone(old) => Some(self.follow_deletion(old)),
+            };
+            let Some(new) = new.filter(|new| !self.is_gone(id, new)) else { continue };
+            // Generations restart with a new UID, so old reports must not count for it. The node
+            // adopts the container under the new instance ID.
+            let uids = old.assignment().zip(new.assignment());
+            let is_recreated = uids.is_some_and(|(old, new)| old.uid != new.uid);
+            instances.insert(if is_recreated { new_id() } else { id.clone() }, new);
+        }
+        for (id, report) in self.node.unassigned().filter(|(id, _)| self.must_remove(id)) {
+            instances
+                .insert(id.clone(), tombstone(&report.workload, FORCED, &Allocation::default()));
+        }
+        // New placements come last, so that they can use what an update in the same apply frees.
+        let assigned = instances.values().filter_map(Instance::assignment);
+        let assigned: BTreeSet<_> = assigned.map(|assigned| assigned.workload.clone()).collect();
+        let mut load = NodeLoad::new(self.name, self.node, instances.values());
+        for workload in self.view.candidates_for(self.name) {
+            let stored = &workload.stored;
+            let awaits_node_choice = stored.one_off.is_some() && scheduler::has_selector(workload);
+            if stored.deletion.is_none()
+                && !awaits_node_choice
+                && !assigned.contains(&workload.manifest.key)
+                && load.check(workload).is_ok()
+                && self.holds.held_dependencies(workload, self.name).is_empty()
+            {
+                let assignment = self.assign(workload);
+                load.add(&assignment.allocation);
+                instances.insert(new_id(), Instance::Assignment(Box::new(assignment)));
+            }
+        }
+        instances
+    }
+
+    /// Returns what should replace an assignment, or `None` if its key should be deleted.
+    fn follow_workload(
+        &self,
+        id: &InstanceId,
+        old: &Assignment,
+        stopped_for: BTreeSet<WorkloadKey>,
+    ) -> Option<Instance> {
+        let remove = |deletion| Some(tombstone(&old.workload, deletion, &old.allocation));
+        let keep = |new| Some(Instance::Assignment(Box::new(Assignment { stopped_for, ..new })));
+        let Some(workload) = self.view.workloads().get(&old.workload) else {
+            return if self.must_remove(id) { remove(FORCED) } else { keep(old.clone()) };
+        };
+        let (hold, deletion) = (self.holds.get(&old.workload), workload.stored.deletion);
+        if deletion.is_some() && !hold.is_some_and(|hold| hold.removal.contains_key(self.name)) {
+            return deletion.and_then(remove);
+        }
+        if deletion.is_none() && scheduler::excludes(workload, self.name, self.node) {
+            return remove(FORCED);
+        }
+        // A selector only picks nodes that are up, so this node was removed from the cluster.
+        let is_forgotten = self.node.settings.is_none() && !self.node.has_connected();
+        if is_forgotten && scheduler::has_selector(workload) {
+            return None;
+        }
+        let keeps_manifest =
+            deletion.is_some() || hold.is_some_and(|hold| hold.update.contains_key(self.name));
+        let mut new = if keeps_manifest { old.clone() } else { self.assign(workload) };
+        new.controls = match hold.is_some_and(|hold| hold.stop.contains_key(self.name)) {
+            true => old.controls,
+            false => workload.stored.controls_on(self.name),
+        };
+        keep(new)
+    }
+
+    /// Adds the options of a repeated removal, such as `--force`, to a tombstone.
+    fn follow_deletion(&self, old: &Tombstone) -> Instance {
+        let workload = self.view.workloads().get(&old.workload);
+        let new = workload.and_then(|workload| workload.stored.deletion).unwrap_or_default();
+        let Deletion { force, volumes } = old.deletion;
+        let deletion = Deletion { force: force || new.force, volumes: volumes || new.volumes };
+        tombstone(&old.workload, deletion, &old.allocation)
+    }
+
+    /// Returns true if `instance` is a tombstone for something that the node does not have.
+    fn is_gone(&self, id: &InstanceId, instance: &Instance) -> bool {
+        let is_removed = self.node.trusted_report(id).is_some_and(|report| report.removed);
+        instance.assignment().is_none() && (is_removed || !self.node.has_connected())
+    }
+
+    fn must_remove(&self, id: &InstanceId) -> bool {
+        self.node.settings.as_ref().is_some_and(|node| node.remove_unassigned.contains(id))
+    }
+
+    fn assign(&self, workload: &ParsedWorkload) -> Assignment {
+        let (stored, host) = (&workload.stored, host_of(&workload.manifest.spec.image));
+        let mut registries = self.view.registries().values();
+        Assignment {
+            workload: workload.manifest.key.clone(),
+            uid: stored.uid.clone(),
+            generation: stored.generation,
+            manifest: stored.manifest.clone(),
+            registry: registries.find(|registry| registry.host == host).cloned(),
+            controls: stored.controls_on(self.name),
+            stopped_for: BTreeSet::new(),
+            one_off: stored.one_off,
+            allocation: Allocation::of(&workload.manifest),
+        }
+    }
+}
+
+fn tombstone(workload: &WorkloadKey, deletion: Deletion, allocation: &Allocation) -> Instance {
+    let (workload, allocation) = (workload.clone(), allocation.clone());
+    Instance::Tombstone(Tombstone { workload, deletion, allocation })
+}

@@ -1,0 +1,211 @@
+//! The leader's decisions: the writes that bring the store's assignments in line with its desired
+//! state. They are level-triggered, so a new leader continues from the store alone.
+//!
+//! [`Leader`] only remembers what must be looked at again. A report therefore costs as much as the
+//! nodes and workloads that it affects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+
+use super::assignment::RemoteDependency;
+use super::dependencies::{self, Holds};
+use super::desired::Placement;
+use super::keys::{Key, ObjectKey};
+use super::transaction::{Entry, batches};
+use super::view::{ClusterView, assignee};
+use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
+use crate::domain::time::BootInstant;
+
+mod instances;
+mod objects;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+/// The writes that the leader must make next.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Plan {
+    /// The changes to the keys of nodes. They are independent of each other.
+    pub nodes: Vec<NodePlan>,
+    /// Changes to the desired state. They fit in one transaction, and must be committed like an
+    /// apply that was validated against the view.
+    pub objects: Vec<Entry>,
+    /// When to plan again even if the view has not changed.
+    pub deadline: Option<BootInstant>,
+}
+
+impl Plan {
+    /// Returns true if there is nothing to write.
+    pub fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.objects.is_empty()
+    }
+}
+
+/// The writes for one node. They may take several transactions, and may be abandoned at any point.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodePlan {
+    /// The node whose keys are written.
+    pub node: NodeName,
+    /// The conditions of every transaction.
+    pub expected: Vec<Entry>,
+    /// The writes, in order. The head is last.
+    pub writes: Vec<Entry>,
+    /// True if assignments or tombstones are written or deleted.
+    pub changes_instances: bool,
+}
+
+/// Plans the writes of one term of leadership.
+#[derive(Debug, Default)]
+pub struct Leader {
+    /// The nodes whose keys may need writes.
+    due_nodes: BTreeSet<NodeName>,
+    /// The workloads whose record, instances or reports have changed.
+    due_workloads: BTreeSet<WorkloadKey>,
+    /// The workloads whose record or instances have changed, so that they may need a hold.
+    changed_workloads: BTreeSet<WorkloadKey>,
+    /// The workloads that had an instance on each node when the node's keys last changed.
+    hosted: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
+    holds: Holds,
+    remote: BTreeMap<WorkloadKey, Subscription>,
+    /// When each finished one-off job is removed. A new leader starts these periods again.
+    auto_remove_at: BTreeMap<WorkloadKey, BootInstant>,
+}
+
+/// The state of a remote dependency, and the nodes that were planned with it.
+#[derive(Debug)]
+struct Subscription {
+    state: Option<RemoteDependency>,
+    nodes: BTreeSet<NodeName>,
+}
+
+impl Leader {
+    /// Begins a term. The first plan checks everything in `view`.
+    pub fn new(view: &ClusterView) -> Self {
+        let stored = view.entries("");
+        let keys = stored.filter_map(|(key, _)| assignee(key).map(Key::Head).or(Key::parse(key)));
+        let workloads = view.workloads().keys().cloned().map(ObjectKey::Workload).map(Key::Object);
+        let nodes = view.nodes().keys().cloned().map(Key::Head);
+        let mut leader = Self::default();
+        leader.observe(view, &keys.chain(workloads).chain(nodes).collect());
+        leader
+    }
+
+    /// Notes the keys that an update of `view` has changed.
+    pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>) {
+        let (mut nodes, mut affects_all) = (BTreeSet::<&NodeName>::new(), false);
+        for key in changed {
+            match key {
+                Key::Meta | Key::Object(ObjectKey::Registry(_)) => affects_all = true,
+                Key::Object(ObjectKey::Workload(key)) => {
+                    self.changed_workloads.insert(key.clone());
+                    let hosts = view.instances_of(key).map(|placed| placed.node_name.clone());
+                    self.due_nodes.extend(hosts);
+                    let workload = view.workloads().get(key);
+                    match workload.and_then(|workload| workload.stored.placement.as_ref()) {
+                        Some(Placement::Node(node)) => self.due_nodes.extend([node.clone()]),
+                        Some(Placement::Selector { .. }) => affects_all = true,
+                        None => {}
+                    }
+                }
+                Key::Object(ObjectKey::Node(node))
+                | Key::Head(node)
+                | Key::Instance(node, _)
+                | Key::Heartbeat(node)
+                | Key::NodeReport(node) => {
+                    nodes.insert(node);
+                }
+                Key::Allocation(node) | Key::RemoteDependency(node, _) | Key::Repair(node) => {
+                    self.due_nodes.insert(node.clone());
+                }
+                Key::InstanceReport(node, id) => self.observe_report(view, node, id),
+                _ => {}
+            }
+        }
+        if affects_all {
+            self.due_nodes.extend(view.nodes().keys().cloned());
+        }
+        for name in nodes {
+            let instances = view.nodes().get(name).into_iter().flat_map(|node| &node.instances);
+            let hosted: BTreeSet<_> = instances.map(|(_, one)| one.workload().clone()).collect();
+            self.changed_workloads.extend(self.hosted.remove(name).unwrap_or_default());
+            self.changed_workloads.extend(hosted.iter().cloned());
+            if !hosted.is_empty() {
+                self.hosted.insert(name.clone(), hosted);
+            }
+            self.due_nodes.insert(name.clone());
+        }
+    }
+
+    fn observe_report(&mut self, view: &ClusterView, node: &NodeName, id: &InstanceId) {
+        let instance = view.nodes().get(node).and_then(|node| node.instances.get(id));
+        self.due_workloads.extend(instance.map(|instance| instance.workload().clone()));
+        // The report of an assignment affects nodes only through holds and remote states.
+        if instance.is_none_or(|instance| instance.assignment().is_none()) {
+            self.due_nodes.insert(node.clone());
+        }
+    }
+
+    /// Returns the writes that are due. `view` must show the outcome of all earlier writes. Writes
+    /// that were not made are planned again. `random` returns the bytes for new IDs.
+    pub fn plan(
+        &mut self,
+        view: &ClusterView,
+        now: BootInstant,
+        random: &mut dyn FnMut() -> [u8; 16],
+    ) -> Plan {
+        let mut plan = Plan::default();
+        let Some(meta) = view.meta() else { return plan };
+        self.refresh_dependencies(view);
+        let mut objects = Vec::new();
+        for name in mem::take(&mut self.due_nodes) {
+            let node = self.plan_node(view, &meta.cluster, &name, random);
+            let settings = objects::clean_settings(view, &name);
+            if node.is_some() || settings.is_some() {
+                self.due_nodes.insert(name);
+            }
+            plan.nodes.extend(node);
+            objects.extend(settings);
+        }
+        objects.extend(self.plan_workloads(view, now, &plan.nodes));
+        if !objects.is_empty() && !view.apply_head().is_some_and(|head| head.staged) {
+            plan.objects = batches(objects).into_iter().next().unwrap_or_default();
+        }
+        plan.deadline = self.auto_remove_at.values().copied().filter(|at| *at > now).min();
+        plan
+    }
+
+    /// Updates the holds and remote states, and makes the nodes due for which they have changed.
+    fn refresh_dependencies(&mut self, view: &ClusterView) {
+        let changed = mem::take(&mut self.changed_workloads);
+        let mut reported = self.due_workloads.iter();
+        if !changed.is_empty() || reported.any(|key| dependencies::has_edges(view, key)) {
+            let holds = Holds::of(view, changed.iter().chain(self.holds.keys()));
+            self.due_nodes.extend(holds.differences(&self.holds));
+            self.holds = holds;
+        }
+        self.due_workloads.extend(changed);
+        for key in &self.due_workloads {
+            let is_stale =
+                |known: &Subscription| known.state != dependencies::remote_state(view, key);
+            if self.remote.get(key).is_some_and(is_stale) {
+                self.due_nodes
+                    .extend(self.remote.remove(key).into_iter().flat_map(|old| old.nodes));
+            }
+        }
+    }
+
+    /// Returns the state of a remote dependency, and has `node` planned again when it changes.
+    fn subscribe(
+        &mut self,
+        view: &ClusterView,
+        node: &NodeName,
+        key: &WorkloadKey,
+    ) -> Option<RemoteDependency> {
+        let subscription = self.remote.entry(key.clone()).or_insert_with(|| Subscription {
+            state: dependencies::remote_state(view, key),
+            nodes: BTreeSet::new(),
+        });
+        subscription.nodes.insert(node.clone());
+        subscription.state.clone()
+    }
+}
