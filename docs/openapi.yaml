@@ -78,7 +78,7 @@ paths:
           in: query
           example: local
           description: Only workloads from this source.
-          schema: {type: string, enum: [managed, local, directory, controlplane]}
+          schema: {type: string, enum: [managed, local, directory, cluster, controlplane]}
         - name: application
           in: query
           example: default
@@ -1825,7 +1825,8 @@ components:
           enum: [StoreWriteFailed, ForeignContainers, StoreNotice, EventStreamDegraded,
             ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
             OldEngineCleanupPending, InsufficientCpu, DiskPressure, ImageGcFailed,
-            EngineRestartRequired, Draining]
+            EngineRestartRequired, ClusterStoreUnavailable, ClusterStoreChanged, NodeNameInUse,
+            Draining]
           description: The kind of condition.
         since: {type: integer, description: "When the condition began."}
         message: {type: string, description: "Describes the condition and what to do about it."}

@@ -197,6 +197,8 @@ impl Harness {
             records,
             notices: Vec::new(),
             manifests: ManifestDirPath { path: "/m".into(), is_default: true },
+            cluster_store: None,
+            applied_change: None,
             quiesce: None,
             migration: Default::default(),
             registries: Default::default(),

@@ -230,6 +230,8 @@ fn create_reconciler(
         records: take(&mut opened.records),
         notices: take(&mut opened.notices),
         manifests: directory::configured_path(config),
+        cluster_store: None,
+        applied_change: opened.applied_change.take(),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),
         pulled: take(&mut opened.managed_images),

@@ -31,6 +31,8 @@ pub struct StatusCache {
     /// Notifies the store writer of new state transitions. The writer needs a channel instead of
     /// the condition variable because it also waits for other inputs.
     transition_signal: (Sender<()>, Receiver<()>),
+    /// Notifies the thread that reports to the cluster of a new workload status or node status.
+    change_signal: (Sender<()>, Receiver<()>),
     /// Shows whether the monitor thread is still responsive and keeps the status cache up to date.
     pub heartbeat: Heartbeat,
     stopping: AtomicBool,
@@ -63,6 +65,7 @@ impl StatusCache {
             transitions: Mutex::new(TransitionBuffer { last, items: transitions.into() }),
             transition_added: Condvar::new(),
             transition_signal: bounded(1),
+            change_signal: bounded(1),
             heartbeat: Heartbeat::default(),
             stopping: AtomicBool::default(),
         }
@@ -71,6 +74,7 @@ impl StatusCache {
     /// Applies the reconciler's `effect` to the status cache if it is a status update. Returns any
     /// other effect unchanged.
     pub fn apply_effect(&self, effect: Effect) -> Option<Effect> {
+        let is_status = matches!(effect, Effect::Publish(..) | Effect::PublishStatus(_));
         match effect {
             Effect::Publish(uid, Some(status)) => self.set_workload(uid, status),
             Effect::Publish(uid, None) => drop(self.published.write().workloads.remove(&uid)),
@@ -81,6 +85,9 @@ impl StatusCache {
             Effect::PublishEntry(seq, None) => self.remove_entry(seq),
             Effect::Transition(transition) => self.add_transition(transition),
             other => return Some(other),
+        }
+        if is_status {
+            let _ = self.change_signal.0.try_send(());
         }
         None
     }
@@ -167,6 +174,12 @@ impl StatusCache {
     /// last read. Supports only one reader.
     pub fn transition_receiver(&self) -> &Receiver<()> {
         &self.transition_signal.1
+    }
+
+    /// Returns a channel that becomes ready when the status of the node or of a workload has
+    /// changed since it was last read. Supports only one reader.
+    pub fn change_receiver(&self) -> &Receiver<()> {
+        &self.change_signal.1
     }
 
     /// Returns the node status.

@@ -164,7 +164,7 @@ pub struct EventsQuery {
 
 /// Accepted values of the filter that lists workloads by the source of their manifest. Includes
 /// sources that only future versions of the agent will have.
-const SOURCES: [&str; 4] = ["managed", "local", "directory", "controlplane"];
+const SOURCES: [&str; 5] = ["managed", "local", "directory", "cluster", "controlplane"];
 
 /// The states of a workload, without substates. A state's index is its value in the
 /// `workload_state` metric.

@@ -218,30 +218,32 @@ pub enum Source {
     /// The manifest is a file in the manifests directory. Such workloads have the same reconcile
     /// priority as those deployed through the API.
     Directory,
+    /// The node's cluster assigned the workload to the node.
+    Cluster,
 }
 
 impl Source {
-    /// Returns the manifest source's name, `local` or `directory`, as used in the API and in
-    /// container labels.
+    /// Returns the manifest source's name as used in the API and in container labels.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Local => "local",
             Self::Directory => "directory",
+            Self::Cluster => "cluster",
         }
     }
 
     /// Returns the order in which workloads from this manifest source are reconciled, lowest first.
-    /// Both sources, the API and the manifests directory, have the same priority. A future remote
-    /// controller would come before them.
+    /// All sources have the same priority. A future remote controller would come before them.
     pub fn reconcile_order(self) -> u8 {
         match self {
-            Self::Local | Self::Directory => 0,
+            Self::Local | Self::Directory | Self::Cluster => 0,
         }
     }
 
-    /// Parses the name of a manifest source: `local` or `directory`.
+    /// Parses the name of a manifest source: `local`, `directory` or `cluster`.
     pub fn parse(text: &str) -> Option<Self> {
-        [Self::Local, Self::Directory].into_iter().find(|source| source.as_str() == text)
+        let all = [Self::Local, Self::Directory, Self::Cluster];
+        all.into_iter().find(|source| source.as_str() == text)
     }
 }
 

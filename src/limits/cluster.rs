@@ -10,6 +10,9 @@ pub const CLUSTER_TRANSACTION_OPERATIONS: usize = 128;
 pub const CLUSTER_TRANSACTION_BYTES: usize = 1 << 20;
 /// Maximum size of one value that a node writes. Coordinators ignore larger ones.
 pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
+/// How long after its start an agent waits for the cluster store before it starts workloads again
+/// without their dependencies on other nodes, and for its engine before it reports their status.
+pub const CLUSTER_STARTUP_WAIT_MS: u64 = 10_000;
 /// Maximum number of instance reports that a coordinator keeps for one node.
 pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
 /// Maximum number of batches of changes that wait in a watch's channel.

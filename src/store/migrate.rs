@@ -72,6 +72,9 @@ const STEPS: &[&str] = &[
          body TEXT NOT NULL,
          sum TEXT NOT NULL
      );",
+    // Schema version 11: workloads and registries can have the source `cluster`, workload rows
+    // gained the applied assignment, and the `meta` table gained the last applied change.
+    "",
 ];
 
 /// Returns the newest schema version that this build supports.

@@ -14,7 +14,9 @@ use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
 use crate::domain::ids::{EngineId, EngineKind, StoreId, Uid};
 use crate::domain::protocol::Commit;
-use crate::domain::record::{EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord};
+use crate::domain::record::{
+    AppliedChange, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
+};
 use crate::domain::spec::{Registries, WorkloadManifest};
 use crate::store::rows::meta::Meta;
 
@@ -94,6 +96,8 @@ pub struct OpenedStore {
     pub quiesce: Option<Quiesce>,
     /// The configured image registries.
     pub registries: Arc<Registries>,
+    /// The last change that the node applied for its cluster.
+    pub applied_change: Option<AppliedChange>,
     /// The images that bargee pulled. Empty if the database had to be rebuilt.
     pub managed_images: ManagedImages,
     /// Messages for the operator about problems found and repairs made while opening the store.

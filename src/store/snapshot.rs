@@ -14,11 +14,13 @@ use serde_json::value::RawValue;
 use super::StoredManifestParser;
 use super::checksum::{Checksum, DIGITS};
 use super::identity::RandomId;
+use super::rows::assignment::AssignmentRow;
 use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
+use super::rows::meta;
 use super::rows::registry::{self, RegistryRow};
 use crate::domain::ids::{Origin, Source, Uid};
 use crate::domain::protocol::{Commit, Write};
-use crate::domain::record::{Desired, OneOffRun, WorkloadRecord};
+use crate::domain::record::{AppliedAssignment, AppliedChange, Desired, OneOffRun, WorkloadRecord};
 use crate::domain::spec::Registries;
 use crate::limits::{MAX_STORE_SNAPSHOT_BYTES, SEQ_BLOCK};
 use crate::os::atomic_file;
@@ -40,6 +42,8 @@ pub struct Snapshot {
     /// entry.
     pub last_seq: u64,
     pub registries: Arc<Registries>,
+    /// The last change that the node applied for its cluster.
+    pub applied_change: Option<AppliedChange>,
     /// The desired state of each workload.
     pub entries: BTreeMap<Uid, Entry>,
 }
@@ -57,6 +61,8 @@ pub struct Entry {
     pub source: Source,
     /// The file in the manifests directory that defines the workload, if any.
     pub origin: Option<Origin>,
+    /// The assignment that the node last applied, if the workload's source is the cluster.
+    pub assignment: Option<Box<AppliedAssignment>>,
     /// The options of the job, if the workload was started with `bargee run`.
     pub one_off: Option<OneOffRun>,
     /// When the workload was first accepted, in Unix milliseconds.
@@ -73,6 +79,7 @@ impl Entry {
             desired: record.desired,
             source: record.source,
             origin: record.origin.clone(),
+            assignment: record.assignment.clone(),
             one_off: record.one_off,
             created_at_ms: record.created_at_ms,
         }
@@ -89,7 +96,8 @@ impl Entry {
         let manifest = common::parse_manifest(json, self.secret_digests.clone(), parse)?;
         let record = WorkloadRecord::new(uid.clone(), self.source, manifest, self.created_at_ms);
         let (generation, desired, origin) = (self.generation, self.desired, self.origin.clone());
-        Ok(WorkloadRecord { generation, desired, origin, one_off: self.one_off, ..record })
+        let (assignment, one_off) = (self.assignment.clone(), self.one_off);
+        Ok(WorkloadRecord { generation, desired, origin, assignment, one_off, ..record })
     }
 }
 
@@ -97,7 +105,8 @@ impl Snapshot {
     /// Builds the contents of `workloads.json` from the desired state in the workload `records`.
     pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
         let entries = records.iter().map(|record| (record.uid.clone(), Entry::from_record(record)));
-        Self { id, revision, last_seq: 0, registries: Arc::default(), entries: entries.collect() }
+        let (registries, entries) = (Arc::default(), entries.collect());
+        Self { id, revision, last_seq: 0, registries, applied_change: None, entries }
     }
 
     /// Returns true if the upper bound on journal sequence numbers in `workloads.json` should be
@@ -122,6 +131,7 @@ impl Snapshot {
                 .get(uid)
                 .is_some_and(|old| commit.changes_desired_state || old.desired != Desired::Deleted),
             Write::Registries(all) => commit.changes_desired_state && **all != *self.registries,
+            Write::SetAppliedChange(applied) => *applied != self.applied_change,
             _ => false,
         })
     }
@@ -135,6 +145,7 @@ impl Snapshot {
             }
             Write::Delete(uid) => drop(self.entries.remove(uid)),
             Write::Registries(all) => self.registries = all.clone(),
+            Write::SetAppliedChange(applied) => self.applied_change.clone_from(applied),
             _ => {}
         }
     }
@@ -168,6 +179,10 @@ impl Snapshot {
         if !self.registries.is_empty() {
             write!(out, "\"registries\":{},", registry::encode(&self.registries))?;
         }
+        if let Some(applied) = &self.applied_change {
+            let text = serde_json::Value::from(meta::encode_applied_change(applied));
+            write!(out, "\"appliedChange\":{text},")?;
+        }
         out.write_all(b"\"workloads\":[")?;
         for (number, (uid, entry)) in self.entries.iter().enumerate() {
             out.write_all(if number == 0 { b"\n" } else { b",\n" })?;
@@ -193,7 +208,8 @@ impl Snapshot {
         let registries = registry::from_rows(file.registries)
             .map_err(|error| format!("contains an invalid registry: {error}"))?;
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
-        Ok(Self { id, revision, last_seq, registries, entries })
+        let applied_change = meta::decode_applied_change(&file.applied_change);
+        Ok(Self { id, revision, last_seq, registries, applied_change, entries })
     }
 }
 
@@ -260,6 +276,9 @@ struct SnapshotJson<'a> {
     /// The configured image registries. Absent from `workloads.json` if there are none.
     #[serde(default)]
     registries: Vec<RegistryRow>,
+    /// The last change that the node applied for its cluster. Absent if there is none.
+    #[serde(default)]
+    applied_change: String,
     #[serde(borrow)]
     workloads: Vec<WorkloadJson<'a>>,
 }
@@ -285,7 +304,12 @@ impl<'a> WorkloadJson<'a> {
             uid: uid.as_str(),
             generation: entry.generation,
             desired_state: entry.desired.as_str(),
-            submission: SubmissionRow::new(entry.source, entry.origin.as_ref(), entry.one_off),
+            submission: SubmissionRow::new(
+                entry.source,
+                entry.origin.as_ref(),
+                entry.assignment.as_deref(),
+                entry.one_off,
+            ),
             created_at: entry.created_at_ms,
             manifest: common::as_raw_json(&entry.manifest).map_err(io::Error::other)?,
             secret_digests: entry.secret_digests.clone(),
@@ -300,6 +324,7 @@ impl<'a> WorkloadJson<'a> {
             desired: common::parse_desired(self.desired_state)?,
             source: common::parse_source(&self.submission.source)?,
             origin: self.submission.origin.map(OriginRow::into_domain),
+            assignment: self.submission.assignment.map(AssignmentRow::into_domain),
             one_off: self.submission.one_off.map(OneOffRunRow::into_domain),
             created_at_ms: self.created_at,
         };

@@ -120,6 +120,8 @@ impl World {
             records: durable.records.values().map(|row| (**row).clone()).collect(),
             notices: Vec::new(),
             manifests: ManifestDirPath { path: "/m".into(), is_default: true },
+            cluster_store: None,
+            applied_change: None,
         };
         let (reconciler, effects) = Reconciler::new(start, self.clocks());
         let agent_id = self.agents_started;

@@ -66,6 +66,7 @@ pub fn encode_write(write: &Write) -> String {
         Write::Registries(_) => "registries".to_owned(),
         Write::PulledImages(_) => "pulled-images".to_owned(),
         Write::SetEngineMigration(_) => "engine-migration".to_owned(),
+        Write::SetAppliedChange(_) => "applied-change".to_owned(),
     }
 }
 

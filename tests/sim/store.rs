@@ -163,6 +163,7 @@ impl Store {
             Write::Registries(all) => durable.registries = all.clone(),
             Write::PulledImages(all) => durable.managed_images = all.clone(),
             Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
+            Write::SetAppliedChange(_) => return Err("the simulated node is in no cluster"),
             Write::JournalAppend(entry) => {
                 if entry.seq.0 <= durable.last_seq {
                     return Err("the journal sequence number was already used");

@@ -80,6 +80,7 @@ pub fn trigger(event: &Event) -> &'static str {
         | Event::ImageUpToDate(..)
         | Event::PullDone(..) => "pull",
         Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
+        Event::Assignments(_) | Event::ClusterConnection(_) => "cluster",
         Event::Identity(_) | Event::Migration(_) | Event::EngineRecoveryDone(_) => "engine",
         Event::ProcessGone(..) => "lost-process",
         Event::ProbeResult(..) => "health-check",

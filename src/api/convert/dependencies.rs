@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use crate::api::wire;
+use crate::domain::cluster::assignment::RemoteDependency;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
@@ -16,6 +17,23 @@ use crate::domain::time::{BootInstant, Millis, Now};
 
 /// Lookup table of the dependencies of all workloads in one API response, built in a single pass.
 pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStatus>>);
+
+/// The state of a cluster workload's dependency that is not on this node.
+enum Remote<'a> {
+    /// The cluster has reported the dependency's state.
+    Known(&'a RemoteDependency),
+    /// The agent has received no states from the cluster store since it started.
+    Unknown,
+}
+
+impl Remote<'_> {
+    fn state(&self) -> &str {
+        match self {
+            Self::Known(remote) => &remote.state,
+            Self::Unknown => "Unknown",
+        }
+    }
+}
 
 impl<'a> DependencyIndex<'a> {
     /// Builds a lookup table of the workloads that the `shown` workloads depend on. `workloads` is
@@ -43,11 +61,32 @@ impl<'a> DependencyIndex<'a> {
         self.0.get(key).copied().flatten()
     }
 
+    /// Returns the state of the dependency `key` on other nodes, if that is what `status` follows.
+    fn find_remote<'s>(&self, status: &'s WorkloadStatus, key: &WorkloadKey) -> Option<Remote<'s>> {
+        if self.find(key).is_some_and(|local| local.desired != Desired::Deleted) {
+            return None;
+        }
+        match &status.instance.as_ref()?.remote {
+            Some(states) => states.get(key).map(Remote::Known),
+            None => Some(Remote::Unknown),
+        }
+    }
+
     /// Returns the dependencies of a workload, each with its current state.
     pub fn dependencies(&self, status: &WorkloadStatus, now: Now) -> Vec<wire::Dependency> {
         let all = status.manifest.spec.depends_on.iter().map(|(key, dependency)| {
             let (condition, other) = (dependency.condition, self.find(key));
             let awaited = status.waits.unmet_dependencies.iter().any(|unmet| unmet.key == *key);
+            if let Some(remote) = self.find_remote(status, key) {
+                return wire::Dependency {
+                    name: key.to_string(),
+                    condition: condition.as_str().to_owned(),
+                    met: matches!(remote, Remote::Known(known) if known.met.contains(&condition)),
+                    state: remote.state().to_owned(),
+                    awaited,
+                    ..wire::Dependency::default()
+                };
+            }
             wire::Dependency {
                 name: key.to_string(),
                 condition: condition.as_str().to_owned(),
@@ -74,8 +113,11 @@ impl<'a> DependencyIndex<'a> {
         wait: Option<Millis>,
         now: Now,
     ) -> Message {
-        let unmet =
-            status.waits.unmet_dependencies.iter().map(|unmet| self.describe_unmet(unmet, now));
+        let unmet = status
+            .waits
+            .unmet_dependencies
+            .iter()
+            .map(|unmet| self.describe_unmet(status, unmet, now));
         let unmet = unmet.fold(Message::default(), Message::and);
         if !status.waits.blocking_dependents.is_empty() {
             let operation = match status.desired {
@@ -91,9 +133,8 @@ impl<'a> DependencyIndex<'a> {
         }
     }
 
-    fn describe_unmet(&self, unmet: &UnmetDependency, now: Now) -> String {
+    fn describe_unmet(&self, status: &WorkloadStatus, unmet: &UnmetDependency, now: Now) -> String {
         let key = &unmet.key;
-        let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
         let expectation = match unmet.condition {
             // The dependency is still running its old spec, and an update is about to replace its
             // container.
@@ -103,6 +144,14 @@ impl<'a> DependencyIndex<'a> {
             Condition::Succeeded => "to succeed",
             Condition::Failed => "to fail",
         };
+        if let Some(remote) = self.find_remote(status, key) {
+            let state = match &remote {
+                Remote::Known(_) => remote.state(),
+                Remote::Unknown => "no state from the cluster store yet",
+            };
+            return format!("waiting for {key} {expectation} ({state})");
+        }
+        let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
         let state = other.state.text();
         let seconds = now.instant.since(other.state_since).0 / 1_000;
         let health = other.health.filter(|_| unmet.condition == Condition::Healthy);

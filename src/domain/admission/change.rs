@@ -3,17 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::ids::{Origin, Uid, WorkloadKey, format_names};
+use crate::domain::ids::{Origin, Source, Uid, WorkloadKey, format_names};
 use crate::domain::message::Message;
 use crate::domain::protocol::{Change, WorkloadAction, Write};
-use crate::domain::record::{Backoff, Desired, EngineMigration, NextStart, WorkloadRecord};
+use crate::domain::record::{
+    AppliedAssignment, AppliedChange, Backoff, Desired, EngineMigration, NextStart, OneOffRun,
+    WorkloadRecord,
+};
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{Registries, WorkloadManifest};
 use crate::domain::state::{Cx, OldManifests};
 use crate::domain::workload::Workload;
 
 /// One change to the desired state. It is applied in memory only after it has been committed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum PendingChange {
     Insert(Box<WorkloadRecord>),
     UpdateSpec(Uid, Arc<WorkloadManifest>, OldManifests),
@@ -36,6 +39,13 @@ pub(crate) enum PendingChange {
     /// Skips removing the containers left on previously used container engines. Carries the
     /// resulting state of the engine migration.
     SkipCleanup(EngineMigration),
+    /// Records the assignment that a cluster workload follows, and its options if it is a job of
+    /// `bargee run`. Must come after the workload's other changes, which modify both.
+    Assign(Uid, Box<AppliedAssignment>, Option<OneOffRun>),
+    /// Turns a cluster workload into a local one.
+    MakeLocal(Uid),
+    /// Records the last change that the node applied for its cluster, or with `None` forgets it.
+    SetAppliedChange(Option<AppliedChange>),
 }
 
 impl PendingChange {
@@ -43,13 +53,18 @@ impl PendingChange {
     /// change to the node.
     pub fn uid(&self) -> Option<&Uid> {
         match self {
-            Self::Insert(_) | Self::Registries(_) | Self::SkipCleanup(_) => None,
+            Self::Insert(_)
+            | Self::Registries(_)
+            | Self::SkipCleanup(_)
+            | Self::SetAppliedChange(_) => None,
             Self::UpdateSpec(uid, ..)
             | Self::SetResources(uid, _)
             | Self::UndoResize(uid, _)
             | Self::SetOrigin(uid, _)
             | Self::Action(uid, _)
             | Self::CancelRemoval(uid)
+            | Self::Assign(uid, ..)
+            | Self::MakeLocal(uid)
             | Self::AcceptEngine(uid) => Some(uid),
         }
     }
@@ -65,6 +80,7 @@ impl PendingChange {
             Self::Insert(record) => Some(Write::Insert(Arc::new((**record).clone()))),
             Self::Registries(all) => Some(Write::Registries(all.clone())),
             Self::SkipCleanup(state) => Some(Write::SetEngineMigration(state.clone())),
+            Self::SetAppliedChange(applied) => Some(Write::SetAppliedChange(applied.clone())),
             _ => None,
         }
     }
@@ -99,11 +115,25 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             }
             PendingChange::UndoResize(uid, _) => ("reverted", key(uid)),
             PendingChange::SetOrigin(uid, _) => ("moved", key(uid)),
-            PendingChange::Action(uid, _) => ("removed", key(uid)),
+            PendingChange::Action(uid, action) => {
+                let label = match action {
+                    WorkloadAction::Start => "started",
+                    WorkloadAction::Stop => "stopped",
+                    WorkloadAction::Restart => "restarted",
+                    WorkloadAction::Rebuild => "rebuilt",
+                    WorkloadAction::Kill(_) => "signaled",
+                    WorkloadAction::Remove
+                    | WorkloadAction::RemoveNow
+                    | WorkloadAction::RemoveWithVolumes { .. } => "removed",
+                };
+                (label, key(uid))
+            }
+            PendingChange::Assign(uid, ..) => ("assigned", key(uid)),
+            PendingChange::MakeLocal(uid) => ("made local", key(uid)),
             PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
             PendingChange::Registries(_) => ("registries changed", None),
-            PendingChange::SkipCleanup(_) => continue,
+            PendingChange::SkipCleanup(_) | PendingChange::SetAppliedChange(_) => continue,
         };
         groups.entry(label).or_default().extend(key);
     }
@@ -139,8 +169,16 @@ pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
 /// Applies a change of the desired state to the stored record of the affected workload.
 pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
-        PendingChange::Insert(_) | PendingChange::Registries(_) | PendingChange::SkipCleanup(_) => {
+        PendingChange::Insert(_)
+        | PendingChange::Registries(_)
+        | PendingChange::SkipCleanup(_)
+        | PendingChange::SetAppliedChange(_) => {}
+        PendingChange::Assign(_, assignment, one_off) => {
+            let timed_out = record.one_off.is_some_and(|job| job.timed_out);
+            record.one_off = one_off.map(|job| OneOffRun { timed_out, ..job });
+            record.assignment = Some(assignment.clone());
         }
+        PendingChange::MakeLocal(_) => (record.source, record.assignment) = (Source::Local, None),
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::CancelRemoval(_) => set_desired_running(record),
@@ -175,6 +213,7 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
             }
             WorkloadAction::Stop => {
                 record.desired = Desired::Stopped;
+                set_stopped_locally(record, true);
                 record.requests.rebuild.complete();
                 reset_backoff(record);
             }
@@ -218,11 +257,18 @@ fn set_desired_running(record: &mut WorkloadRecord) {
 /// of a `bargee run` job.
 fn allow_fresh_start(record: &mut WorkloadRecord) {
     record.desired = Desired::Running;
+    set_stopped_locally(record, false);
     record.remove_volumes = false;
     record.runs.next_start = NextStart::Fresh;
     reset_backoff(record);
     if let Some(one_off) = &mut record.one_off {
         one_off.timed_out = false;
+    }
+}
+
+fn set_stopped_locally(record: &mut WorkloadRecord, is_stopped: bool) {
+    if let Some(assignment) = &mut record.assignment {
+        assignment.stopped_locally = is_stopped;
     }
 }
 

@@ -1,5 +1,5 @@
 //! Checks that a set of changes leaves a valid desired state, whether they come from the API or
-//! from the manifests directory.
+//! from a workload source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
 use crate::domain::ports::{self, PortClaim};
 use crate::domain::protocol::{Rejection, WorkloadAction};
 use crate::domain::record::Desired;
+use crate::domain::resources::ResourceManager;
 use crate::domain::spec::{Registries, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
@@ -36,6 +37,34 @@ pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), 
     }
     check_ports(cx, changes)?;
     find_cycle(cx, changes).map_or(Ok(()), |keys| Err(Rejection::Manifest(cycle::describe(&keys))))
+}
+
+/// A reason to reject the changes that a source makes to the workloads `keys`.
+pub(crate) struct Problem {
+    pub keys: Vec<WorkloadKey>,
+    /// The manifest field that causes the problem.
+    pub field: &'static str,
+    pub message: String,
+}
+
+/// Returns the first dependency cycle, host port conflict or shortage of CPUs that `changes` would
+/// cause. Ports in use by host processes are not checked: the agent does not notice when such a
+/// process exits, so the change would stay rejected.
+pub(crate) fn find_problem(
+    cx: &Cx,
+    resources: &ResourceManager,
+    changes: &[PendingChange],
+) -> Option<Problem> {
+    if let Some(mut keys) = find_cycle(cx, changes) {
+        let message = cycle::describe(&keys);
+        keys.retain(|key| changes.iter().any(|change| change.applies_manifest_for(key)));
+        return Some(Problem { keys, field: "spec.dependsOn", message });
+    }
+    if let Some((key, message)) = ports::find_conflict(cx, &port_claims(cx, changes)) {
+        return Some(Problem { keys: vec![key.clone()], field: "spec.ports", message });
+    }
+    let (key, message) = resources.find_cpu_shortage(cx, &changed_manifests(cx, changes))?;
+    Some(Problem { keys: vec![key.clone()], field: "spec.resources", message })
 }
 
 /// Rejects `changes` if a workload would publish the host port of another one.

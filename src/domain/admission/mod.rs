@@ -20,8 +20,8 @@ mod validator;
 
 pub(crate) use change::{PendingChange, change_record, classify_change, summarize_changes};
 pub(crate) use checks::{
-    changed_manifests, check_workloads, find_blocked_removal, find_cycle, plan_registry_change,
-    port_claims,
+    Problem, changed_manifests, check_workloads, find_blocked_removal, find_problem,
+    plan_registry_change,
 };
 pub(crate) use validator::Validator;
 

@@ -211,6 +211,17 @@ impl Validator<'_> {
         if !workload.record().source.allows(action) {
             return Err(self.source_conflict(workload.record()));
         }
+        let starts = matches!(
+            action,
+            WorkloadAction::Start | WorkloadAction::Restart | WorkloadAction::Rebuild
+        );
+        let assignment = workload.record().assignment.as_ref();
+        if starts && assignment.is_some_and(|assignment| assignment.controls.stopped) {
+            let key = workload.key();
+            return Err(Rejection::Conflict(format!(
+                "{key} is stopped in the cluster; start it with `bargee start --cluster {key}`"
+            )));
+        }
         if let WorkloadAction::Kill(_) = action {
             if workload.stop_state().pending_kill.is_some() {
                 let text = format!("{}: another signal is already pending", workload.key());
@@ -247,6 +258,9 @@ impl Validator<'_> {
                  it from that file first",
                 self.manifests_dir
             ),
+            None if record.source == Source::Cluster => {
+                format!("{key} is managed by the cluster; repeat the command with `--cluster`")
+            }
             None => format!("{key} is managed by source {source}"),
         })
     }
@@ -300,7 +314,8 @@ fn registry_conflict(existing: &Registry) -> Rejection {
     let (name, source) = (existing.name.as_str(), existing.source.as_str());
     let file = existing.origin.as_ref().map(|origin| format!(", in {}", origin.file));
     let file = file.unwrap_or_default();
+    let place = if existing.source == Source::Cluster { "with `--cluster`" } else { "there" };
     Rejection::Conflict(format!(
-        "registry {name} is managed by source {source}{file}; change it there"
+        "registry {name} is managed by source {source}{file}; change it {place}"
     ))
 }

@@ -10,6 +10,7 @@ mod dependencies;
 pub mod desired;
 pub mod keys;
 pub mod leader;
+pub mod local;
 pub mod report;
 pub mod resources;
 pub mod scheduler;

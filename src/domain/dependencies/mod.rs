@@ -12,10 +12,12 @@ use crate::domain::spec::{Dependency, OnUpdate, UnmetDependency};
 use crate::domain::state::Cx;
 use crate::domain::workload::dependency_state::Readiness;
 use crate::domain::workload::{Deferral, Slot, Workload};
+use remote::RemoteDependencies;
 use removal::{blocked_dependencies, needs_dependencies, will_start};
 use update::awaited_updates;
 
 pub mod cycle;
+mod remote;
 mod removal;
 pub(crate) mod unsatisfiable;
 mod update;
@@ -30,6 +32,7 @@ pub(crate) struct DependencyGraph {
     /// Maps a workload name to the workloads that depend on it, whether or not a workload with that
     /// name exists. Only current manifests count, not earlier versions.
     dependents: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
+    pub remote: RemoteDependencies,
 }
 
 impl DependencyGraph {
@@ -57,6 +60,12 @@ impl DependencyGraph {
         // removed. Reconcile the older workload again, so that its removal does not block the new
         // one.
         due.extend(cx.workloads.being_removed(workload.key()).map(Workload::uid).cloned());
+        if workload.record().desired == Desired::Deleted {
+            // The workload has given up its name, so its state on other nodes counts from now on.
+            let dependents = self.dependents_of(cx, workload.key()).map(|(other, _)| other);
+            let from_cluster = dependents.filter(|other| other.is_from_cluster());
+            due.extend(from_cluster.map(Workload::uid).cloned());
+        }
         due.iter().for_each(|other| cx.workloads.mark(other));
     }
 
@@ -77,10 +86,10 @@ impl DependencyGraph {
     /// Returns how the workload's dependencies and dependents currently restrict it.
     pub fn gate(&self, cx: &Cx, workload: &Workload) -> DependencyGate {
         match workload.record().desired {
-            Desired::Running if !workload.dependencies().stopped_for.is_empty() => {
+            Desired::Running if workload.is_stopped_for_update() => {
                 DependencyGate::StopForDependencyUpdate
             }
-            Desired::Running if unmet_dependencies(cx, workload).next().is_some() => {
+            Desired::Running if unmet_dependencies(cx, &self.remote, workload).next().is_some() => {
                 DependencyGate::WaitingForDependency
             }
             Desired::Stopped | Desired::Deleted if self.is_blocked_by_dependents(cx, workload) => {
@@ -130,9 +139,8 @@ impl DependencyGraph {
     pub fn record_waits(&self, cx: &mut Cx, uid: &Uid, is_waiting: bool, engine_ready: bool) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let is_state_known = !workload.is_busy() && engine_ready;
-        let is_stopped_for_update = !workload.dependencies().stopped_for.is_empty()
-            && !workload.is_alive()
-            && will_start(cx, workload);
+        let is_stopped_for_update =
+            workload.is_stopped_for_update() && !workload.is_alive() && will_start(cx, workload);
         if !is_waiting && !workload.is_pulling() && !is_state_known && !is_stopped_for_update {
             // Leave the list of awaited workloads in this workload's status unchanged while an
             // engine operation is in flight for it or the engine is not ready.
@@ -141,8 +149,8 @@ impl DependencyGraph {
         let wants_start = workload.record().desired == Desired::Running
             && (is_waiting || workload.is_pulling() || is_stopped_for_update);
         let waits_for = match wants_start {
-            true if workload.dependencies().stopped_for.is_empty() => {
-                unmet_dependencies(cx, workload).collect()
+            true if !workload.is_stopped_for_update() => {
+                unmet_dependencies(cx, &self.remote, workload).collect()
             }
             true => awaited_updates(cx, workload),
             false => Vec::new(),
@@ -202,22 +210,28 @@ fn dependencies_of(cx: &Cx, workload: &Workload) -> Vec<Uid> {
     removed.chain(active).map(Workload::uid).cloned().collect()
 }
 
-/// Returns the dependency conditions that currently keep the workload from starting.
+/// Returns the dependency conditions that currently keep the workload from starting. A
+/// dependency's state on other nodes counts only if this node has no workload of that name.
 fn unmet_dependencies<'a>(
     cx: &'a Cx,
+    remote: &'a RemoteDependencies,
     workload: &'a Workload,
 ) -> impl Iterator<Item = UnmetDependency> + 'a {
     let is_waiting = workload.record().desired == Desired::Running && !workload.is_admitted();
     let all = workload.record().manifest.spec.depends_on.iter().filter(move |_| is_waiting);
-    all.filter_map(|(key, &Dependency { condition, on_update })| {
+    all.filter_map(move |(key, &Dependency { condition, on_update })| {
         let other = cx.workloads.by_key(key);
         let readiness = other.map(|other| other.dependencies().readiness).unwrap_or_default();
         // If a running workload and its dependency are both being updated, wait for the
         // dependency's update, so that the workload is replaced only once.
+        let is_affected = workload.is_alive() || workload.dependencies().awaits_cluster_update;
         let updates_together =
-            on_update != OnUpdate::Ignore && readiness.update_pending && workload.is_alive();
+            on_update != OnUpdate::Ignore && readiness.update_pending && is_affected;
         let is_being_replaced = updates_together && readiness.meets(condition);
-        let is_met = readiness.meets(condition) && !is_being_replaced;
+        let is_met = match other {
+            Some(_) => readiness.meets(condition) && !is_being_replaced,
+            None => remote.is_met(workload, key, condition) || remote.may_skip(workload),
+        };
         (!is_met).then(|| UnmetDependency { key: key.clone(), condition, is_being_replaced })
     })
 }

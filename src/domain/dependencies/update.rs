@@ -167,9 +167,9 @@ fn release_from_update(cx: &mut Cx, uid: &Uid, other: &Uid) {
 
 /// Returns the dependencies whose updates keep `workload` stopped, for display in its status.
 pub(super) fn awaited_updates(cx: &Cx, workload: &Workload) -> Vec<UnmetDependency> {
-    let updated = cx.workloads.select(&workload.dependencies().stopped_for);
-    let unmet = updated.map(|other| UnmetDependency {
-        key: other.key().clone(),
+    let updated = cx.workloads.select(&workload.dependencies().stopped_for).map(Workload::key);
+    let unmet = updated.chain(workload.stopped_for_remote()).map(|key| UnmetDependency {
+        key: key.clone(),
         condition: Condition::Running,
         is_being_replaced: true,
     });

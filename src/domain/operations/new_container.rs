@@ -42,6 +42,9 @@ pub(crate) fn new_container(
     if workload.is_auto_removed() {
         labels.extend(owned([(label::AUTO_REMOVE, "true")]));
     }
+    if let Some(identifier) = env.cluster_store.as_deref().filter(|_| workload.is_from_cluster()) {
+        labels.extend(owned([(label::CLUSTER, identifier)]));
+    }
     let mut variables = manifest.spec.env.clone();
     variables.extend(owned([
         ("BARGEE_UID", workload.uid().as_str()),

@@ -185,7 +185,7 @@ fn find_obstacle(cx: &Cx, uid: &Uid, decision: &Decision) -> Option<Obstacle> {
         // Do not wait for a host port if the container's stop has already begun, or if the update
         // of a dependency needs that stop.
         _ if workload.stop_is_recorded(Slot::Current) => return None,
-        _ if !workload.dependencies().stopped_for.is_empty() => return None,
+        _ if workload.is_stopped_for_update() => return None,
         _ if decision::leads_to_start(workload, decision) => workload.claimed_ports(),
         _ => return None,
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, EngineId, EngineKind, Uid};
 use crate::domain::record::{
-    Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
+    AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
 use crate::domain::spec::Registries;
 
@@ -83,4 +83,6 @@ pub enum Write {
     PulledImages(Arc<ManagedImages>),
     /// Store the state of a current or past engine migration.
     SetEngineMigration(EngineMigration),
+    /// Record the last change that the node applied for its cluster, or with `None` forget it.
+    SetAppliedChange(Option<AppliedChange>),
 }

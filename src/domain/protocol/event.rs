@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::domain::cluster::assignment::AssignmentSnapshot;
 use crate::domain::ids::{
     CommitId, ContainerId, EngineId, EngineKind, ImageId, ListId, OperationId, PullId, RequestId,
     Source, StoreId, Uid,
@@ -12,7 +13,7 @@ use crate::domain::protocol::operation::OperationResult;
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, ProbeResult};
-use crate::domain::status::{PullProgress, TransitionReason};
+use crate::domain::status::{ClusterConnection, PullProgress, TransitionReason};
 use crate::domain::time::Millis;
 
 /// An input to the reconciler.
@@ -82,6 +83,10 @@ pub enum Event {
     /// The config now names a different manifests directory. It is treated like a directory found
     /// at agent startup.
     DirectoryMoved(ManifestDirPath),
+    /// The node has read a consistent snapshot of its assignments from the cluster store.
+    Assignments(Box<AssignmentSnapshot>),
+    /// The state of the node's connection to the cluster store has changed.
+    ClusterConnection(ClusterConnection),
 }
 
 impl Event {

@@ -21,3 +21,5 @@ pub(crate) use response::Outcome;
 pub use response::{Applied, AppliedRegistry, Change, Rejection, Response};
 pub(crate) use scan::UniqueName;
 pub use scan::{DirectoryListing, FileContents, FileState, ManifestDirPath, Scan, ScanResult};
+
+pub use crate::domain::status::ClusterConnection;

@@ -46,6 +46,9 @@ pub enum Request {
     Quiesce(Millis),
     /// Resume reconciliation.
     Resume,
+    /// Turn the cluster's workloads and registries into local ones, and forget the cluster. Only
+    /// allowed while no cluster store is configured.
+    LeaveCluster,
 }
 
 /// A request to apply a set of workload and registry manifests.
@@ -129,17 +132,17 @@ impl WorkloadAction {
 
 impl Source {
     /// Returns true if an API client may perform `action` on a workload from this manifest source.
-    /// Workloads from the manifests directory cannot be removed through the API.
+    /// Workloads from the manifests directory or the cluster cannot be removed through the API.
     pub(crate) fn allows(self, action: &WorkloadAction) -> bool {
         self.is_editable() || !action.is_removal()
     }
 
     /// Returns true if an API client may change or delete what this manifest source defines. The
-    /// manifests directory would undo such a change the next time it is synced.
+    /// other sources would undo such a change the next time they are synced.
     pub(crate) fn is_editable(self) -> bool {
         match self {
             Self::Local => true,
-            Self::Directory => false,
+            Self::Directory | Self::Cluster => false,
         }
     }
 }

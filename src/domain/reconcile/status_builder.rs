@@ -39,7 +39,8 @@ fn kept_images(record: &WorkloadRecord) -> Vec<String> {
 }
 
 /// Builds the published status of a workload. `pull` is the progress of the image pull that it is
-/// waiting for, and when that pull last made progress.
+/// waiting for, and when that pull last made progress. The caller adds `instance`, which depends
+/// on other workloads.
 pub fn build_status(
     workload: &Workload,
     context: Context,
@@ -64,6 +65,7 @@ pub fn build_status(
         uid: record.uid.clone(),
         manifest: record.manifest.clone(),
         source: record.source,
+        instance: None,
         is_one_off: record.one_off.is_some(),
         desired: record.desired,
         generation: record.generation,

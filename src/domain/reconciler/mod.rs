@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::domain::admission::Admission;
+use crate::domain::cluster::assignment::AssignmentSnapshot;
 use crate::domain::dependencies::{DependencyGraph, release_affected_dependents};
 use crate::domain::engine::EngineMonitor;
 use crate::domain::engine::connection::handle_probe_result;
@@ -29,11 +30,12 @@ use crate::domain::persistence::Persistence;
 use crate::domain::ports::PortHandover;
 use crate::domain::protocol::{Effect, Event, ManifestDirPath};
 use crate::domain::record::{
-    Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
+    AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
 use crate::domain::resources::{Capacity, ResourceManager};
 use crate::domain::runtime::{Capabilities, ImageGcThresholds};
 use crate::domain::sources::Sources;
+use crate::domain::sources::cluster::ClusterSource;
 use crate::domain::sources::directory::DirectorySource;
 use crate::domain::spec::Registries;
 use crate::domain::state::{Cx, Env, OldManifests, Outbox, WorkloadTable};
@@ -91,6 +93,11 @@ pub struct InitialState {
     pub notices: Vec<String>,
     /// The location of the manifests directory.
     pub manifests: ManifestDirPath,
+    /// The identifier of the configured cluster store, or `None` if the node is in no cluster. It
+    /// labels the containers of cluster workloads.
+    pub cluster_store: Option<String>,
+    /// The last change that the node applied for its cluster, as recorded in the store.
+    pub applied_change: Option<AppliedChange>,
     /// The quiesce (pause of reconciliation) that was active when the agent last exited, if any.
     pub quiesce: Option<Quiesce>,
     /// The configured image registries.
@@ -142,6 +149,7 @@ impl Reconciler {
         let env = Env {
             node,
             store,
+            cluster_store: initial.cluster_store,
             boot,
             now,
             timing,
@@ -153,6 +161,10 @@ impl Reconciler {
             EngineIdentity::new(initial.known_engine, initial.known_engine_kind, initial.engine);
         let images =
             ImageManager::new(initial.registries, initial.pulled, initial.image_gc, &env.boot);
+        let sources = Sources {
+            directory: DirectorySource::new(initial.manifests),
+            cluster: ClusterSource::new(initial.applied_change, &initial.capacity),
+        };
         let mut store = Persistence::default();
         store.set_complete(initial.store_complete);
         let mut reconciler = Self {
@@ -168,7 +180,7 @@ impl Reconciler {
             operations: Operations::new(initial.seed),
             ports: PortHandover::default(),
             resources: ResourceManager::new(initial.capacity),
-            sources: Sources { directory: DirectorySource::new(initial.manifests) },
+            sources,
             tasks: Tasks::default(),
             status: Arc::default(),
             pass_stats: PassStats::default(),
@@ -190,7 +202,8 @@ impl Reconciler {
             reconciler.engine.restore_wait(&reconciler.cx, &mut workload);
             reconciler.insert(workload);
         }
-        let Self { cx, journal, mode, resources, .. } = &mut reconciler;
+        let Self { cx, dependencies, journal, mode, resources, .. } = &mut reconciler;
+        dependencies.remote.begin_startup(cx);
         resources.assign_cpus(cx);
         mode.restore_quiesce(cx, initial.quiesce);
         journal.start_replay(cx, initial.entries);
@@ -242,6 +255,8 @@ impl Reconciler {
             Event::DirectoryMoved(location) => {
                 self.sources.directory = DirectorySource::new(location)
             }
+            Event::Assignments(snapshot) => self.on_assignments(*snapshot),
+            Event::ClusterConnection(state) => self.sources.cluster.on_connection(cx, state),
         }
         self.process_expired_deadlines();
         self.run_pass();
@@ -261,6 +276,7 @@ impl Reconciler {
         let deadlines = [
             self.cx.workloads.next_deadline(),
             self.cx.store.next_deadline(),
+            self.dependencies.remote.startup_deadline(),
             self.engine.next_deadline(),
             self.engine_recovery.next_deadline().filter(|_| self.can_clean_up()),
             self.images.next_deadline(),
@@ -272,8 +288,18 @@ impl Reconciler {
         deadlines.into_iter().flatten().min()
     }
 
+    fn on_assignments(&mut self, snapshot: AssignmentSnapshot) {
+        if let Some(states) = self.sources.cluster.on_snapshot(snapshot) {
+            self.dependencies.remote.update(&mut self.cx, states);
+        }
+        // Begin the commit before the reconcile pass. A workload that the snapshot stops is then
+        // frozen, and does not start because the same snapshot meets its dependencies.
+        self.sync_sources();
+    }
+
     fn process_expired_deadlines(&mut self) {
         self.cx.workloads.mark_expired(self.cx.now());
+        self.dependencies.remote.expire_startup(&mut self.cx);
         self.images.fail_stalled_pulls(&mut self.cx, &mut self.tasks);
         self.with_possible_resume(|Self { cx, mode, .. }| mode.end_quiesce_if_expired(cx));
         self.engine.check_list_deadline(&mut self.cx);
@@ -329,6 +355,7 @@ impl Reconciler {
         self.mode.remove_from_drain(&workload);
         self.engine.stop_waiting(uid);
         self.cx.store.cancel_flush(uid);
+        self.sources.cluster.request_sync();
         self.resources.assign_cpus(&mut self.cx);
         if workload.probe_target().is_some() {
             self.cx.out.emit(Effect::Probe(uid.clone(), None));

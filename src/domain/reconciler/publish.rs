@@ -7,16 +7,19 @@ use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
 use crate::domain::reconcile::status_builder;
-use crate::domain::status::{NodeStatus, State, Transition, TransitionReason, WorkloadStatus};
+use crate::domain::status::{
+    ClusterNodeStatus, NodeStatus, State, Transition, TransitionReason, WorkloadStatus,
+};
 use crate::domain::workload::Workload;
 use crate::limits::TRANSITION_INFO_BYTES;
 
 impl Reconciler {
     pub(super) fn publish(&mut self, uid: &Uid) {
-        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        let Some(workload) = self.cx.workloads.get(uid) else { return };
         let pull = self.images.pull_progress(uid);
         let context = self.cx.env.context();
-        let status = status_builder::build_status(workload, context, pull);
+        let mut status = status_builder::build_status(workload, context, pull);
+        status.instance = self.dependencies.instance_status(&self.cx, workload, &status);
         let before = workload.status();
         if before.is_some_and(|before| **before == status) {
             return;
@@ -30,7 +33,7 @@ impl Reconciler {
             });
         let reason = self.transition_reason.refine(before.map(|before| &**before), &status);
         let status = Arc::new(status);
-        workload.on_published(status.clone());
+        self.cx.update(uid, |workload, _| workload.on_published(status.clone()));
         let has_changed =
             from != Some(status.state) || status.health.is_some() && status.health != health;
         // Publish the status before the transition, so that a client that reacts to the transition
@@ -84,6 +87,10 @@ impl Reconciler {
             registries: self.images.registry_statuses(),
             managed_images: self.images.managed(),
             manifests: self.sources.directory.status(),
+            cluster: ClusterNodeStatus {
+                is_starting: self.dependencies.remote.startup_deadline().is_some(),
+                ..self.sources.cluster.status()
+            },
             conditions: self.cx.out.conditions.clone(),
             loop_overruns: self.loop_overruns,
             ..self.engine.status()

@@ -1,5 +1,5 @@
 //! Routes API requests to the reconciler's components, and commits changes to the desired state on
-//! behalf of API clients, the manifests directory and the agent itself.
+//! behalf of API clients, the workload sources and the agent itself.
 
 use super::Reconciler;
 use crate::domain::admission::{
@@ -41,6 +41,7 @@ impl Reconciler {
             }
             Request::Run(manifest, uid, one_off) => self.validator().run(manifest, uid, one_off),
             Request::RemoveRegistry(name) => self.validator().remove_registry(&name),
+            Request::LeaveCluster => self.sources.cluster.leave(cx, images.registries()),
             Request::Action(action, uid) => self.handle_action(&action, &uid),
             Request::Cascade(action, uid) => self.handle_cascade(&action, &uid),
             Request::Confirm(kind) => self.handle_confirm(kind),
@@ -158,14 +159,14 @@ impl Reconciler {
         }
     }
 
-    /// Returns true if the manifests directory sync or the agent itself may commit a change to the
-    /// desired state now.
+    /// Returns true if a workload source or the agent itself may commit a change to the desired
+    /// state now.
     pub(super) fn can_commit_changes(&self) -> bool {
         self.admission.is_idle() && !self.mode.is_draining() && self.journal.accepts_changes()
     }
 
-    /// Commits the changes that bring the desired state in line with the manifests directory, if it
-    /// is out of sync.
+    /// Commits the changes that bring the desired state in line with a workload source, if one is
+    /// out of sync.
     pub(super) fn sync_sources(&mut self) {
         if self.can_commit_changes()
             && let Some(change_set) =
@@ -224,6 +225,7 @@ impl Reconciler {
         let Some(set) = self.admission.on_committed(&mut self.cx) else { return };
         if result.is_ok() {
             set.changes.iter().for_each(|change| self.apply_change(change, &set.requester));
+            self.sources.cluster.request_sync();
             self.resources.assign_cpus(&mut self.cx);
             retry_related_updates(
                 &mut self.cx,
@@ -270,6 +272,15 @@ impl Reconciler {
             | PendingChange::SetResources(uid, _)
             | PendingChange::UndoResize(uid, _)
             | PendingChange::CancelRemoval(uid) => (uid, None),
+            PendingChange::SetAppliedChange(applied) => {
+                return self.sources.cluster.on_change_applied(applied.clone());
+            }
+            PendingChange::Assign(uid, ..) | PendingChange::MakeLocal(uid) => {
+                return cx.update_and_mark(uid, |workload, _| {
+                    workload.before_reassignment();
+                    change_record(workload.committed_record_mut(), change);
+                });
+            }
             PendingChange::SetOrigin(uid, _) => {
                 return cx
                     .update(uid, |moved, _| change_record(moved.committed_record_mut(), change));

@@ -1,6 +1,7 @@
 //! Persisted state: the records of workloads and their containers, journal entries and node
 //! settings that survive an agent restart.
 
+mod assignment;
 pub mod container;
 mod journal_entry;
 pub mod managed_images;
@@ -10,6 +11,7 @@ mod quiesce;
 mod resources;
 mod restart_history;
 
+pub use assignment::{AppliedAssignment, AppliedChange};
 pub use container::{
     ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
 };
@@ -66,6 +68,8 @@ pub struct WorkloadRecord {
     pub source: Source,
     /// The file in the manifests directory that defines the workload, if any.
     pub origin: Option<Origin>,
+    /// The assignment that the node last applied, if the workload's source is the cluster.
+    pub assignment: Option<Box<AppliedAssignment>>,
     /// The workload's desired manifest, which its running container may not match yet.
     pub manifest: Arc<WorkloadManifest>,
     /// Set if the workload is a one-off run started by `bargee run`.
@@ -142,6 +146,7 @@ impl WorkloadRecord {
             uid,
             source,
             origin: None,
+            assignment: None,
             manifest,
             one_off: None,
             generation: 1,

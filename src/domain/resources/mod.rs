@@ -55,22 +55,16 @@ impl ResourceManager {
         changes: impl Iterator<Item = (&'a Uid, Option<&'a Arc<WorkloadManifest>>)>,
         overcommit: bool,
     ) -> Result<(), Rejection> {
-        let records = cx.workloads.active().map(Workload::record);
-        let before: Manifests = records.map(|record| (&record.uid, &record.manifest)).collect();
-        let mut after = before.clone();
-        for (uid, manifest) in changes {
-            match manifest {
-                Some(manifest) => after.insert(uid, manifest),
-                None => after.remove(uid),
-            };
-        }
+        let (before, after) = manifests_around(cx, changes);
         if after == before {
             return Ok(());
         }
         let mut changed = after.iter().filter(|(uid, new)| before.get(*uid) != Some(new));
         changed.try_for_each(|(_, manifest)| self.check_cpus(manifest))?;
-        if !overcommit {
-            self.check_memory(total_reserved_memory(&before), total_reserved_memory(&after))?;
+        let totals = (total_reserved_memory(&before), total_reserved_memory(&after));
+        if !overcommit && let Some(text) = self.describe_memory_shortage(totals.0, totals.1) {
+            let hint = "reserve less, or use `bargee deploy --overcommit`";
+            return Err(Rejection::Conflict(format!("{text}; {hint}")));
         }
         let requested = cpu_requests(cx, &after);
         let is_unchanged = requested.is_empty() || requested == cpu_requests(cx, &before);
@@ -116,6 +110,25 @@ impl ResourceManager {
         Some((&manifest.key, text))
     }
 
+    /// If the node has too little memory for `changes`, returns the workload whose reservation
+    /// grows the most, and an error message. `changes` is as in [`Self::check_capacity`].
+    pub fn find_memory_shortage<'a>(
+        &self,
+        cx: &'a Cx,
+        changes: &[(&'a Uid, Option<&'a Arc<WorkloadManifest>>)],
+    ) -> Option<(&'a WorkloadKey, String)> {
+        let (before, after) = manifests_around(cx, changes.iter().copied());
+        let totals = (total_reserved_memory(&before), total_reserved_memory(&after));
+        let text = self.describe_memory_shortage(totals.0, totals.1)?;
+        let reserved = |manifest: &WorkloadManifest| {
+            manifest.spec.resources.memory_reservation_bytes.unwrap_or(0)
+        };
+        let (_, manifest) = after.into_iter().max_by_key(|(uid, manifest)| {
+            reserved(manifest).saturating_sub(before.get(uid).map_or(0, |old| reserved(old)))
+        })?;
+        Some((&manifest.key, text))
+    }
+
     fn check_cpus(&self, manifest: &WorkloadManifest) -> Result<(), Rejection> {
         let resources = &manifest.spec.resources;
         let requested = cpuset::parse(resources.cpuset.as_deref().unwrap_or_default());
@@ -138,18 +151,17 @@ impl ResourceManager {
         )))
     }
 
-    fn check_memory(&self, before: u64, after: u64) -> Result<(), Rejection> {
+    fn describe_memory_shortage(&self, before: u64, after: u64) -> Option<String> {
         let available = self.capacity.memory_bytes;
         if after <= available || after <= before {
-            return Ok(());
+            return None;
         }
         let [after, before, available] =
             [after, before, available].map(|bytes| bytes.div_ceil(1 << 20));
-        Err(Rejection::Conflict(format!(
+        Some(format!(
             "the total memoryReservation would be {after}Mi, but only {available}Mi is available \
-             to workloads ({before}Mi is reserved now); reserve less, or use `bargee deploy \
-             --overcommit`"
-        )))
+             to workloads ({before}Mi is reserved now)"
+        ))
     }
 
     /// Assigns CPUs to every workload, and queues those whose assignment changed for
@@ -231,6 +243,23 @@ pub(crate) fn reapply_resources(cx: &mut Cx, uids: &[Uid]) -> Response {
     }
     let count = count_of(uids.len(), "workload", "workloads");
     Response::Done(format!("reapplying resource limits to {count}"))
+}
+
+/// Returns the manifests of the node's workloads before and after `changes`.
+fn manifests_around<'a>(
+    cx: &'a Cx,
+    changes: impl Iterator<Item = (&'a Uid, Option<&'a Arc<WorkloadManifest>>)>,
+) -> (Manifests<'a>, Manifests<'a>) {
+    let records = cx.workloads.active().map(Workload::record);
+    let before: Manifests = records.map(|record| (&record.uid, &record.manifest)).collect();
+    let mut after = before.clone();
+    for (uid, manifest) in changes {
+        match manifest {
+            Some(manifest) => after.insert(uid, manifest),
+            None => after.remove(uid),
+        };
+    }
+    (before, after)
 }
 
 /// Returns a request for dedicated CPUs for each workload whose manifest sets `cpuBind`.

@@ -135,9 +135,11 @@ pub mod label {
     pub const STORE: &str = "bargee.store";
     /// Container label that holds the name of the node on which the agent created the container.
     pub const NODE: &str = "bargee.node";
-    /// Container label that says where the workload's manifest came from: the API or the manifests
-    /// directory.
+    /// Container label that says where the workload's manifest came from: the API, the manifests
+    /// directory or the cluster.
     pub const SOURCE: &str = "bargee.source";
+    /// Container label of a cluster workload that holds the identifier of the cluster store.
+    pub const CLUSTER: &str = "bargee.cluster";
     /// Label that lists the environment variables whose values were read from secret files, if
     /// there are any.
     pub const SECRETS: &str = "bargee.secrets";

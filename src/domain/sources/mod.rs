@@ -1,5 +1,5 @@
-//! Workload sources: where desired state comes from besides the API. Currently the only one is the
-//! manifests directory.
+//! Workload sources: where desired state comes from besides the API. These are the manifests
+//! directory and the cluster.
 //!
 //! A source always sends the complete set of its definitions. When no other change is being
 //! committed, the reconciler asks each source how its latest definitions differ from the desired
@@ -12,16 +12,19 @@ use crate::domain::protocol::Scan;
 use crate::domain::resources::ResourceManager;
 use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
+use crate::domain::status::ConditionType;
 use crate::domain::time::BootInstant;
+use cluster::ClusterSource;
 use directory::DirectorySource;
 
+pub(crate) mod cluster;
 pub mod directory;
 
-/// The sync state of every source of workloads other than the API, which currently means the
-/// manifests directory.
+/// The sync state of every source of workloads other than the API.
 #[derive(Debug)]
 pub(crate) struct Sources {
     pub directory: DirectorySource,
+    pub cluster: ClusterSource,
 }
 
 impl Sources {
@@ -29,7 +32,7 @@ impl Sources {
     pub fn on_snapshot(&mut self, source: Source, snapshot: Scan) {
         match source {
             Source::Directory => self.directory.on_scan(snapshot),
-            Source::Local => {}
+            Source::Local | Source::Cluster => {}
         }
     }
 
@@ -41,7 +44,8 @@ impl Sources {
         registries: &Registries,
         resources: &ResourceManager,
     ) -> Option<ChangeSet> {
-        self.directory.sync(cx, registries, resources)
+        let from_directory = self.directory.sync(cx, registries, resources);
+        from_directory.or_else(|| self.cluster.sync(cx, registries, resources))
     }
 
     /// Schedules another sync of a workload source, such as the manifests directory, whose changes
@@ -49,6 +53,7 @@ impl Sources {
     pub fn on_commit_failed(&mut self, cx: &Cx, source: Source) {
         match source {
             Source::Directory => self.directory.retry(cx),
+            Source::Cluster => self.cluster.retry(cx),
             Source::Local => {}
         }
     }
@@ -58,11 +63,27 @@ impl Sources {
     /// caused a rejection.
     pub fn reconsider_rejected(&mut self) {
         self.directory.request_rescan();
+        self.cluster.reconsider_rejected();
     }
 
     /// Returns when a failed sync of a workload source, such as the manifests directory, is
     /// retried.
     pub fn next_deadline(&self) -> Option<BootInstant> {
-        self.directory.next_deadline()
+        self.directory.next_deadline().into_iter().chain(self.cluster.next_deadline()).min()
+    }
+}
+
+/// Sets a source's node condition to `text` and logs that, or clears the condition and logs
+/// `resolved`. Logs nothing if the condition does not change.
+fn update_condition(cx: &mut Cx, kind: ConditionType, text: Option<String>, resolved: &str) {
+    let Some(text) = text else {
+        if cx.out.conditions.clear(kind) {
+            cx.out.info(resolved);
+        }
+        return;
+    };
+    if cx.out.conditions.message(kind) != Some(&text) {
+        cx.out.warn(text.clone());
+        cx.set_condition(kind, text);
     }
 }

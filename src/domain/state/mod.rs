@@ -24,6 +24,8 @@ pub(crate) struct Env {
     /// The name of this node.
     pub node: String,
     pub store: StoreId,
+    /// The identifier of the configured cluster store, if there is one.
+    pub cluster_store: Option<String>,
     pub boot: BootId,
     /// The time of the event that the reconciler is handling.
     pub now: Now,

@@ -35,6 +35,12 @@ pub enum ConditionType {
     DiskPressure,
     /// Image garbage collection could not free enough disk space.
     ImageGcFailed,
+    /// The cluster store is unreachable, or denies this node access.
+    ClusterStoreUnavailable,
+    /// The cluster store was wiped, restored or replaced, so the node ignores its assignments.
+    ClusterStoreChanged,
+    /// Another agent in the cluster has this node's name.
+    NodeNameInUse,
     /// The agent is stopping all workloads before it exits.
     Draining,
 }

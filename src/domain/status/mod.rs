@@ -1,5 +1,6 @@
 //! Published state: the immutable snapshots of workloads, tasks and the node that the API serves.
 
+mod cluster;
 mod condition;
 pub(crate) mod dependency;
 pub mod inventory;
@@ -10,6 +11,7 @@ pub mod task;
 pub mod transition;
 pub mod workload;
 
+pub use cluster::{ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus};
 pub use condition::{ConditionType, Conditions};
 pub use node::{
     JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::domain::ids::{DnsLabel, EngineKind, Source};
 use crate::domain::record::{ManagedImages, Quiesce};
 use crate::domain::runtime::EngineInfo;
+use crate::domain::status::cluster::ClusterNodeStatus;
 use crate::domain::status::condition::Conditions;
 use crate::domain::time::{BootInstant, Now};
 
@@ -46,6 +47,8 @@ pub struct NodeStatus {
     pub managed_images: Arc<ManagedImages>,
     /// The state of the manifests directory, or `None` if it does not exist.
     pub manifests: Option<Arc<ManifestDirStatus>>,
+    /// How far the node has followed its cluster, if it is in one.
+    pub cluster: ClusterNodeStatus,
     /// Node conditions that need the user's attention.
     pub conditions: Conditions,
     /// How often a reconcile loop was aborted because it did not terminate. Nonzero means a bug.

@@ -7,6 +7,7 @@ use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::runtime::{Health, PullErrorReason};
 use crate::domain::spec::{Resources, UnmetDependency, WorkloadManifest};
+use crate::domain::status::cluster::ClusterInstanceStatus;
 use crate::domain::status::reason::StatusReason;
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::time::{BootInstant, Now};
@@ -20,6 +21,8 @@ pub struct WorkloadStatus {
     pub manifest: Arc<WorkloadManifest>,
     /// Where the workload's manifest came from.
     pub source: Source,
+    /// The workload's state as an instance in the cluster, if its source is the cluster.
+    pub instance: Option<Box<ClusterInstanceStatus>>,
     /// True if the workload was started by `bargee run` and has not been deployed since.
     pub is_one_off: bool,
     /// Whether the user wants the workload running, stopped or deleted.

@@ -52,6 +52,9 @@ pub struct DependencyState {
     /// The dependencies for whose updates this workload is stopped. It does not start again until
     /// those updates have finished.
     pub stopped_for: BTreeSet<Uid>,
+    /// True from a stop for an update that the cluster's leader coordinates until the workload's
+    /// next start. The leader may end that stop before the dependency has been replaced.
+    pub awaits_cluster_update: bool,
 }
 
 impl DependencyState {
@@ -59,19 +62,15 @@ impl DependencyState {
     /// dependencies.
     fn admit(&mut self, generation: u64) {
         self.admitted_generation = Some(generation);
+        self.awaits_cluster_update = false;
         self.wait_expires_at = None;
-    }
-
-    /// Returns true if the workload was recently stopped for a dependency's update, and so waits
-    /// for its dependencies again.
-    fn waits_after_dependency_update(&self) -> bool {
-        !self.stopped_for.is_empty() || self.wait_expires_at.is_some()
     }
 
     /// Makes the workload wait for its dependencies again before its next start.
     pub(super) fn revoke_admission(&mut self) {
         self.admitted_generation = None;
         self.last_running_revision = None;
+        self.awaits_cluster_update = false;
         self.wait_expires_at = None;
     }
 }
@@ -133,13 +132,39 @@ impl Workload {
         &self.dependencies
     }
 
+    /// Returns the dependencies for whose updates the cluster's leader keeps the workload stopped.
+    pub fn stopped_for_remote(&self) -> impl Iterator<Item = &WorkloadKey> {
+        self.record.assignment.iter().flat_map(|assignment| &assignment.stopped_for)
+    }
+
+    /// Returns true if the workload must stay stopped while a dependency is updated, on this node
+    /// or on another one.
+    pub fn is_stopped_for_update(&self) -> bool {
+        !self.dependencies.stopped_for.is_empty() || self.stopped_for_remote().next().is_some()
+    }
+
+    /// Returns true if the workload was recently stopped for a dependency's update, and so waits
+    /// for its dependencies again.
+    fn waits_after_dependency_update(&self) -> bool {
+        self.is_stopped_for_update() || self.dependencies.wait_expires_at.is_some()
+    }
+
+    /// Prepares the workload for a new assignment. If the old one kept it stopped for a
+    /// dependency's update, its next start waits for its dependencies.
+    pub fn before_reassignment(&mut self) {
+        if self.stopped_for_remote().next().is_some() {
+            self.dependencies.revoke_admission();
+            self.dependencies.awaits_cluster_update = true;
+        }
+    }
+
     /// Returns true if the workload was allowed to start and does not have to wait for its
     /// dependencies again.
     pub fn is_admitted(&self) -> bool {
         let is_desired_admitted =
             self.dependencies.admitted_generation == Some(self.record.generation);
         let was_admitted = is_desired_admitted || self.is_on_old_revision() && !self.needs_update();
-        was_admitted && !self.dependencies.waits_after_dependency_update()
+        was_admitted && !self.waits_after_dependency_update()
     }
 
     /// Returns true if the current container is from an older revision than the desired one, and
@@ -191,7 +216,7 @@ impl Workload {
         }
         self.dependencies.old_revision_active = false;
         self.is_on_old_revision()
-            && !self.dependencies.waits_after_dependency_update()
+            && !self.waits_after_dependency_update()
             && !self.has_finished()
             && !self.is_alive()
             && self.needs_update()
@@ -224,7 +249,7 @@ impl Workload {
     /// Records that the workload may start a container, so that later restarts do not wait for
     /// dependencies again. Does nothing if the workload is stopped for a dependency's update.
     pub fn admit_start(&mut self, slot: Slot) {
-        if !self.dependencies.stopped_for.is_empty() {
+        if self.is_stopped_for_update() {
             return;
         }
         if slot != Slot::Current || self.current_has_desired_spec() {

@@ -33,7 +33,7 @@ mod stop;
 
 use std::sync::Arc;
 
-use crate::domain::ids::{ContainerId, SpecHash, Uid, WorkloadKey};
+use crate::domain::ids::{ContainerId, Source, SpecHash, Uid, WorkloadKey};
 use crate::domain::protocol::WorkloadAction;
 use crate::domain::record::{ContainerRecord, Desired, WorkloadRecord};
 use crate::domain::spec::WorkloadManifest;
@@ -141,6 +141,11 @@ impl Workload {
     /// Returns the workload's `application/name`. A new workload may reuse it during a removal.
     pub fn key(&self) -> &WorkloadKey {
         &self.record.manifest.key
+    }
+
+    /// Returns true if the workload's source is the cluster.
+    pub fn is_from_cluster(&self) -> bool {
+        self.record.source == Source::Cluster
     }
 
     /// Returns one of the workload's containers. Returns `None` if there is none, or only a saved

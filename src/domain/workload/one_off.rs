@@ -90,9 +90,9 @@ impl Workload {
     }
 
     /// Returns when the agent removes a finished `bargee run` job, in case the waiting client does
-    /// not remove it first.
+    /// not remove it first. A job of the cluster is removed by the cluster's leader instead.
     pub fn auto_remove_at(&self) -> Option<BootInstant> {
-        self.record.one_off.filter(|one_off| one_off.auto_remove)?;
+        self.record.one_off.filter(|one_off| one_off.auto_remove && !self.is_from_cluster())?;
         let status = self.status.as_ref().filter(|_| self.record.desired != Desired::Deleted)?;
         let is_finished = match status.state {
             State::SucceededOk | State::StoppedOk => true,

@@ -21,7 +21,7 @@ use super::snapshot::{Snapshot, SnapshotFile};
 use super::uncertain::UncertainWrites;
 use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
 use crate::domain::ids::{EngineId, EngineKind};
-use crate::domain::record::{Entry, Seq, WorkloadRecord};
+use crate::domain::record::{AppliedChange, Entry, Seq, WorkloadRecord};
 use crate::domain::spec::Registries;
 use crate::store::rows::meta::Meta;
 use crate::util::text::join_limited;
@@ -81,6 +81,7 @@ struct Loaded {
     /// An upper bound on the journal sequence numbers ever used.
     last_seq: u64,
     registries: Arc<Registries>,
+    applied_change: Option<AppliedChange>,
     /// Messages for the operator about stored data that was dropped or ignored.
     notices: Vec<String>,
     /// A message that lists the workloads restored from `workloads.json`. For a rebuilt database,
@@ -187,6 +188,7 @@ impl Opener<'_> {
             revision,
             last_seq,
             registries: load_registries(connection, snapshot, is_behind)?,
+            applied_change: load_applied_change(connection, snapshot, is_behind)?,
             notices: [lost_workload_notices(&plan), journal.notices()].concat(),
             repair_notice: describe_repairs(&plan),
             records: plan.records,
@@ -237,7 +239,7 @@ impl Opener<'_> {
     /// Rewrites `store-id` and `workloads.json` where they disagree with the database, and returns
     /// the opened store.
     fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<OpenedStore, StoreError> {
-        let Loaded { id, last_seq, records, registries, .. } = loaded;
+        let Loaded { id, last_seq, records, registries, applied_change, .. } = loaded;
         let read = |key| {
             get_meta(&connection, key)
                 .map_err(|e| StoreError::sqlite("read", &self.files.database, e))
@@ -251,6 +253,7 @@ impl Opener<'_> {
         self.ensure_id_file(&id);
         let mut snapshot = Snapshot::from_records(id.clone(), loaded.revision, &records);
         snapshot.registries = registries.clone();
+        snapshot.applied_change.clone_from(&applied_change);
         snapshot.last_seq = self.snapshot_for(&id).map_or(0, |found| found.last_seq);
         let is_stale = self.check_snapshot(&snapshot);
         self.ensure_reserve();
@@ -285,6 +288,7 @@ impl Opener<'_> {
             next_seq: Seq(last_seq.saturating_add(1)),
             quiesce,
             registries,
+            applied_change,
             managed_images,
         })
     }
@@ -323,7 +327,9 @@ impl Opener<'_> {
     /// another store is first moved aside.
     fn check_snapshot(&mut self, snapshot: &Snapshot) -> bool {
         let file = self.files.snapshot.display();
-        let is_empty = snapshot.entries.is_empty() && snapshot.registries.is_empty();
+        let is_empty = snapshot.entries.is_empty()
+            && snapshot.registries.is_empty()
+            && snapshot.applied_change.is_none();
         let problem = match &self.sidecars.snapshot {
             SnapshotFile::Valid(found) if found == snapshot => return false,
             SnapshotFile::Valid(found) if found.id == snapshot.id => return true,
@@ -363,6 +369,25 @@ fn load_registries(
         put_meta(connection, Meta::Registries, &registry::encode(&snapshot.registries))?;
     }
     Ok(snapshot.registries.clone())
+}
+
+/// Loads the last change that the node applied for its cluster from the database, or from
+/// `workloads.json` if the database lost it or is out of date.
+fn load_applied_change(
+    connection: &Connection,
+    snapshot: Option<&Snapshot>,
+    is_behind: bool,
+) -> rusqlite::Result<Option<AppliedChange>> {
+    let text = get_meta(connection, Meta::AppliedChange)?;
+    let stored = text.as_deref().and_then(meta::decode_applied_change);
+    let Some(snapshot) = snapshot.filter(|_| is_behind || text.is_none()) else {
+        return Ok(stored);
+    };
+    if snapshot.applied_change != stored {
+        let text = snapshot.applied_change.as_ref().map(meta::encode_applied_change);
+        put_meta(connection, Meta::AppliedChange, &text.unwrap_or_default())?;
+    }
+    Ok(snapshot.applied_change.clone())
 }
 
 fn apply_repairs(

@@ -270,6 +270,7 @@ fn apply_entry(
     record.desired = newer.desired;
     record.source = newer.source;
     record.origin = newer.origin;
+    record.assignment = newer.assignment;
     record.one_off = newer.one_off;
     Ok(true)
 }

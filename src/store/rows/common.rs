@@ -7,8 +7,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::assignment::AssignmentRow;
 use crate::domain::ids::{Origin, Source};
-use crate::domain::record::{Desired, OneOffRun};
+use crate::domain::record::{AppliedAssignment, Desired, OneOffRun};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
 use crate::store::StoredManifestParser;
@@ -67,13 +68,15 @@ impl OriginRow {
     }
 }
 
-/// The stored form of how a workload was submitted: its source, its manifest file if any, and its
-/// `bargee run` options if any.
+/// The stored form of how a workload was submitted: its source and, if it has them, its manifest
+/// file, its assignment and its `bargee run` options.
 #[derive(Serialize, Deserialize)]
 pub struct SubmissionRow {
     pub source: String,
     #[serde(skip_serializing_if = "is_default")]
     pub origin: Option<OriginRow>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub assignment: Option<AssignmentRow>,
     /// The options of a job started with `bargee run`. The JSON key is part of the on-disk format
     /// and must not change.
     #[serde(rename = "errand", skip_serializing_if = "is_default")]
@@ -81,10 +84,16 @@ pub struct SubmissionRow {
 }
 
 impl SubmissionRow {
-    pub fn new(source: Source, origin: Option<&Origin>, one_off: Option<OneOffRun>) -> Self {
+    pub fn new(
+        source: Source,
+        origin: Option<&Origin>,
+        assignment: Option<&AppliedAssignment>,
+        one_off: Option<OneOffRun>,
+    ) -> Self {
         let (origin, one_off) =
             (origin.map(OriginRow::from_domain), one_off.map(OneOffRunRow::from_domain));
-        Self { source: source.as_str().to_owned(), origin, one_off }
+        let assignment = assignment.map(AssignmentRow::from_domain);
+        Self { source: source.as_str().to_owned(), origin, assignment, one_off }
     }
 }
 

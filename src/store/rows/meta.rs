@@ -1,9 +1,11 @@
 //! The keys of the `meta` table, and the text formats of their values.
 
 use super::registry;
-use crate::domain::ids::{BootId, EngineKind};
+use crate::domain::ids::{BootId, EngineKind, Token};
 use crate::domain::protocol::Write;
-use crate::domain::record::{BootScopedInstant, EngineMigration, ManagedImages, Quiesce};
+use crate::domain::record::{
+    AppliedChange, BootScopedInstant, EngineMigration, ManagedImages, Quiesce,
+};
 use crate::domain::time::BootInstant;
 
 /// A key in the store's `meta` table.
@@ -37,6 +39,8 @@ pub enum Meta {
     EngineMigration,
     /// The key for an upper bound on the sequence numbers given to workload state transitions.
     LastEvent,
+    /// The last change that the node applied for its cluster. Empty if the node left the cluster.
+    AppliedChange,
 }
 
 impl Meta {
@@ -56,6 +60,7 @@ impl Meta {
             Self::ManagedImages => "pulled",
             Self::EngineMigration => "changeover",
             Self::LastEvent => "lastEvent",
+            Self::AppliedChange => "appliedChange",
         }
     }
 }
@@ -76,6 +81,9 @@ pub fn encode(write: &Write) -> Option<(Meta, String)> {
         Write::SetEngineMigration(migration) => {
             (Meta::EngineMigration, encode_migration(migration))
         }
+        Write::SetAppliedChange(applied) => {
+            (Meta::AppliedChange, applied.as_ref().map(encode_applied_change).unwrap_or_default())
+        }
         _ => return None,
     })
 }
@@ -86,6 +94,17 @@ pub fn decode_quiesce(text: &str) -> Option<Quiesce> {
     let (until, boot) = rest.split_once(' ')?;
     let (since, until) = (BootInstant(since.parse().ok()?), BootInstant(until.parse().ok()?));
     Some(Quiesce { boot: BootId::new(boot), since, until })
+}
+
+/// Encodes the last change that the node applied for its cluster as `<cluster ID> <change ID>`.
+pub fn encode_applied_change(applied: &AppliedChange) -> String {
+    format!("{} {}", applied.cluster, applied.change)
+}
+
+/// Parses a change as written by [`encode_applied_change`].
+pub fn decode_applied_change(text: &str) -> Option<AppliedChange> {
+    let (cluster, change) = text.split_once(' ')?;
+    Some(AppliedChange { cluster: Token::new(cluster), change: Token::new(change) })
 }
 
 /// Encodes the images that bargee pulled as a space-separated list of ID prefixes, followed by one

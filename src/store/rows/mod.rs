@@ -1,6 +1,7 @@
 //! The stored form of domain types. The serialized field names are part of the on-disk format and
 //! must not change.
 
+pub(crate) mod assignment;
 pub(crate) mod common;
 pub(crate) mod meta;
 pub(crate) mod registry;

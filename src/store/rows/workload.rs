@@ -7,6 +7,7 @@ use std::num::NonZeroU64;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::assignment::AssignmentRow;
 use super::common::{
     self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow, as_raw_json, is_default,
     secret_digests,
@@ -291,7 +292,12 @@ impl<'a> RecordRow<'a> {
         Ok(Self {
             manifest: as_raw_json(&record.manifest.json)?,
             secret_digests: secret_digests(&record.manifest),
-            submission: SubmissionRow::new(record.source, record.origin.as_ref(), record.one_off),
+            submission: SubmissionRow::new(
+                record.source,
+                record.origin.as_ref(),
+                record.assignment.as_deref(),
+                record.one_off,
+            ),
             desired: record.desired.as_str().into(),
             removal_unblocked: record.removal_unblocked,
             remove_volumes: record.remove_volumes,
@@ -345,6 +351,7 @@ impl<'a> RecordRow<'a> {
             uid,
             source: common::parse_source(&submission.source)?,
             origin: submission.origin.map(OriginRow::into_domain),
+            assignment: submission.assignment.map(AssignmentRow::into_domain),
             // The manifest saved before a change of resource limits differs from the current
             // manifest only in those limits. The current digests of secret files are therefore
             // valid for both manifests.

@@ -25,6 +25,7 @@ use crate::domain::runtime::Health;
 use crate::domain::spec::{EnvFile, Resources, Spec, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
+mod applied_change;
 mod bit_flips;
 mod commit;
 mod damage;
@@ -182,6 +183,7 @@ fn minimal_record(number: u64) -> WorkloadRecord {
         desired: Desired::Running,
         source: Source::Local,
         origin: None,
+        assignment: None,
         one_off: None,
         created_at_ms: 1_700_000_000_000 + number,
     };

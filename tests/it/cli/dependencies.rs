@@ -1,15 +1,19 @@
 //! Tests how dependencies between workloads appear in the API, in `bargee graph`, and in CLI
 //! commands that wait.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bargee::cli::Clock;
-use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
+use bargee::domain::cluster::assignment::RemoteDependency;
+use bargee::domain::ids::{DnsLabel, InstanceId, Source, Uid, WorkloadKey};
 use bargee::domain::protocol::{Applied, Change};
-use bargee::domain::record::Desired;
+use bargee::domain::record::{AppliedAssignment, Desired};
 use bargee::domain::runtime::Health;
 use bargee::domain::spec::{Condition, Dependency, OnUpdate, RestartPolicy, UnmetDependency};
-use bargee::domain::status::{State, StatusReason, TaskState, WorkloadStatus};
+use bargee::domain::status::{
+    ClusterInstanceStatus, State, StatusReason, TaskState, WorkloadStatus,
+};
 use bargee::domain::time::Millis;
 use insta::assert_snapshot;
 use serde_json::json;
@@ -68,6 +72,40 @@ fn in_state(name: &str, uid: &str, state: State) -> WorkloadStatus {
 fn status_message(views: impl IntoIterator<Item = WorkloadStatus>) -> String {
     let server = serve(FakeBackend::new().with(views));
     get(&server.socket, "/v1/ms/web").json()["stateInfo"].as_str().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn api_shows_the_state_of_a_dependency_on_another_node() {
+    let (met, state) = (BTreeSet::new(), "AgentDisconnected".to_owned());
+    let known = [(shop("db"), RemoteDependency { met, state })].into();
+    for (remote, state, message) in [
+        (Some(known), "AgentDisconnected", "(AgentDisconnected)"),
+        (None, "Unknown", "(no state from the cluster store yet)"),
+    ] {
+        let assignment = AppliedAssignment {
+            instance: InstanceId::new(WEB),
+            generation: 1,
+            controls: Default::default(),
+            stopped_for: BTreeSet::new(),
+            stopped_locally: false,
+        };
+        let (met, active, updating, restart_pending) = (BTreeSet::new(), false, false, false);
+        let instance =
+            ClusterInstanceStatus { assignment, met, active, updating, restart_pending, remote };
+        let web = modified(view("shop", "web", WEB), |status| {
+            (status.source, status.instance) = (Source::Cluster, Some(Box::new(instance)));
+        });
+        let views = [waiting(web, &[("db", Condition::Running)]), view("shop", "job", JOB)];
+        let server = serve(FakeBackend::new().with(views));
+        let list = get(&server.socket, "/v1/ms?source=cluster").json();
+        let [web] = &list["items"].as_array().unwrap()[..] else { panic!("{list}") };
+        let expected = json!([{
+            "name": "shop/db", "condition": "running", "met": false, "awaited": true,
+            "state": state,
+        }]);
+        assert_eq!(web["dependencies"], expected);
+        assert_eq!(web["stateInfo"], format!("waiting for shop/db to be running {message}"));
+    }
 }
 
 #[test]

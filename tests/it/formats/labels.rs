@@ -18,6 +18,7 @@ fn label_names_are_unchanged() {
     assert_eq!(label::NODE, "bargee.node");
     assert_eq!(label::SOURCE, "bargee.source");
     assert_eq!(label::SECRETS, "bargee.secrets");
+    assert_eq!(label::CLUSTER, "bargee.cluster");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use rusqlite::params;
 use rusqlite::types::Value;
 use sha2::{Digest, Sha256};
 
-use super::DataDir;
+use super::{DataDir, record};
 
 /// SQL queries that select all data in the agent's database, except `meta` table values that differ
 /// between any two stores.
@@ -42,6 +42,7 @@ fn copy_store(mut source: OpenedStore, target: &DataDir) {
         Write::Registries(source.registries),
         Write::PulledImages(Arc::new(source.managed_images)),
         Write::SetEngineMigration(source.migration),
+        Write::SetAppliedChange(source.applied_change),
     ];
     writes.extend(source.is_complete.then_some(Write::MarkComplete));
     writes.extend(source.engine.map(Write::SetEngineId));
@@ -144,17 +145,43 @@ const WORKLOAD_ROW: &str = r#"{"manifest":MANIFEST,"source":"local","desired":"r
     "lastExit":{"container":"c1","startedAtNs":7,"oomKilled":true,"inDoubt":true},
     "refusals":8,"elsewhere":{"boot":"b","tickMs":9}}"#;
 
-#[test]
-fn workload_keys_missing_from_the_fixture_round_trip() {
+/// The keys that a cluster workload has, both in its row and in `workloads.json`.
+const CLUSTER_KEYS: &str = r#""source":"cluster","assignment":{"instance":"i","generation":7,
+    "stopped":true,"starts":1,"restarts":2,"rebuilds":3,"stoppedFor":["shop/db"],
+    "stoppedLocally":true}"#;
+
+/// Returns the fixture data directory with one more workload, whose stored record is `row`.
+fn fixture_with_row(row: &str) -> DataDir {
     let directory = DataDir::from_fixture();
-    let body: String = WORKLOAD_ROW.replace("MANIFEST", MANIFEST).split_whitespace().collect();
+    let body: String = row.replace("MANIFEST", MANIFEST).split_whitespace().collect();
     let sum = checksum(&[b"literal", &2_u64.to_be_bytes(), body.as_bytes()]);
     let sql = "INSERT INTO workloads (uid, generation, body, sum) VALUES ('literal', 2, ?1, ?2)";
     directory.database().execute(sql, [body, sum]).unwrap();
     // Mark the database as newer than its backup `workloads.json`, which lacks the workload that
     // this test inserted.
     set_meta(&directory, "revision", "14");
+    directory
+}
+
+#[test]
+fn workload_keys_missing_from_the_fixture_round_trip() {
+    assert_round_trip(&fixture_with_row(WORKLOAD_ROW));
+}
+
+#[test]
+fn cluster_keys_round_trip_through_the_database_and_workloads_json() {
+    let directory = fixture_with_row(&WORKLOAD_ROW.replace(r#""source":"local""#, CLUSTER_KEYS));
+    set_meta(&directory, "appliedChange", "cluster-id change-id");
     assert_round_trip(&directory);
+    let cluster_state = |opened: OpenedStore| {
+        (record(&opened, "shop/literal").assignment.clone(), opened.applied_change)
+    };
+    let expected = cluster_state(directory.open());
+    let text = fs::read_to_string(directory.file("workloads.json")).unwrap();
+    assert!(text.contains(&CLUSTER_KEYS.split_whitespace().collect::<String>()), "{text}");
+    assert!(text.contains(r#""appliedChange":"cluster-id change-id""#), "{text}");
+    fs::remove_file(directory.file("bargee.db")).unwrap();
+    assert_eq!(cluster_state(directory.open()), expected);
 }
 
 #[test]
@@ -165,6 +192,7 @@ fn meta_values_missing_from_the_fixture_round_trip() {
         include_str!("../../fixtures/migration-meta.txt").split_once('\n').unwrap(),
         ("engineName", "podman"),
         ("engineName", "containerd"),
+        ("appliedChange", "cluster-id change-id"),
         ("registries", registries),
     ] {
         let directory = DataDir::from_fixture();

@@ -27,6 +27,7 @@ mod anonymous_volumes;
 mod boot;
 mod capacity;
 mod clock;
+mod cluster;
 mod corrupt_journal;
 mod crash;
 mod crash_loop;

@@ -338,10 +338,11 @@ impl<'a> SyncPlanner<'a> {
             return self.duplicate_definition(file, name);
         };
         if source != Source::Directory {
+            let flag = if source == Source::Cluster { " --cluster" } else { "" };
             let source = source.as_str();
             return Some(FileRejection::Conflict(format!(
-                "{name} is already defined by source {source}; remove it with `{removal}`, or \
-                 delete it from this file"
+                "{name} is already defined by source {source}; remove it with `{removal}{flag}`, \
+                 or delete it from this file"
             )));
         }
         let Some(owner) = origin.map(|origin| &origin.file) else {

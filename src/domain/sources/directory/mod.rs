@@ -6,14 +6,12 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
+use super::update_condition;
 use crate::domain::admission::{
-    ChangeSet, PendingChange, Proposal, Requester, changed_manifests, check_workloads,
-    classify_change, find_blocked_removal, find_cycle, plan_registry_change, port_claims,
-    summarize_changes,
+    ChangeSet, PendingChange, Proposal, Requester, check_workloads, classify_change,
+    find_blocked_removal, find_problem, plan_registry_change, summarize_changes,
 };
-use crate::domain::dependencies::cycle;
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
-use crate::domain::ports;
 use crate::domain::protocol::{
     Change, DirectoryListing, FileState, ManifestDirPath, Rejection, Response, Scan, ScanResult,
     WorkloadAction,
@@ -139,18 +137,16 @@ impl DirectorySource {
             ScanResult::Present(_) => "it is restored",
             _ => "it is available again",
         };
-        let text = match reported {
-            None => String::new(),
-            Some(found) if keys.is_empty() => {
-                format!("{path} {found}; syncing is suspended until {until}")
-            }
-            Some(found) => format!(
+        let text = reported.map(|found| match keys.is_empty() {
+            true => format!("{path} {found}; syncing is suspended until {until}"),
+            false => format!(
                 "{path} {found}; keeping everything applied from it ({}) unchanged until \
                  {until}, or until you accept the change with `bargee confirm`",
                 format_names(&keys)
             ),
-        };
-        update_condition(cx, ConditionType::ManifestSyncSuspended, text);
+        });
+        let resumed = "manifests directory: syncing resumed";
+        update_condition(cx, ConditionType::ManifestSyncSuspended, text, resumed);
         let (None, ScanResult::Present(listing)) = (suspend_reason, &scan.result) else {
             cx.out.conditions.clear(ConditionType::ManifestsRejected);
             return None;
@@ -253,40 +249,12 @@ impl DirectorySource {
             changes.clear();
             message = format!("{path}: {text}; no changes from the directory were applied");
         }
-        if !message.is_empty() {
-            message.push_str("; anything previously applied from these files is unchanged");
-        }
-        update_condition(cx, ConditionType::ManifestsRejected, message);
+        let text = (!message.is_empty())
+            .then(|| message + "; anything previously applied from these files is unchanged");
+        let resolved = "manifests directory: all files are valid again";
+        update_condition(cx, ConditionType::ManifestsRejected, text, resolved);
         changes
     }
-}
-
-/// A reason to reject the manifest files that define the workloads `keys`.
-struct Problem {
-    keys: Vec<WorkloadKey>,
-    /// The manifest field to name in the error for the rejected files.
-    field: &'static str,
-    message: String,
-}
-
-/// Returns the first dependency cycle, host port conflict or shortage of CPUs that `changes` would
-/// cause. Ports in use by host processes are not checked: the agent does not notice when such a
-/// process exits, so the manifest file would stay rejected.
-fn find_problem(
-    cx: &Cx,
-    resources: &ResourceManager,
-    changes: &[PendingChange],
-) -> Option<Problem> {
-    if let Some(mut keys) = find_cycle(cx, changes) {
-        let message = cycle::describe(&keys);
-        keys.retain(|key| changes.iter().any(|change| change.applies_manifest_for(key)));
-        return Some(Problem { keys, field: "spec.dependsOn", message });
-    }
-    if let Some((key, message)) = ports::find_conflict(cx, &port_claims(cx, changes)) {
-        return Some(Problem { keys: vec![key.clone()], field: "spec.ports", message });
-    }
-    let (key, message) = resources.find_cpu_shortage(cx, &changed_manifests(cx, changes))?;
-    Some(Problem { keys: vec![key.clone()], field: "spec.resources", message })
 }
 
 fn directory_registries(all: &Registries) -> impl Iterator<Item = &Registry> {
@@ -342,23 +310,5 @@ fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange
                 changes.push(PendingChange::SetOrigin(uid.clone(), origin));
             }
         }
-    }
-}
-
-/// Sets a node condition of the manifests directory, or clears it if `text` is empty. Logs one
-/// line for each change.
-fn update_condition(cx: &mut Cx, kind: ConditionType, text: String) {
-    let previous = cx.out.conditions.message(kind);
-    if text.is_empty() {
-        if cx.out.conditions.clear(kind) {
-            let message = match kind {
-                ConditionType::ManifestSyncSuspended => "manifests directory: syncing resumed",
-                _ => "manifests directory: all files are valid again",
-            };
-            cx.out.info(message);
-        }
-    } else if previous != Some(&text) {
-        cx.out.warn(text.clone());
-        cx.set_condition(kind, text);
     }
 }

@@ -29,6 +29,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             json: manifest.into(),
         }),
         source: Source::Local,
+        instance: None,
         is_one_off: false,
         desired: Desired::Running,
         generation: 1,

@@ -70,6 +70,8 @@ pub struct World {
 
     /// The rate limit of the engine restart command, for agents that the test starts from now on.
     pub engine_recovery: Option<RecoveryRateLimit>,
+    /// The identifier of the cluster store, for agents that the test starts from now on.
+    pub cluster_store: Option<String>,
 
     pub faults: Faults,
     /// The number of store commits and engine calls since the agent started, or since a test reset
@@ -159,6 +161,8 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         records: store.durable.rows.values().cloned().collect(),
         notices: Vec::new(),
         manifests: ManifestDirPath { path: "/m".into(), is_default: true },
+        cluster_store: None,
+        applied_change: store.durable.applied_change.clone(),
         quiesce: store.durable.quiesce.clone(),
         registries: store.durable.registries.clone(),
         image_gc: Default::default(),
@@ -210,6 +214,7 @@ impl World {
             probe_targets: BTreeMap::new(),
             live_duplicates: Vec::new(),
             engine_recovery: None,
+            cluster_store: None,
             faults: Faults::default(),
             io_count: 0,
             crashed_at: None,
@@ -266,8 +271,9 @@ impl World {
         let seed = 1_000 + self.counters.agent_restarts;
         let (engine_recovery, stored) =
             (self.engine_recovery, initial_state(&self.boot, &self.store));
+        let cluster_store = self.cluster_store.clone();
         let (machine, effects) =
-            Reconciler::new(InitialState { seed, engine_recovery, ..stored }, at);
+            Reconciler::new(InitialState { seed, engine_recovery, cluster_store, ..stored }, at);
         self.reconciler = machine;
         self.handle_effects(effects);
         self.run_until_idle();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
-    EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
+    AppliedChange, EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
 use crate::domain::spec::Registries;
 
@@ -21,6 +21,7 @@ pub struct DurableState {
     pub is_complete: bool,
     pub quiesce: Option<Quiesce>,
     pub migration: EngineMigration,
+    pub applied_change: Option<AppliedChange>,
     pub engine: Option<EngineId>,
     /// The kind of engine that answered last.
     pub engine_name: Option<EngineKind>,
@@ -132,6 +133,7 @@ impl UndoLog {
             | Write::SetEngineKind(_)
             | Write::Registries(_)
             | Write::PulledImages(_)
+            | Write::SetAppliedChange(_)
             | Write::SetEngineMigration(_) => {}
         }
     }
@@ -190,6 +192,7 @@ fn apply(durable: &mut DurableState, write: &Write, token: &str) -> Result<(), &
         Write::MarkComplete => durable.is_complete = true,
         Write::Quiesce(quiesce) => durable.quiesce.clone_from(quiesce),
         Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
+        Write::SetAppliedChange(applied) => durable.applied_change.clone_from(applied),
         Write::SetEngineId(id) => durable.engine = Some(id.clone()),
         Write::SetEngineKind(name) => durable.engine_name = Some(*name),
         Write::Registries(all) => durable.registries = all.clone(),

@@ -1,0 +1,108 @@
+//! Builds a node's reports from the status that its reconciler has published.
+//!
+//! The reconciler publishes a workload before the node status that acknowledges its change. Read
+//! the node status first, so that the reports about instances are never older than that change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::assignment::Allocation;
+use super::report::{InstanceReport, InstanceStatus, NodeApi, NodeReport, ReportedCondition};
+use crate::domain::ids::{InstanceId, Source, WorkloadKey};
+use crate::domain::record::Desired;
+use crate::domain::status::{ConditionType, NodeStatus, State, StatusReason, WorkloadStatus};
+
+/// Returns a report for each instance that the node has, rejects or has removed. `details` supplies
+/// [`InstanceStatus::details`].
+///
+/// Returns `None` while an agent that has just started is still inspecting its containers, so that
+/// a restart does not make every report change twice. That takes at most 10 seconds.
+pub fn instance_reports(
+    node: &NodeStatus,
+    workloads: &[Arc<WorkloadStatus>],
+    mut details: impl FnMut(&WorkloadStatus) -> serde_json::Value,
+) -> Option<BTreeMap<InstanceId, InstanceReport>> {
+    let instances = || workloads.iter().filter_map(|one| Some((one, one.instance.as_deref()?)));
+    let is_inspecting =
+        || !node.listed || instances().any(|(one, _)| one.reason == StatusReason::NotInspected);
+    if node.cluster.is_starting && is_inspecting() {
+        return None;
+    }
+    let empty = |key: &WorkloadKey| InstanceReport {
+        workload: key.clone(),
+        status: None,
+        rejection: None,
+        removed: false,
+    };
+    let mut reports = BTreeMap::new();
+    for (id, key) in &node.cluster.removed {
+        reports.insert(id.clone(), InstanceReport { removed: true, ..empty(key) });
+    }
+    for (id, (key, rejection)) in &node.cluster.rejections {
+        let rejection = Some(rejection.clone());
+        reports.insert(id.clone(), InstanceReport { rejection, ..empty(key) });
+    }
+    for (workload, instance) in instances() {
+        let id = &instance.assignment.instance;
+        let rejection = reports.remove(id).and_then(|report| report.rejection);
+        let status = Some(InstanceStatus {
+            generation: instance.assignment.generation,
+            controls: instance.assignment.controls,
+            state: workload.state.text(),
+            met: if rejection.is_some() { BTreeSet::new() } else { instance.met.clone() },
+            active: instance.active,
+            updating: instance.updating,
+            details: details(workload),
+        });
+        let report = InstanceReport { status, rejection, ..empty(&workload.manifest.key) };
+        reports.insert(id.clone(), report);
+    }
+    Some(reports)
+}
+
+/// Returns the node's description of itself.
+pub fn node_report(
+    node: &NodeStatus,
+    workloads: &[Arc<WorkloadStatus>],
+    version: &str,
+    architecture: &str,
+    api: Option<NodeApi>,
+) -> NodeReport {
+    // A report only arrives over a working connection, so a problem with that is already over.
+    let conditions = node.conditions.iter().filter(|condition| {
+        use ConditionType::{ClusterStoreUnavailable, NodeNameInUse};
+        !matches!(condition.kind, ClusterStoreUnavailable | NodeNameInUse)
+    });
+    let conditions = conditions.map(|condition| ReportedCondition {
+        kind: condition.kind.to_string(),
+        message: condition.message.clone(),
+    });
+    NodeReport {
+        version: version.to_owned(),
+        architecture: architecture.to_owned(),
+        engine: node.engine_kind,
+        cpus: node.cluster.cpus,
+        memory_bytes: node.cluster.memory_bytes,
+        other_sources: other_sources(workloads),
+        api,
+        applied_change: node.cluster.applied.as_ref().map(|applied| applied.change.clone()),
+        conditions: conditions.collect(),
+    }
+}
+
+/// Returns the resources that the node's admission counts for workloads from other sources than
+/// the cluster.
+fn other_sources(workloads: &[Arc<WorkloadStatus>]) -> Allocation {
+    let mut total = Allocation::default();
+    for workload in workloads {
+        if workload.source == Source::Cluster || workload.desired == Desired::Deleted {
+            continue;
+        }
+        let mut allocation = Allocation::of(&workload.manifest);
+        if workload.desired == Desired::Stopped || workload.state == State::SucceededOk {
+            allocation.ports.clear();
+        }
+        total.add(&allocation);
+    }
+    total
+}

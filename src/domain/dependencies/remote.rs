@@ -1,0 +1,125 @@
+//! Dependencies across nodes: the states that the cluster reports for workloads on other nodes, and
+//! what this node tells the cluster about its own workloads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::DependencyGraph;
+use super::removal::needs_dependencies;
+use crate::domain::cluster::assignment::RemoteDependency;
+use crate::domain::ids::WorkloadKey;
+use crate::domain::record::Desired;
+use crate::domain::spec::Condition;
+use crate::domain::state::Cx;
+use crate::domain::status::{ClusterInstanceStatus, State, WorkloadStatus};
+use crate::domain::time::BootInstant;
+use crate::domain::workload::Workload;
+use crate::domain::workload::dependency_state::Readiness;
+use crate::limits;
+
+/// The last known states of the workloads on other nodes that cluster workloads depend on.
+#[derive(Debug, Default)]
+pub(crate) struct RemoteDependencies {
+    /// The states by workload name, or `None` if none have arrived since the agent started.
+    states: Option<BTreeMap<WorkloadKey, RemoteDependency>>,
+    /// The end of the period after the agent's start in which it waits for the cluster store.
+    startup_deadline: Option<BootInstant>,
+}
+
+impl RemoteDependencies {
+    /// Begins the wait for the cluster store, if the agent has started with cluster workloads.
+    pub fn begin_startup(&mut self, cx: &Cx) {
+        let is_needed = cx.workloads.iter().any(Workload::is_from_cluster);
+        self.startup_deadline = is_needed.then(|| cx.deadline_in(limits::CLUSTER_STARTUP_WAIT_MS));
+    }
+
+    /// Returns when the wait for the cluster store ends, or `None` if it has ended.
+    pub fn startup_deadline(&self) -> Option<BootInstant> {
+        self.startup_deadline
+    }
+
+    /// Ends the wait for the cluster store if its time is up.
+    pub fn expire_startup(&mut self, cx: &mut Cx) {
+        if self.startup_deadline.take_if(|at| *at <= cx.now()).is_some() && self.states.is_none() {
+            cx.workloads.mark_if(|workload| workload.is_from_cluster());
+        }
+    }
+
+    /// Replaces the known states, and queues the workloads that a changed state may affect.
+    pub fn update(&mut self, cx: &mut Cx, states: BTreeMap<WorkloadKey, RemoteDependency>) {
+        let before = self.states.as_ref();
+        let has_changed =
+            |key: &WorkloadKey| before.and_then(|before| before.get(key)) != states.get(key);
+        cx.workloads.mark_if(|workload| {
+            let mut dependencies = workload.record().manifest.spec.depends_on.keys();
+            workload.is_from_cluster() && (before.is_none() || dependencies.any(has_changed))
+        });
+        self.states = Some(states);
+    }
+
+    /// Returns true if the workload `key` meets `condition` on another node. Only a `dependent`
+    /// that belongs to the cluster can rely on other nodes.
+    pub(super) fn is_met(
+        &self,
+        dependent: &Workload,
+        key: &WorkloadKey,
+        condition: Condition,
+    ) -> bool {
+        let state = self.states.as_ref().and_then(|states| states.get(key));
+        dependent.is_from_cluster() && state.is_some_and(|state| state.met.contains(&condition))
+    }
+
+    /// Returns true if `dependent` may start without its dependencies on other nodes. A node must
+    /// not need the cluster store to run again what it has run before.
+    pub(super) fn may_skip(&self, dependent: &Workload) -> bool {
+        let record = dependent.record();
+        let is_rolled_back = dependent.update_in_backoff() && record.observed_generation > 0;
+        let has_started = record.observed_generation == record.generation || is_rolled_back;
+        let is_store_missing = self.states.is_none() && self.startup_deadline.is_none();
+        dependent.is_from_cluster() && has_started && is_store_missing
+    }
+}
+
+impl DependencyGraph {
+    /// Returns the cluster's part of the workload's new `status`, if it is a cluster workload.
+    pub fn instance_status(
+        &self,
+        cx: &Cx,
+        workload: &Workload,
+        status: &WorkloadStatus,
+    ) -> Option<Box<ClusterInstanceStatus>> {
+        let record = workload.record();
+        let assignment = record.assignment.as_deref()?.clone();
+        let active = needs_dependencies(cx, workload);
+        let mut met = BTreeSet::new();
+        if record.desired != Desired::Deleted && describes_latest_generation(workload, status) {
+            let readiness = Readiness::new(workload, status, active, false, cx.env.context());
+            let conditions = Condition::NAMES.iter().map(|(_, condition)| *condition);
+            met.extend(conditions.filter(|condition| readiness.meets(*condition)));
+        }
+        let remote = self.remote.states.as_ref().map(|states| {
+            let keys = record.manifest.spec.depends_on.keys();
+            keys.filter_map(|key| Some((key.clone(), states.get(key)?.clone()))).collect()
+        });
+        let is_outdated = record.current.is_some() && !workload.current_has_desired_spec();
+        let updating =
+            record.desired == Desired::Running && is_outdated && !workload.update_in_backoff();
+        let restart_pending = record.requests.restart.is_pending();
+        Some(Box::new(ClusterInstanceStatus {
+            assignment,
+            met,
+            active,
+            updating,
+            restart_pending,
+            remote,
+        }))
+    }
+}
+
+/// Returns true if the state in `status` cannot stem from a container of an older manifest.
+fn describes_latest_generation(workload: &Workload, status: &WorkloadStatus) -> bool {
+    // A generation that fails to start is never observed, but still meets the condition `failed`.
+    let failed_to_start =
+        status.state == State::PendingStartingFailed && status.rollout.failed_update.is_none();
+    let is_observed = status.observed_generation == status.generation;
+    (is_observed || failed_to_start || status.generation == 1) && !workload.needs_update()
+}

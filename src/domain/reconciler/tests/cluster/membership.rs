@@ -1,0 +1,88 @@
+//! Tests a node's relation to its cluster store: the connection, and a store that has lost data.
+
+use super::*;
+use crate::domain::operations::new_container;
+use crate::domain::protocol::ClusterConnection;
+use crate::domain::runtime::container::label;
+
+fn conditions(world: &World) -> Vec<ConditionType> {
+    world.status.conditions.iter().map(|condition| condition.kind).collect()
+}
+
+#[test]
+fn node_that_has_applied_nothing_needs_no_head() {
+    let mut world = World::new();
+    let commits = world.store.commits;
+    Cluster::default().send(&mut world);
+    assert_eq!((conditions(&world), world.store.commits), (vec![], commits));
+    assert!(world.status.cluster.is_synced);
+}
+
+#[test]
+fn wiped_restored_or_foreign_store_changes_nothing() {
+    let (mut world, mut cluster) = node_with(&[&plain("old")]);
+    let mut restored = cluster.clone();
+    restored.head().changes.push(Token::new("after-restore"));
+    cluster.assign(&dependent("web", "db")).send(&mut world);
+    world.advance(60_000);
+    world.crash_and_restart();
+    let (mut foreign, before) = (Cluster::new("b"), world.store.durable.clone());
+    foreign.add_change();
+    for mut other in [Cluster::default(), restored, foreign] {
+        let (deletion, allocation) = (Deletion::default(), Allocation::default());
+        let tombstone = Tombstone { workload: key("old"), deletion, allocation };
+        other.0.tombstones.insert(id("old"), tombstone);
+        other.remote("db", &[Condition::Running]).send(&mut world);
+        assert_eq!(conditions(&world), [ConditionType::ClusterStoreChanged]);
+        assert!(world.node_report().conditions[0].message.contains("bargee cluster confirm"));
+        assert_eq!(world.store.durable, before);
+        assert_eq!(world.state("web"), State::PendingWaitingToStart);
+        cluster.send(&mut world);
+        assert_eq!(conditions(&world), []);
+    }
+}
+
+#[test]
+fn confirmed_store_of_another_cluster_is_followed() {
+    let (mut world, _) = node_with(&[&plain("web")]);
+    let mut other = Cluster::new("b");
+    other.assign_as("second", &plain("web")).send(&mut world);
+    other.head().changes.insert(0, world.node_report().applied_change.unwrap());
+    other.send(&mut world);
+    assert_eq!(conditions(&world), []);
+    assert_eq!(world.store.durable.applied_change.as_ref().unwrap().cluster, Token::new("b"));
+    assert_eq!((world.reported("second").generation, world.call_count("start")), (1, 1));
+}
+
+#[test]
+fn connection_state_sets_one_condition_that_is_not_reported() {
+    use ConditionType::{ClusterStoreUnavailable, NodeNameInUse};
+    let mut world = World::new();
+    for (connection, expected) in [
+        (ClusterConnection::Unreachable("refused".into()), vec![ClusterStoreUnavailable]),
+        (ClusterConnection::NameInUse, vec![NodeNameInUse]),
+        (ClusterConnection::AccessDenied("wrong password".into()), vec![ClusterStoreUnavailable]),
+        (ClusterConnection::Connected, vec![]),
+    ] {
+        world.feed(Event::ClusterConnection(connection));
+        assert_eq!(conditions(&world), expected);
+        assert_eq!(world.node_report().conditions, []);
+    }
+}
+
+#[test]
+fn configured_store_labels_cluster_containers_and_prevents_leaving() {
+    let (mut world, _) = node_with(&[&plain("web")]);
+    world.apply(&[&plain("local")]);
+    world.cluster_store = Some("identifier".to_owned());
+    world.crash_and_restart();
+    assert_eq!(world.call_count("create"), 2);
+    for (name, expected) in [("web", Some("identifier")), ("local", None)] {
+        let cx = &world.reconciler.cx;
+        let workload = cx.workloads.by_key(&key(name)).unwrap();
+        let new = new_container(cx, workload, workload.record().current.clone().unwrap(), None);
+        assert_eq!(new.labels.get(label::CLUSTER).map(String::as_str), expected);
+    }
+    let response = world.send_request(Request::LeaveCluster);
+    assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");
+}

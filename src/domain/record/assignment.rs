@@ -1,0 +1,32 @@
+//! The persisted record of the assignments that a node has received from its cluster.
+
+use std::collections::BTreeSet;
+
+use crate::domain::cluster::desired::Controls;
+use crate::domain::ids::{InstanceId, Token, WorkloadKey};
+
+/// The assignment that the node last applied to a cluster workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AppliedAssignment {
+    /// The ID of the instance. It equals the workload's UID unless the workload was adopted.
+    pub instance: InstanceId,
+    /// The cluster's generation of the workload's manifest. It is 0 if the workload was adopted and
+    /// the node rejected the new manifest.
+    pub generation: u64,
+    /// The lifecycle requests that the node has accepted. Only a higher count is a new request.
+    pub controls: Controls,
+    /// The dependencies on other nodes for whose updates the workload stays stopped.
+    pub stopped_for: BTreeSet<WorkloadKey>,
+    /// True if a user stopped the workload on the node. The stop holds until an explicit start.
+    pub stopped_locally: bool,
+}
+
+/// The last change to its instances that the node applied. A cluster store that does not know this
+/// change has lost data or belongs to another cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AppliedChange {
+    /// The ID of the cluster that made the change.
+    pub cluster: Token,
+    /// The ID of the change.
+    pub change: Token,
+}

@@ -1,0 +1,214 @@
+//! Syncs the desired state with the assignments that the node receives from its cluster.
+//!
+//! The `plan` module decides what a snapshot of the assignments means. This module decides whether
+//! the snapshot can be trusted, and keeps the status from which the node's reports are built.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use super::update_condition;
+use crate::domain::admission::{
+    ChangeSet, PendingChange, Proposal, Requester, Verdict, summarize_changes,
+};
+use crate::domain::cluster::assignment::{AssignmentSnapshot, Head, RemoteDependency};
+use crate::domain::ids::{Source, WorkloadKey};
+use crate::domain::protocol::{Rejection, Response};
+use crate::domain::record::AppliedChange;
+use crate::domain::resources::{Capacity, ResourceManager};
+use crate::domain::spec::Registries;
+use crate::domain::state::Cx;
+use crate::domain::status::{ClusterConnection, ClusterNodeStatus, ConditionType};
+use crate::domain::time::BootInstant;
+use crate::util::text::count_of;
+
+mod plan;
+mod registries;
+
+/// The sync state of the node's assignments.
+#[derive(Debug)]
+pub(crate) struct ClusterSource {
+    /// The latest snapshot of the node's assignments.
+    snapshot: Option<AssignmentSnapshot>,
+    /// True if the snapshot has to be compared with the desired state, for the first time or again.
+    due: bool,
+    /// The earliest time to sync again after the store failed to commit the changes.
+    retry_at: Option<BootInstant>,
+    status: ClusterNodeStatus,
+}
+
+impl ClusterSource {
+    /// Creates the state of a node that has not received its assignments yet.
+    pub fn new(applied: Option<AppliedChange>, capacity: &Capacity) -> Self {
+        let cpus = u32::try_from(capacity.cpus.len()).unwrap_or(u32::MAX);
+        let memory_bytes = capacity.memory_bytes;
+        let status = ClusterNodeStatus { applied, cpus, memory_bytes, ..Default::default() };
+        Self { snapshot: None, due: false, retry_at: None, status }
+    }
+
+    pub fn status(&self) -> ClusterNodeStatus {
+        self.status.clone()
+    }
+
+    /// Records the latest snapshot. Returns its states of workloads on other nodes, unless the
+    /// snapshot cannot be trusted.
+    pub fn on_snapshot(
+        &mut self,
+        mut snapshot: AssignmentSnapshot,
+    ) -> Option<BTreeMap<WorkloadKey, RemoteDependency>> {
+        let remote = mem::take(&mut snapshot.remote);
+        let is_trusted = matches!(self.check_head(snapshot.head.as_ref()), Ok(Some(_)));
+        (self.snapshot, self.due) = (Some(snapshot), true);
+        is_trusted.then_some(remote)
+    }
+
+    /// Sets or clears the conditions that describe the connection to the cluster store.
+    pub fn on_connection(&mut self, cx: &mut Cx, connection: ClusterConnection) {
+        use ConditionType::{ClusterStoreUnavailable, NodeNameInUse};
+        let problem = match &connection {
+            ClusterConnection::Connected => None,
+            ClusterConnection::Unreachable(cause) => Some((
+                ClusterStoreUnavailable,
+                format!("the cluster store is unreachable; workloads keep running: {cause}"),
+            )),
+            ClusterConnection::AccessDenied(cause) => Some((
+                ClusterStoreUnavailable,
+                format!("the cluster store denied access; check cluster.credentialsFile: {cause}"),
+            )),
+            ClusterConnection::NameInUse => Some((
+                NodeNameInUse,
+                format!(
+                    "another agent uses the node name {} in the cluster, so this agent keeps its \
+                     workloads as they are; after a reboot this clears within a minute, otherwise \
+                     give each device its own name",
+                    cx.env.node
+                ),
+            )),
+        };
+        for kind in [ClusterStoreUnavailable, NodeNameInUse] {
+            if problem.as_ref().is_none_or(|(active, _)| *active != kind) {
+                cx.out.conditions.clear(kind);
+            }
+        }
+        match problem {
+            Some((kind, message)) => cx.warn_condition(kind, message),
+            None if self.status.connection.as_ref() == Some(&connection) => {}
+            None => cx.out.info("connected to the cluster store"),
+        }
+        self.status.connection = Some(connection);
+    }
+
+    /// Records that the store has committed `applied` as the last applied change.
+    pub fn on_change_applied(&mut self, applied: Option<AppliedChange>) {
+        self.status.applied = applied;
+    }
+
+    /// Requests another comparison with the latest snapshot, because the desired state has changed
+    /// or a workload is gone.
+    pub fn request_sync(&mut self) {
+        self.due = self.snapshot.is_some();
+    }
+
+    pub(super) fn reconsider_rejected(&mut self) {
+        self.due |= !self.status.rejections.is_empty();
+    }
+
+    pub(super) fn retry(&mut self, cx: &Cx) {
+        self.request_sync();
+        self.retry_at = Some(cx.retry_at());
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<BootInstant> {
+        self.retry_at.filter(|_| self.due)
+    }
+
+    /// Compares the latest snapshot with the desired state if that is due, and returns the
+    /// resulting changes, if any.
+    pub(super) fn sync(
+        &mut self,
+        cx: &mut Cx,
+        registries: &Registries,
+        resources: &ResourceManager,
+    ) -> Option<ChangeSet> {
+        if !self.due || self.retry_at.is_some_and(|at| at > cx.now()) {
+            return None;
+        }
+        (self.due, self.retry_at) = (false, None);
+        let snapshot = self.snapshot.as_ref()?;
+        self.status.is_synced = true;
+        let checked = self.check_head(snapshot.head.as_ref());
+        let problem = checked.as_ref().err().map(|problem| {
+            format!(
+                "the cluster store {problem}, so this node keeps its workloads as they are; \
+                 restore the store, or deploy the workloads again and run `bargee cluster confirm`"
+            )
+        });
+        let resumed = "cluster: following the node's assignments again";
+        update_condition(cx, ConditionType::ClusterStoreChanged, problem, resumed);
+        let Ok(Some(latest)) = checked else {
+            self.status.rejections.clear();
+            self.status.removed.clear();
+            return None;
+        };
+        let plan::Plan { mut changes, rejections, gone } = plan::plan(cx, resources, snapshot);
+        for (instance, rejected @ (key, rejection)) in &rejections {
+            if self.status.rejections.get(instance) != Some(rejected) {
+                cx.out.warn(format!("cluster: rejected {key}: {}", rejection.message));
+            }
+        }
+        self.status.rejections = rejections;
+        changes.extend(registries::plan(cx, registries, snapshot, &changes));
+        if self.status.applied.as_ref() != Some(&latest) {
+            changes.push(PendingChange::SetAppliedChange(Some(latest)));
+        }
+        if changes.is_empty() {
+            // Acknowledge tombstones only after the commit of their change. That commit undoes an
+            // earlier insert of unknown outcome, which would bring the instance back after a crash.
+            self.status.removed = gone;
+            return None;
+        }
+        let summary = format!("cluster: {}", summarize_changes(cx, &changes));
+        let requester = Requester::Source { source: Source::Cluster, summary };
+        Some(ChangeSet { changes, requester })
+    }
+
+    /// Returns the latest change in `head`, or `None` if nothing was ever assigned to the node.
+    /// Fails if the store does not know the node's last applied change. The error is a phrase that
+    /// follows "the cluster store".
+    fn check_head(&self, head: Option<&Head>) -> Result<Option<AppliedChange>, &'static str> {
+        match (head, &self.status.applied) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => Err("has lost this node's assignments"),
+            (Some(head), Some(applied)) if !head.changes.contains(&applied.change) => {
+                Err(match head.cluster == applied.cluster {
+                    true => "has lost changes that this node has applied",
+                    false => "belongs to a different cluster than before",
+                })
+            }
+            (Some(head), _) => Ok(head.changes.last().map(|change| AppliedChange {
+                cluster: head.cluster.clone(),
+                change: change.clone(),
+            })),
+        }
+    }
+
+    /// Handles `bargee cluster leave`: turns the cluster's workloads and registries into local ones
+    /// and forgets the last applied change.
+    pub fn leave(&self, cx: &Cx, registries: &Registries) -> Verdict {
+        if cx.env.cluster_store.is_some() {
+            let text = "this node is configured to be in a cluster; remove cluster.store from its \
+                        configuration and restart the agent first";
+            return Err(Rejection::Conflict(text.to_owned()));
+        }
+        let workloads = cx.workloads.iter().filter(|workload| workload.is_from_cluster());
+        let mut changes: Vec<_> =
+            workloads.map(|workload| PendingChange::MakeLocal(workload.uid().clone())).collect();
+        let count = count_of(changes.len(), "workload", "workloads");
+        changes.extend(registries::make_local(registries));
+        if changes.is_empty() && self.status.applied.is_none() {
+            return Ok(Response::Done("this node is not in a cluster".to_owned()).into());
+        }
+        changes.push(PendingChange::SetAppliedChange(None));
+        let text = format!("left the cluster; now managing {count} locally");
+        Ok(Proposal::new(changes, Response::Done(text)))
+    }
+}

@@ -1,0 +1,279 @@
+//! Decides what a snapshot of the node's assignments means for its workloads: which to create,
+//! update, adopt or remove, and which assignments to reject.
+//!
+//! Only a tombstone removes a workload. Planning is idempotent: once the changes are applied, the
+//! same snapshot yields no further ones, except for assignments that the changes made room for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::domain::admission::{
+    PendingChange, Problem, changed_manifests, check_workloads, classify_change, find_problem,
+};
+use crate::domain::cluster::assignment::{Assignment, AssignmentSnapshot, ParsedAssignment};
+use crate::domain::cluster::desired::Deletion;
+use crate::domain::cluster::report::AssignmentRejection;
+use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
+use crate::domain::protocol::{Change, Rejection, WorkloadAction};
+use crate::domain::record::{AppliedAssignment, Desired, OneOffRun, WorkloadRecord};
+use crate::domain::resources::ResourceManager;
+use crate::domain::spec::WorkloadManifest;
+use crate::domain::state::Cx;
+use crate::domain::workload::Workload;
+
+/// The result of comparing a snapshot of the assignments with the node's workloads.
+pub(super) struct Plan {
+    pub changes: Vec<PendingChange>,
+    /// The rejected assignments, each with the name of its workload.
+    pub rejections: BTreeMap<InstanceId, (WorkloadKey, AssignmentRejection)>,
+    /// The tombstones whose instance the node does not have, each with the name of its workload.
+    pub gone: BTreeMap<InstanceId, WorkloadKey>,
+}
+
+/// One assignment, and the part of it that the node has not rejected so far.
+struct Candidate<'a> {
+    instance: &'a InstanceId,
+    assignment: &'a Assignment,
+    /// The workload to which the assignment applies, or `None` if it needs a new one.
+    existing: Option<&'a Workload>,
+    changes: Vec<PendingChange>,
+    rejection: Option<String>,
+}
+
+/// Plans the changes that bring the node's workloads in line with `snapshot`.
+pub(super) fn plan(cx: &Cx, resources: &ResourceManager, snapshot: &AssignmentSnapshot) -> Plan {
+    let instances: BTreeMap<&InstanceId, &Workload> =
+        cx.workloads.iter().filter_map(|one| Some((instance_of(one)?, one))).collect();
+    let (mut removals, mut gone) = (Vec::new(), BTreeMap::new());
+    for (instance, tombstone) in &snapshot.tombstones {
+        match instances.get(instance) {
+            Some(workload) => removals.extend(plan_removal(workload.record(), tombstone.deletion)),
+            None => drop(gone.insert(instance.clone(), tombstone.workload.clone())),
+        }
+    }
+    let assigned = snapshot.assignments.keys().filter_map(|instance| instances.get(instance));
+    let mut taken_names: BTreeSet<&WorkloadKey> = assigned.map(|one| one.key()).collect();
+    let mut candidates = Vec::new();
+    for (instance, parsed) in &snapshot.assignments {
+        let assignment = &parsed.stored;
+        let existing = match instances.get(instance) {
+            Some(known) if known.record().desired != Desired::Deleted => Ok(Some(*known)),
+            Some(_) => Err("the instance is still being removed".to_owned()),
+            None if !taken_names.insert(&assignment.workload) => {
+                Err("another instance of the workload is assigned to this node".to_owned())
+            }
+            None => find_adoptable(cx, snapshot, instance, &assignment.workload),
+        };
+        let mut candidate =
+            Candidate { instance, assignment, existing: None, changes: vec![], rejection: None };
+        match existing {
+            Ok(existing) => candidate.propose(cx, existing, parsed),
+            Err(message) => candidate.rejection = Some(message),
+        }
+        candidates.push(candidate);
+    }
+    let changes = admit(cx, resources, &removals, &mut candidates);
+    let rejections = candidates.into_iter().filter_map(|candidate| {
+        let Assignment { workload, generation, .. } = candidate.assignment;
+        let rejection =
+            AssignmentRejection { generation: *generation, message: candidate.rejection? };
+        Some((candidate.instance.clone(), (workload.clone(), rejection)))
+    });
+    Plan { changes, rejections: rejections.collect(), gone }
+}
+
+fn instance_of(workload: &Workload) -> Option<&InstanceId> {
+    Some(&workload.record().assignment.as_ref()?.instance)
+}
+
+/// Returns the change that carries out a tombstone, unless the removal is already under way with
+/// the tombstone's options.
+fn plan_removal(record: &WorkloadRecord, deletion: Deletion) -> Option<PendingChange> {
+    let Deletion { force, volumes } = deletion;
+    let is_new = record.desired != Desired::Deleted
+        || force && !record.removal_unblocked
+        || volumes && !record.remove_volumes;
+    let action = match (volumes, force) {
+        (true, force) => WorkloadAction::RemoveWithVolumes { force },
+        (false, true) => WorkloadAction::RemoveNow,
+        (false, false) => WorkloadAction::Remove,
+    };
+    is_new.then(|| PendingChange::Action(record.uid.clone(), action))
+}
+
+/// Returns the cluster workload that an unknown `instance` takes over, or `None` if the instance
+/// needs a new workload. Fails if its name or UID is not available.
+fn find_adoptable<'a>(
+    cx: &'a Cx,
+    snapshot: &AssignmentSnapshot,
+    instance: &InstanceId,
+    key: &WorkloadKey,
+) -> Result<Option<&'a Workload>, String> {
+    if let Some(owner) = cx.workloads.by_key(key) {
+        let Some(previous) = instance_of(owner) else {
+            let source = owner.record().source.as_str();
+            return Err(format!("the node already has a workload {key} from source {source}"));
+        };
+        if !snapshot.tombstones.contains_key(previous) {
+            return Ok(Some(owner));
+        }
+    }
+    match cx.workloads.contains(&Uid::new(instance.as_str())) {
+        true => Err("an earlier workload with the instance's ID still exists".to_owned()),
+        false => Ok(None),
+    }
+}
+
+/// Rejects candidates until the node can admit the others together with `removals`, and returns
+/// those changes. Checking all changes at once lets workloads swap host ports.
+fn admit(
+    cx: &Cx,
+    resources: &ResourceManager,
+    removals: &[PendingChange],
+    candidates: &mut [Candidate<'_>],
+) -> Vec<PendingChange> {
+    loop {
+        let proposed = candidates.iter().flat_map(|candidate| &candidate.changes);
+        let changes: Vec<PendingChange> = removals.iter().chain(proposed).cloned().collect();
+        let Some((keys, message)) = find_offenders(cx, resources, &changes) else { return changes };
+        let offenders = candidates.iter_mut().filter(|candidate| {
+            !candidate.changes.is_empty() && keys.contains(&candidate.assignment.workload)
+        });
+        let mut has_rejected = false;
+        for candidate in offenders {
+            candidate.reject(message.clone());
+            has_rejected = true;
+        }
+        if !has_rejected {
+            return changes;
+        }
+    }
+}
+
+/// Returns the workloads in `changes` that cause the first problem, and a description of it.
+fn find_offenders(
+    cx: &Cx,
+    resources: &ResourceManager,
+    changes: &[PendingChange],
+) -> Option<(Vec<WorkloadKey>, String)> {
+    if let Some(Problem { keys, message, .. }) = find_problem(cx, resources, changes) {
+        return Some((keys, message));
+    }
+    let manifests = changed_manifests(cx, changes);
+    if let Some((key, message)) = resources.find_memory_shortage(cx, &manifests) {
+        return Some((vec![key.clone()], message));
+    }
+    // The number of workloads is the only check that can still fail.
+    let Err(Rejection::Conflict(message)) = check_workloads(cx, changes) else { return None };
+    changes.iter().rev().find_map(|change| match change {
+        PendingChange::Insert(record) => Some((vec![record.manifest.key.clone()], message.clone())),
+        _ => None,
+    })
+}
+
+impl<'a> Candidate<'a> {
+    /// Plans the whole assignment, or rejects it if the node cannot use its manifest.
+    fn propose(&mut self, cx: &Cx, existing: Option<&'a Workload>, parsed: &ParsedAssignment) {
+        self.existing = existing;
+        let key = existing.map_or(&self.assignment.workload, Workload::key);
+        match (&parsed.manifest, existing) {
+            (Ok(manifest), _) if manifest.key != *key => {
+                self.reject_manifest(format!("the manifest is for {}, not {key}", manifest.key));
+            }
+            (Ok(manifest), None) => self.changes.push(self.insert(cx, manifest)),
+            (Ok(manifest), Some(workload)) => {
+                // As in the manifests directory, a changed secret file takes effect only with the
+                // next change to the manifest.
+                let comparable = manifest.with_secret_digests_from(&workload.record().manifest);
+                if classify_change(workload, &comparable).1 != Change::Unchanged {
+                    let (uid, old_manifests) = (workload.uid().clone(), cx.env.old_manifests);
+                    let update = PendingChange::UpdateSpec(uid, manifest.clone(), old_manifests);
+                    self.changes.push(update);
+                }
+                self.plan_controls(workload, self.assignment.generation, self.one_off());
+            }
+            // A secret file that is unreadable now does not affect a manifest that is applied.
+            (Err(_), Some(workload))
+                if *workload.record().manifest.json == *self.assignment.manifest =>
+            {
+                self.plan_controls(workload, self.assignment.generation, self.one_off());
+            }
+            (Err(message), _) => self.reject_manifest(message.clone()),
+        }
+    }
+
+    /// Gives up the assignment's new manifest if it has one, and otherwise all of the assignment.
+    fn reject(&mut self, message: String) {
+        if matches!(self.changes.first(), Some(PendingChange::UpdateSpec(..))) {
+            return self.reject_manifest(message);
+        }
+        self.changes.clear();
+        self.rejection.get_or_insert(message);
+    }
+
+    /// Keeps the workload's current manifest. The lifecycle requests still apply, so that an
+    /// operator can stop the old version.
+    fn reject_manifest(&mut self, message: String) {
+        self.changes.clear();
+        self.rejection = Some(message);
+        let Some(workload) = self.existing else { return };
+        let record = workload.record();
+        let applied = record.assignment.as_ref().filter(|old| old.instance == *self.instance);
+        self.plan_controls(workload, applied.map_or(0, |old| old.generation), record.one_off);
+    }
+
+    fn insert(&self, cx: &Cx, manifest: &Arc<WorkloadManifest>) -> PendingChange {
+        let (uid, now_ms) = (Uid::new(self.instance.as_str()), cx.env.now.wall_ms);
+        let is_stopped = self.assignment.controls.stopped;
+        PendingChange::Insert(Box::new(WorkloadRecord {
+            assignment: Some(Box::new(self.applied(self.assignment.generation, false))),
+            one_off: self.one_off(),
+            desired: if is_stopped { Desired::Stopped } else { Desired::Running },
+            ..WorkloadRecord::new(uid, Source::Cluster, manifest.clone(), now_ms)
+        }))
+    }
+
+    /// Adds the changes that carry out the new lifecycle requests, and that record the assignment
+    /// as applied with the manifest of the cluster's `generation`.
+    fn plan_controls(&mut self, workload: &Workload, generation: u64, one_off: Option<OneOffRun>) {
+        let record = workload.record();
+        let Some(old) = record.assignment.as_deref() else { return };
+        let wanted = self.assignment.controls;
+        // The counters of an adopted workload belong to another instance, so none of them is new.
+        let done = if old.instance == *self.instance { old.controls } else { wanted };
+        let has_start = wanted.starts > done.starts;
+        let stopped_locally = old.stopped_locally && !has_start;
+        let should_run = !wanted.stopped && !stopped_locally;
+        let is_stopped = record.desired == Desired::Stopped;
+        let actions = [
+            (!should_run && !is_stopped, WorkloadAction::Stop),
+            (should_run && (has_start || is_stopped), WorkloadAction::Start),
+            (should_run && wanted.restarts > done.restarts, WorkloadAction::Restart),
+            (should_run && wanted.rebuilds > done.rebuilds, WorkloadAction::Rebuild),
+        ];
+        for (_, action) in actions.into_iter().filter(|(is_due, _)| *is_due) {
+            self.changes.push(PendingChange::Action(record.uid.clone(), action));
+        }
+        let applied = self.applied(generation, stopped_locally);
+        let options = |job: Option<OneOffRun>| job.map(|job| (job.auto_remove, job.timeout));
+        let has_changed = applied != *old || options(one_off) != options(record.one_off);
+        if has_changed || !self.changes.is_empty() {
+            self.changes.push(PendingChange::Assign(record.uid.clone(), applied.into(), one_off));
+        }
+    }
+
+    fn applied(&self, generation: u64, stopped_locally: bool) -> AppliedAssignment {
+        AppliedAssignment {
+            instance: self.instance.clone(),
+            generation,
+            controls: self.assignment.controls,
+            stopped_for: self.assignment.stopped_for.clone(),
+            stopped_locally,
+        }
+    }
+
+    fn one_off(&self) -> Option<OneOffRun> {
+        let job = self.assignment.one_off?;
+        Some(OneOffRun { auto_remove: job.auto_remove, timeout: job.timeout, timed_out: false })
+    }
+}

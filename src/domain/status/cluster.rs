@@ -1,0 +1,62 @@
+//! The published status of a node's part in a cluster. The node's reports are built from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::domain::cluster::assignment::RemoteDependency;
+use crate::domain::cluster::report::AssignmentRejection;
+use crate::domain::ids::{InstanceId, WorkloadKey};
+use crate::domain::record::{AppliedAssignment, AppliedChange};
+use crate::domain::spec::Condition;
+
+/// The state of a node's connection to the cluster store.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClusterConnection {
+    /// The node holds its heartbeat and follows its assignments.
+    Connected,
+    /// Requests to the cluster store fail, for the given reason.
+    Unreachable(String),
+    /// The cluster store rejects the node's credentials or permissions, with the given message.
+    AccessDenied(String),
+    /// Another agent keeps renewing the heartbeat of this node's name.
+    NameInUse,
+}
+
+/// How far a node has followed its cluster, and what it offers to the cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ClusterNodeStatus {
+    /// The connection to the cluster store, or `None` before the first attempt has finished.
+    pub connection: Option<ClusterConnection>,
+    /// The last change to the node's instances that is durable.
+    pub applied: Option<AppliedChange>,
+    /// True for the first seconds after an agent with cluster workloads has started.
+    pub is_starting: bool,
+    /// True once this agent process has compared its workloads with the node's assignments. Until
+    /// then `rejections` and `removed` are unknown.
+    pub is_synced: bool,
+    /// The assignments that the node rejects, each with the name of its workload.
+    pub rejections: BTreeMap<InstanceId, (WorkloadKey, AssignmentRejection)>,
+    /// The instances that have a tombstone and are durably gone, each with its workload's name.
+    pub removed: BTreeMap<InstanceId, WorkloadKey>,
+    /// The number of CPUs.
+    pub cpus: u32,
+    /// The total memory in bytes that workloads may reserve.
+    pub memory_bytes: u64,
+}
+
+/// The part of a workload's status that only cluster workloads have.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterInstanceStatus {
+    /// The assignment that the node last applied to the workload.
+    pub assignment: AppliedAssignment,
+    /// The dependency conditions that the workload's latest generation is known to meet.
+    pub met: BTreeSet<Condition>,
+    /// True if the workload needs its dependencies, because it is running or about to start.
+    pub active: bool,
+    /// True if the workload's latest generation needs a new container that has not started yet.
+    pub updating: bool,
+    /// True if a restart was requested and the container has not been stopped for it yet.
+    pub restart_pending: bool,
+    /// The states of the workload's dependencies on other nodes, or `None` if the agent has not
+    /// received any from the cluster store since it started.
+    pub remote: Option<BTreeMap<WorkloadKey, RemoteDependency>>,
+}

@@ -1,0 +1,55 @@
+//! The stored form of the assignment that a cluster workload follows, in database rows and in
+//! `workloads.json`.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::cluster::desired::Controls;
+use crate::domain::ids::{InstanceId, WorkloadKey};
+use crate::domain::record::AppliedAssignment;
+
+/// The stored JSON form of an applied assignment.
+#[derive(Serialize, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct AssignmentRow {
+    instance: InstanceId,
+    generation: u64,
+    stopped: bool,
+    starts: u64,
+    restarts: u64,
+    rebuilds: u64,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    stopped_for: BTreeSet<WorkloadKey>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stopped_locally: bool,
+}
+
+impl AssignmentRow {
+    pub fn from_domain(assignment: &AppliedAssignment) -> Self {
+        let AppliedAssignment { instance, generation, controls, stopped_for, stopped_locally } =
+            assignment.clone();
+        let Controls { stopped, starts, restarts, rebuilds } = controls;
+        Self {
+            instance,
+            generation,
+            stopped,
+            starts,
+            restarts,
+            rebuilds,
+            stopped_for,
+            stopped_locally,
+        }
+    }
+
+    pub fn into_domain(self) -> Box<AppliedAssignment> {
+        let Self { instance, generation, stopped, starts, restarts, rebuilds, .. } = self;
+        Box::new(AppliedAssignment {
+            instance,
+            generation,
+            controls: Controls { stopped, starts, restarts, rebuilds },
+            stopped_for: self.stopped_for,
+            stopped_locally: self.stopped_locally,
+        })
+    }
+}
