@@ -7,9 +7,9 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
-    adopt, agent, completion, config, confirm, debug, deploy, events, exec, graph, image, inspect,
-    journal, lifecycle, logs, node, ps, quiesce, registry, run, set, status, token, version,
-    volume,
+    adopt, agent, cluster, completion, config, confirm, debug, deploy, events, exec, graph, image,
+    inspect, journal, lifecycle, logs, node, pool, ps, quiesce, registry, run, set, status, token,
+    version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -26,6 +26,7 @@ Examples:
   bargee deploy -f web.yaml --wait
   bargee ps
   bargee logs -f web
+  bargee ps --cluster
 
 Exit codes:
   0   Success
@@ -86,6 +87,10 @@ pub(crate) enum ClientCommand {
     #[command(subcommand)]
     Node(node::Command),
     #[command(subcommand)]
+    Pool(pool::Command),
+    #[command(subcommand)]
+    Cluster(cluster::Command),
+    #[command(subcommand)]
     Image(image::Command),
     #[command(subcommand)]
     Volume(volume::Command),
@@ -120,6 +125,8 @@ impl ClientCommand {
             Self::Events(args) => args.run(cx),
             Self::Status(args) => args.run(cx),
             Self::Node(command) => command.run(cx),
+            Self::Pool(command) => command.run(cx),
+            Self::Cluster(command) => command.run(cx),
             Self::Image(command) => command.run(cx),
             Self::Volume(command) => command.run(cx),
             Self::Registry(command) => command.run(cx),
@@ -180,7 +187,8 @@ fn supported_formats(command: &Command) -> &'static [Format] {
         Command::Agent(_)
         | Command::Completion(_)
         | Command::Config(config::Command::Check)
-        | Command::Client(ClientCommand::Logs(_) | ClientCommand::Run(_)) => &[],
+        | Command::Client(ClientCommand::Logs(_) | ClientCommand::Run(_))
+        | Command::Client(ClientCommand::Cluster(cluster::Command::Export)) => &[],
         Command::Client(ClientCommand::Exec(args)) if !args.list => &[],
         Command::Client(ClientCommand::Graph(_)) => &[Tree, Dot, Json, Yaml],
         _ => &[Table, Json, Yaml],

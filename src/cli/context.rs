@@ -89,11 +89,23 @@ impl<'a, 'io> Context<'a, 'io> {
         names: &[String],
         not_found_hint: &str,
     ) -> Result {
-        let mut deleted = Vec::new();
+        self.send_each(names, not_found_hint, |cx, name| {
+            cx.delete(&format!("{collection}/{}", encode(name)))
+        })
+    }
+
+    /// Makes one request for each name and prints the results. Continues after errors.
+    pub(crate) fn send_each<N>(
+        &mut self,
+        names: &[N],
+        not_found_hint: &str,
+        send: impl Fn(&mut Self, &N) -> Result<MessageResponse, ApiError>,
+    ) -> Result {
+        let mut responses = Vec::new();
         let mut errors = ErrorCollector::default();
         for name in names {
-            match self.delete::<MessageResponse>(&format!("{collection}/{}", encode(name))) {
-                Ok(done) if self.format.is_structured() => deleted.push(done),
+            match send(self, name) {
+                Ok(done) if self.format.is_structured() => responses.push(done),
                 Ok(done) => self.io.println(&done.message)?,
                 Err(error) => {
                     errors.report(&error.with_not_found_hint(not_found_hint), self.io.stderr)
@@ -101,9 +113,41 @@ impl<'a, 'io> Context<'a, 'io> {
             }
         }
         if self.format.is_structured() {
-            self.print_data(&List { items: deleted })?;
+            self.print_data(&List { items: responses })?;
         }
         errors.finish()
+    }
+
+    /// Prints the objects that `fetch` finds for each name: as a list, unless one name has one
+    /// object. Continues after errors.
+    pub(crate) fn inspect_each<N, T: Serialize>(
+        &mut self,
+        names: &[N],
+        fetch: impl Fn(&mut Self, &N) -> Result<Vec<T>>,
+    ) -> Result {
+        let mut objects = Vec::new();
+        let mut errors = ErrorCollector::default();
+        for name in names {
+            match fetch(self, name) {
+                Ok(found) => objects.extend(found),
+                Err(error) => errors.report(&error, self.io.stderr),
+            }
+        }
+        match objects.as_slice() {
+            [] => {}
+            [object] if names.len() == 1 => self.print_data(object)?,
+            _ => self.print_data(&objects)?,
+        }
+        errors.finish()
+    }
+
+    /// Gets the resource check at `path`, or posts to its `:fix` route.
+    pub(crate) fn check_or_fix<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        fix: bool,
+    ) -> Result<T, ApiError> {
+        if fix { self.post(&format!("{path}:fix"), b"") } else { self.get(path) }
     }
 
     pub(crate) fn status(&mut self) -> Result<Status, ApiError> {
@@ -123,6 +167,23 @@ impl<'a, 'io> Context<'a, 'io> {
     /// Prints `data` for `-o json` and `-o yaml`, and `summary` otherwise.
     pub(crate) fn print_data_or(&mut self, data: &impl Serialize, summary: &str) -> Result {
         if self.format.is_structured() { self.print_data(data) } else { self.io.println(summary) }
+    }
+
+    /// Prints a line of a command's result, unless `-o json` or `-o yaml` was given.
+    pub(crate) fn print_unless_structured(&mut self, line: &str) -> Result {
+        if self.format.is_structured() { Ok(()) } else { self.io.println(line) }
+    }
+
+    /// Prints `data` for `-o json` and `-o yaml`, and one labeled value per line otherwise.
+    pub(crate) fn print_data_or_fields(
+        &mut self,
+        data: &impl Serialize,
+        fields: Vec<(&str, String)>,
+    ) -> Result {
+        if self.format.is_structured() {
+            return self.print_data(data);
+        }
+        fields.iter().try_for_each(|(label, value)| self.io.println(&format!("{label:<14}{value}")))
     }
 
     /// Sends an empty POST request to the agent's API and prints the message in the response.

@@ -5,8 +5,8 @@
 //! in-process.
 //!
 //! Each module imports only from those to its left:
-//! `text` < `error` < `io` < `output`, `client`, `manifest_files` < `global` < `context` < `wait` <
-//! `commands` < `args`.
+//! `text` < `error` < `io` < `output`, `client`, `manifest_files` < `global` < `context` < `scope`
+//! < `wait` < `commands` < `args`.
 
 mod args;
 mod client;
@@ -17,6 +17,7 @@ mod global;
 mod io;
 mod manifest_files;
 mod output;
+mod scope;
 mod text;
 mod wait;
 

@@ -48,6 +48,11 @@ pub(crate) fn join_nonempty(parts: &[&str], separator: &str) -> String {
     parts.join(separator)
 }
 
+/// Says where in a cluster `subject` is: `shop/web on gateway-7`. `node` may be empty.
+pub(crate) fn on_node(subject: &str, node: &str) -> String {
+    join_nonempty(&[subject, node], " on ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

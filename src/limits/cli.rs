@@ -55,6 +55,8 @@ pub const TASK_NOTICE_MS: u64 = 5_000;
 pub const PROGRESS_LINE_INTERVAL_MS: u64 = 5_000;
 /// How long a CLI command such as `stop` waits for the agent to finish the requested operation.
 pub const TASK_WAIT_MS: u64 = 120_000;
+/// Maximum number of nodes that `graph --cluster` names for each state of a workload.
+pub const GRAPH_LISTED_NODES: usize = 3;
 
 const _: () =
     assert!(DEPLOY_MIN_RUNNING_MS < DEPLOY_WAIT_MS && DEPLOY_POLL_MS < DEPLOY_MIN_RUNNING_MS);

@@ -9,6 +9,7 @@ use crate::cli::error::Result;
 use crate::cli::global::parse_duration;
 use crate::cli::manifest_files;
 use crate::cli::output::diagnostics;
+use crate::cli::scope::PlacementArgs;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
 use crate::domain::time::Millis;
@@ -24,10 +25,14 @@ rollout is complete, which takes 30s; if it is rolled back, the command exits wi
 --wait-for=running, an update is ready like any other workload, and may be rolled back afterward. \
 The wait fails early if a dependency cannot be met.
 
+With --cluster, --node or --selector is the placement of manifests that have none, and --wait \
+waits for every instance, except for those on nodes that are down.
+
 Examples:
   bargee deploy -f web.yaml
   bargee deploy -f manifests/ --prune --dry-run
-  cat web.yaml | bargee deploy -f - --wait=5m";
+  cat web.yaml | bargee deploy -f - --wait=5m
+  bargee deploy --cluster -f web.yaml --selector site=oslo --wait";
 
 /// Create or update workloads from manifests
 #[derive(clap::Args)]
@@ -47,7 +52,7 @@ pub(crate) struct Args {
     #[arg(long)]
     start: bool,
     /// Allow memory reservations to exceed the node's capacity
-    #[arg(long)]
+    #[arg(long, conflicts_with = "cluster")]
     overcommit: bool,
     /// Wait up to TIME for all workloads to be ready [default: 2m]
     #[arg(
@@ -61,6 +66,8 @@ pub(crate) struct Args {
     /// When an update counts as ready; implies --wait [default: complete]
     #[arg(long, value_name = "STAGE", conflicts_with = "dry_run")]
     wait_for: Option<WaitFor>,
+    #[command(flatten)]
+    placement: PlacementArgs,
 }
 
 impl Args {
@@ -88,14 +95,17 @@ impl Args {
             return Ok(());
         }
         let timeout = self.wait.flatten().unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
-        wait_for_rollouts(cx, &applied.items, self.wait_for.unwrap_or_default(), timeout)
+        let wait_for = self.wait_for.unwrap_or_default();
+        wait_for_rollouts(cx, &self.placement.scope(), &applied.items, wait_for, timeout)
     }
 
     fn apply(&self, cx: &mut Context, manifests: &ApplyBody, dry_run: bool) -> Result<Applied> {
         let Self { prune, start, overcommit, .. } = self;
-        let query = format!("dryRun={dry_run}&prune={prune}&start={start}&overcommit={overcommit}");
+        let overcommit = if *overcommit { "&overcommit=true" } else { "" };
+        let query = format!("dryRun={dry_run}&prune={prune}&start={start}{overcommit}");
+        let path = self.placement.path(&format!("/v1/deploy/microservices:apply?{query}"));
         let body = manifest_files::encode(manifests)?;
-        let result = cx.post(&format!("/v1/deploy/microservices:apply?{query}"), &body);
+        let result = cx.post(&path, &body);
         result.map_err(|error| match error {
             ApiError::Rejected(422, detail) => {
                 diagnostics::report(&detail, &manifests.files, cx.io)
@@ -112,9 +122,14 @@ impl Args {
             cx.io
                 .println(&format!("{key} {} (generation {generation})", self.describe(*change)))?;
         }
-        for registry in &applied.registries {
-            let change = self.describe(registry.change);
-            cx.io.println(&format!("registry {} {change}", registry.name))?;
+        for (kind, objects) in [("registry", &applied.registries), ("node", &applied.nodes)] {
+            for object in objects {
+                cx.io.println(&format!(
+                    "{kind} {} {}",
+                    object.name,
+                    self.describe(object.change)
+                ))?;
+            }
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::io::Io;
+use crate::cli::scope::Scope;
 use crate::limits;
 use crate::os::http::stdcopy::{self, Frames};
 use crate::os::signal::{self, SIGHUP, SIGINT, SIGTERM, SIGWINCH};
@@ -33,7 +34,8 @@ is not found.
 
 Examples:
   bargee exec web -- ls -l /etc
-  bargee exec -it web -- sh";
+  bargee exec -it web -- sh
+  bargee exec --cluster --node gateway-7 web -- hostname";
 
 /// Run a command in a running workload
 #[derive(clap::Args)]
@@ -57,32 +59,42 @@ pub(crate) struct Args {
     #[arg(long, value_name = "SESSION", group = "sessions")]
     #[arg(conflicts_with_all = ["command", "interactive", "tty"])]
     end: Option<String>,
+    #[command(flatten)]
+    scope: Scope,
 }
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let path = format!("{}/exec/sessions", workload_path(&self.name));
+        let scope = &self.scope;
         if self.list {
-            return list_sessions(cx, &path);
+            let sessions = cx.get(&scope.path(&path)).map_err(|error| scope.error(error))?;
+            return print_sessions(cx, sessions);
         }
         if let Some(session) = &self.end {
-            let hint = "run `bargee exec --list NAME` to list sessions, or `bargee ps -a` to list \
-                        workloads";
-            return cx.delete_and_print(&format!("{path}/{}", encode(session)), hint);
+            let flag = scope.flag();
+            let hint = format!(
+                "run `bargee exec{flag} --list NAME` to list sessions, or `bargee ps{flag} -a` to \
+                 list workloads"
+            );
+            return cx.delete_and_print(&scope.path(&format!("{path}/{}", encode(session))), &hint);
         }
+        let path = scope.path(&path);
         self.execute(cx, &path)
     }
 
     fn execute(self, cx: &mut Context, path: &str) -> Result {
-        let Self { command, interactive, tty, .. } = self;
+        let Self { command, interactive, tty, scope, .. } = self;
         let (cols, rows) = if tty { terminal::size().unwrap_or_default() } else { (0, 0) };
         let body = ExecBody { command, stdin: interactive, tty, cols, rows };
         let body = serde_json::to_vec(&body).map_err(io::Error::from)?;
         if !interactive && !tty {
-            return copy_output(cx.stream(Request::Post(path, &body))?, cx.io);
+            let output = cx.stream(Request::Post(path, &body));
+            return copy_output(output.map_err(|error| scope.error(error))?, cx.io);
         }
 
-        let (buffered, stream) = cx.with_retry(|client| client.upgrade(path, &body))?;
+        let upgraded = cx.with_retry(|client| client.upgrade(path, &body));
+        let (buffered, stream) = upgraded.map_err(|error| scope.error(error))?;
         let attach_error = |error| CliError::failed(format!("failed to forward input: {error}"));
         let caught_signal = disconnect_on_signal(&stream).map_err(attach_error)?;
         let _raw_mode = if interactive && tty { RawMode::enable() } else { None };
@@ -182,8 +194,7 @@ fn exit_status(end: &ExecResult) -> Result {
     }
 }
 
-fn list_sessions(cx: &mut Context, path: &str) -> Result {
-    let sessions: List<ExecSession> = cx.get(path)?;
+fn print_sessions(cx: &mut Context, sessions: List<ExecSession>) -> Result {
     if cx.format.is_structured() {
         return cx.print_data(&sessions);
     }

@@ -4,15 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::api::wire::{Dependency, DesiredState, Health, List, Workload};
+use crate::api::wire::{Dependency, DesiredState, Health, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::Format;
-use crate::cli::text::{join_nonempty, sanitize};
+use crate::cli::scope::Scope;
+use crate::cli::text::{join_nonempty, on_node, sanitize};
+use crate::cli::wait::instance::node_of;
+use crate::limits;
+use crate::util::text::join_limited;
 
 const HELP: &str = "\
 Lists each workload with its state, and its dependencies below it. A workload that appears more \
-than once is expanded only the first time. Dependencies that do not exist are marked 'missing'.
+than once is expanded only the first time. Dependencies that do not exist are marked 'missing'. \
+With --cluster, a dependency counts as met only if it is met for every instance.
 
 The output formats are tree (default), dot, json and yaml.
 
@@ -22,22 +27,82 @@ Examples:
 /// Show the dependencies between workloads
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
-pub(crate) struct Args;
+pub(crate) struct Args {
+    #[command(flatten)]
+    scope: Scope,
+}
 
-type WorkloadsByKey = BTreeMap<String, Workload>;
+type WorkloadsByKey = BTreeMap<String, Summary>;
+
+/// The state and the dependencies of a workload. In a cluster, they cover all of its instances.
+#[derive(Default)]
+struct Summary {
+    state: String,
+    health: Option<Health>,
+    dependencies: Vec<Dependency>,
+}
+
+impl Summary {
+    fn new(instances: &[Workload]) -> Self {
+        let mut summary = Self::default();
+        let mut nodes_by_state: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for instance in instances {
+            let state = match instance.cluster {
+                Some(_) => instance.state_and_health(),
+                None => {
+                    summary.health = instance.health;
+                    instance.full_state()
+                }
+            };
+            nodes_by_state.entry(state).or_default().push(node_of(instance));
+            for dependency in &instance.dependencies {
+                match summary.dependencies.iter_mut().find(|known| known.name == dependency.name) {
+                    Some(known) => known.met &= dependency.met,
+                    None => summary.dependencies.push(dependency.clone()),
+                }
+            }
+        }
+        let states = nodes_by_state
+            .iter()
+            .map(|(state, nodes)| on_node(state, &join_limited(nodes, limits::GRAPH_LISTED_NODES)));
+        Self { state: states.collect::<Vec<_>>().join("; "), ..summary }
+    }
+
+    fn state_and_health(&self) -> String {
+        let health = self.health.map(|health| health.to_string()).unwrap_or_default();
+        join_nonempty(&[&self.state, &health], " ")
+    }
+}
+
+fn summarize(items: Vec<Workload>) -> WorkloadsByKey {
+    let mut instances_by_key: BTreeMap<String, Vec<Workload>> = BTreeMap::new();
+    for item in items {
+        instances_by_key.entry(item.key()).or_default().push(item);
+    }
+    let mut workloads = WorkloadsByKey::new();
+    for (key, mut instances) in instances_by_key {
+        // A workload that is being removed can share its `application/name` with its replacement.
+        // The dependency graph shows the replacement.
+        let is_kept = |instance: &Workload| instance.desired_state != DesiredState::Deleted;
+        if instances.iter().any(is_kept) {
+            instances.retain(is_kept);
+        }
+        workloads.insert(key, Summary::new(&instances));
+    }
+    // A dependency that has a state but is not listed runs on another node of the cluster.
+    let dependencies = workloads.values().flat_map(|workload| workload.dependencies.clone());
+    for Dependency { name, state, .. } in dependencies.collect::<Vec<_>>() {
+        if !state.is_empty() {
+            let state = on_node(&state, "another node");
+            workloads.entry(name).or_insert(Summary { state, ..Summary::default() });
+        }
+    }
+    workloads
+}
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let mut workloads = WorkloadsByKey::new();
-        for workload in cx.get::<List<Workload>>("/v1/ms")?.items {
-            // A workload that is being removed can share its `application/name` with its
-            // replacement. The dependency graph shows the replacement.
-            if workload.desired_state != DesiredState::Deleted
-                || !workloads.contains_key(&workload.key())
-            {
-                workloads.insert(workload.key(), workload);
-            }
-        }
+        let workloads = summarize(self.scope.list(cx)?);
         match cx.format {
             Format::Json | Format::Yaml => cx.print_data(&Graph::new(&workloads)),
             Format::Dot => cx.io.print(&Graph::new(&workloads).to_dot()),
@@ -78,7 +143,7 @@ impl<'a> Graph<'a> {
         let mut edges = Vec::new();
         let mut missing = BTreeSet::new();
         for (name, workload) in workloads {
-            nodes.push(Node { name, state: Some(workload.full_state()), health: workload.health });
+            nodes.push(Node { name, state: Some(workload.state.clone()), health: workload.health });
             for Dependency { name: to, condition, met, .. } in &workload.dependencies {
                 edges.push(Edge { from: name, to, condition, met: *met });
                 if !workloads.contains_key(to) {
@@ -139,7 +204,7 @@ impl<'a> Tree<'a> {
     /// adds its dependencies below it.
     fn add(&mut self, name: &'a str, suffix: &str, indent: &str) {
         let workload = self.workloads.get(name);
-        let state = workload.map_or_else(|| "missing".to_owned(), Workload::state_and_health);
+        let state = workload.map_or_else(|| "missing".to_owned(), Summary::state_and_health);
         self.text += &sanitize(&format!("{name}  {state}{suffix}"));
         let dependencies = match workload {
             Some(workload) if self.expanded.insert(name) => workload.dependencies.as_slice(),

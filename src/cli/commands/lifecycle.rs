@@ -1,16 +1,20 @@
 //! `bargee start`, `stop`, `restart`, `rebuild`, `kill` and `rm`. Each submits one task per
-//! workload and then waits for all of them.
+//! workload and then waits for all of them. In a cluster, each waits for the workloads' instances.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::api::http::query::encode;
-use crate::api::wire::{Accepted, List, Task};
+use crate::api::wire::{Accepted, Action, ClusterAccepted, List, Task, Workload};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
-use crate::cli::error::{ErrorCollector, Result};
+use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
+use crate::cli::scope::Scope;
 use crate::cli::wait::Blocker;
+use crate::cli::wait::action::check_action;
+use crate::cli::wait::instance::StoredChange;
 use crate::cli::wait::task::wait_for_action;
 use crate::limits;
 
@@ -26,26 +30,29 @@ not pulled.";
 const RM_HELP: &str = "\
 Named volumes are always kept. Volumes that the image declares with VOLUME are kept unless they \
 are empty. If running workloads depend on a workload, its removal is queued until they are gone, \
-and the command exits with code 5.";
+and the command exits with code 5.
+
+With --cluster, a workload is removed from all of its nodes. --node can only remove an instance \
+that is Unassigned.";
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Start workloads
-    Start(Targets),
+    Start(ScopedTargets),
     /// Stop workloads
     #[command(after_help = STOP_HELP)]
     Stop {
         #[command(flatten)]
-        targets: Targets,
+        targets: ScopedTargets,
         /// Stop dependent workloads first
         #[arg(long)]
         cascade: bool,
     },
     /// Restart workloads
-    Restart(Targets),
+    Restart(ScopedTargets),
     /// Pull the images of workloads and recreate their containers
     #[command(after_help = REBUILD_HELP)]
-    Rebuild(Targets),
+    Rebuild(ScopedTargets),
     /// Send a signal to workloads
     #[command(after_help = "If a container exits, its restart policy decides what happens next.")]
     Kill {
@@ -59,7 +66,7 @@ pub(crate) enum Command {
     #[command(after_help = RM_HELP)]
     Rm {
         #[command(flatten)]
-        targets: Targets,
+        targets: ScopedTargets,
         /// Remove dependent workloads first
         #[arg(long)]
         cascade: bool,
@@ -82,9 +89,24 @@ pub(crate) struct Targets {
     no_wait: bool,
 }
 
+#[derive(clap::Args)]
+pub(crate) struct ScopedTargets {
+    #[command(flatten)]
+    targets: Targets,
+    #[command(flatten)]
+    scope: Scope,
+}
+
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let Targets { names, no_wait } = self.targets();
+        let (Targets { names, no_wait }, scope) = self.targets();
+        // Skip duplicate workload names, because a second request for the same workload would
+        // supersede the first.
+        let mut seen = BTreeSet::new();
+        let names = names.iter().filter(|name| seen.insert(*name));
+        if scope.is_cluster() {
+            return self.run_in_cluster(cx, &scope, names, !no_wait);
+        }
         let mut batch = Batch {
             command: &self,
             wait: !no_wait,
@@ -92,32 +114,31 @@ impl Command {
             completed: Vec::new(),
             errors: ErrorCollector::default(),
         };
-        // Skip duplicate workload names, because a second request for the same workload would
-        // supersede the first.
-        let mut seen = BTreeSet::new();
-        for name in names.iter().filter(|name| seen.insert(*name)) {
+        for name in names {
             batch.submit(cx, name)?;
         }
         batch.finish(cx)
     }
 
-    fn targets(&self) -> &Targets {
+    fn targets(&self) -> (&Targets, Scope) {
         match self {
-            Self::Start(targets) | Self::Restart(targets) | Self::Rebuild(targets) => targets,
-            Self::Stop { targets, .. } | Self::Kill { targets, .. } | Self::Rm { targets, .. } => {
-                targets
-            }
+            Self::Start(scoped)
+            | Self::Restart(scoped)
+            | Self::Rebuild(scoped)
+            | Self::Stop { targets: scoped, .. }
+            | Self::Rm { targets: scoped, .. } => (&scoped.targets, scoped.scope.clone()),
+            Self::Kill { targets, .. } => (targets, Scope::default()),
         }
     }
 
-    fn action(&self) -> &'static str {
+    fn action(&self) -> Action {
         match self {
-            Self::Start(_) => "start",
-            Self::Stop { .. } => "stop",
-            Self::Restart(_) => "restart",
-            Self::Rebuild(_) => "rebuild",
-            Self::Kill { .. } => "kill",
-            Self::Rm { .. } => "rm",
+            Self::Start(_) => Action::Start,
+            Self::Stop { .. } => Action::Stop,
+            Self::Restart(_) => Action::Restart,
+            Self::Rebuild(_) => Action::Rebuild,
+            Self::Kill { .. } => Action::Kill,
+            Self::Rm { .. } => Action::Remove,
         }
     }
 
@@ -132,20 +153,68 @@ impl Command {
         }
     }
 
-    fn send(&self, cx: &mut Context, name: &str) -> Result<Accepted, ApiError> {
-        let path = workload_path(name);
+    fn send<T: DeserializeOwned>(&self, cx: &mut Context, name: &str) -> Result<T, ApiError> {
+        let (_, scope) = self.targets();
+        let path = |suffix: String| scope.path(&(workload_path(name) + &suffix));
         match self {
             Self::Rm { cascade, force, volumes, .. } => {
                 // An older agent that is still running rejects a parameter that it does not know.
                 let volumes = if *volumes { "&volumes=true" } else { "" };
-                cx.delete(&format!("{path}?cascade={cascade}&force={force}{volumes}"))
+                cx.delete(&path(format!("?cascade={cascade}&force={force}{volumes}")))
             }
-            Self::Stop { cascade, .. } => cx.post(&format!("{path}/stop?cascade={cascade}"), b""),
+            Self::Stop { cascade, .. } => cx.post(&path(format!("/stop?cascade={cascade}")), b""),
             Self::Kill { signal: Some(signal), .. } => {
-                cx.post(&format!("{path}/kill?signal={}", encode(signal)), b"")
+                cx.post(&path(format!("/kill?signal={}", encode(signal))), b"")
             }
-            _ => cx.post(&format!("{path}/{}", self.action()), b""),
+            _ => cx.post(&path(format!("/{}", self.action())), b""),
         }
+    }
+
+    /// Has a coordinator store the action for each workload, and then waits for their instances.
+    fn run_in_cluster<'a>(
+        &self,
+        cx: &mut Context,
+        scope: &Scope,
+        names: impl Iterator<Item = &'a String>,
+        wait: bool,
+    ) -> Result {
+        let mut errors = ErrorCollector::default();
+        let mut stored: Vec<(ClusterAccepted, Vec<Workload>)> = Vec::new();
+        for name in names {
+            match scope.instances(cx, name).and_then(|before| Ok((self.send(cx, name)?, before))) {
+                Ok(request) => stored.push(request),
+                Err(error) => errors.report(&scope.error(error), cx.io.stderr),
+            }
+        }
+        let (action, accepted_ms) = (self.action(), cx.io.clock.now_ms());
+        for (ClusterAccepted { key, uid, .. }, before) in &stored {
+            if !wait {
+                cx.print_unless_structured(&format!("{key}: {action} accepted"))?;
+                continue;
+            }
+            let change = StoredChange { scope, uid, action: &action.to_string(), accepted_ms };
+            let mut results =
+                change.wait(cx, |cx, instance| check_action(cx, action, before, instance))?;
+            if results.is_empty() {
+                let message = format!("{key}: {action} was superseded by the workload's removal");
+                let superseded = CliError::new(Exit::Conflict, message);
+                let result = if action == Action::Remove { Ok(()) } else { Err(superseded) };
+                results.insert(key.clone(), result);
+            }
+            for (name, result) in results {
+                match result {
+                    Ok(()) => {
+                        cx.print_unless_structured(&format!("{name} {}", self.past_tense()))?
+                    }
+                    Err(error) => errors.report(&error, cx.io.stderr),
+                }
+            }
+        }
+        if cx.format.is_structured() {
+            let items = stored.into_iter().map(|(accepted, _)| accepted).collect();
+            cx.print_data(&List { items })?;
+        }
+        errors.finish()
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Read};
 use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
+use crate::cli::scope::Scope;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::rfc3339;
@@ -15,7 +16,8 @@ finishes or is removed. Lines like '[bargee: ...]' mark a new container or a pos
 
 Examples:
   bargee logs web --tail 100
-  bargee logs -f --since 10m shop/web";
+  bargee logs -f --since 10m shop/web
+  bargee logs --cluster --node gateway-7 web";
 
 /// Show the logs of a workload
 #[derive(clap::Args)]
@@ -36,6 +38,8 @@ pub(crate) struct Args {
     /// Prefix each line with its timestamp
     #[arg(short, long)]
     timestamps: bool,
+    #[command(flatten)]
+    scope: Scope,
 }
 
 #[derive(Clone, Copy)]
@@ -66,7 +70,7 @@ fn parse_since(text: &str) -> Result<Since, &'static str> {
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let Self { name, follow, tail, since, timestamps } = self;
+        let Self { name, follow, tail, since, timestamps, scope } = self;
         let mut path =
             format!("{}/logs?follow={follow}&timestamps={timestamps}", workload_path(&name));
         if let Tail::Lines(lines) = tail {
@@ -81,7 +85,8 @@ impl Args {
         }
         // Copy the log to stdout without `io::copy`, because each chunk must be flushed, and read
         // errors must be reported differently from write errors.
-        let mut log = cx.stream(Request::Get(&path))?;
+        let mut log =
+            cx.stream(Request::Get(&scope.path(&path))).map_err(|error| scope.error(error))?;
         let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
         loop {
             match log.read(&mut buffer) {

@@ -3,6 +3,7 @@
 
 pub(crate) mod adopt;
 pub(crate) mod agent;
+pub(crate) mod cluster;
 pub(crate) mod completion;
 pub(crate) mod config;
 pub(crate) mod confirm;
@@ -17,6 +18,7 @@ pub(crate) mod journal;
 pub(crate) mod lifecycle;
 pub(crate) mod logs;
 pub(crate) mod node;
+pub(crate) mod pool;
 pub(crate) mod ps;
 pub(crate) mod quiesce;
 pub(crate) mod registry;

@@ -4,14 +4,21 @@ use crate::api::wire::{List, Reason, State, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::progress::describe_pull;
+use crate::cli::scope::Scope;
 use crate::cli::text;
 
 const HELP: &str = "\
-STATE includes the result of the health check, as in 'Running(Ok) healthy'.
+STATE includes the result of the health check, as in 'Running(Ok) healthy'. With --cluster, each \
+instance of a workload has its own row, which shows the node instead of CPU and memory usage.
 
 Examples:
   bargee ps -a
   bargee ps -o json | jq -r '.items[].name'";
+
+const HEADER: [&str; 9] =
+    ["NAME", "STATE", "UP", "RESTARTS", "CPU", "MEMORY", "IMAGE", "PORTS", "MESSAGE"];
+const CLUSTER_HEADER: [&str; 8] =
+    ["NAME", "NODE", "STATE", "UP", "RESTARTS", "IMAGE", "PORTS", "MESSAGE"];
 
 /// List workloads
 #[derive(clap::Args)]
@@ -20,11 +27,13 @@ pub(crate) struct Args {
     /// Include stopped and succeeded workloads
     #[arg(short, long)]
     all: bool,
+    #[command(flatten)]
+    scope: Scope,
 }
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let mut list: List<Workload> = cx.get("/v1/ms")?;
+        let mut list = List { items: self.scope.list(cx)? };
         let total = list.items.len();
         if !self.all {
             list.items
@@ -33,13 +42,18 @@ impl Args {
         if cx.format.is_structured() {
             return cx.print_data(&list);
         }
-        let header =
-            ["NAME", "STATE", "UP", "RESTARTS", "CPU", "MEMORY", "IMAGE", "PORTS", "MESSAGE"];
-        let rows = list.items.iter().map(|workload| row(cx, workload)).collect();
-        cx.print_table(header, rows)?;
+        let rows = list.items.iter().map(|workload| row(cx, workload));
+        if self.scope.is_cluster() {
+            let rows = rows.zip(&list.items).map(|(row, instance)| with_node(row, &instance.node));
+            cx.print_table(CLUSTER_HEADER, rows.collect())?;
+        } else {
+            cx.print_table(HEADER, rows.collect())?;
+        }
         if list.items.is_empty() && total > 0 {
             cx.io.note(&format!(
-                "{total} stopped or succeeded workload(s) hidden; run `bargee ps -a` to list them"
+                "{total} stopped or succeeded workload(s) hidden; run `bargee ps{} -a` to list \
+                 them",
+                self.scope.flag()
             ));
         }
         Ok(())
@@ -59,6 +73,12 @@ fn row(cx: &Context, workload: &Workload) -> [String; 9] {
         workload.ports.join(", "),
         message(workload),
     ]
+}
+
+/// Converts a row for the table of a cluster. Nodes do not report CPU and memory usage.
+fn with_node(row: [String; 9], node: &str) -> [String; 8] {
+    let [name, state, up, restarts, _cpu, _memory, image, ports, message] = row;
+    [name, node.to_owned(), state, up, restarts, image, ports, message]
 }
 
 fn message(workload: &Workload) -> String {

@@ -4,10 +4,12 @@ use crate::api::http::query::encode;
 use crate::api::wire::{List, Registry};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
+use crate::cli::scope::Scope;
 
 const LS_HELP: &str = "\
 Credentials are never shown. LAST PULL is 'ok' or the reason for the failure: dns, connect, tls, \
-clockSkew (this device's clock is behind), auth, notFound, rateLimited, diskFull or stalled.";
+clockSkew (this device's clock is behind), auth, notFound, rateLimited, diskFull or stalled. It is \
+empty with --cluster, because each node pulls for itself.";
 
 /// Manage image registries
 #[derive(clap::Subcommand)]
@@ -15,28 +17,39 @@ clockSkew (this device's clock is behind), auth, notFound, rateLimited, diskFull
 pub(crate) enum Command {
     /// List registries and the result of the last pull from each
     #[command(after_help = LS_HELP)]
-    Ls,
+    Ls {
+        /// Use the registries of the cluster instead of this device's
+        #[arg(long)]
+        cluster: bool,
+    },
     /// Remove a registry
     Rm {
         /// Registry name, as shown by 'bargee registry ls'
         name: String,
+        /// Use the registries of the cluster instead of this device's
+        #[arg(long)]
+        cluster: bool,
     },
 }
 
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
-            Self::Ls => list(cx),
-            Self::Rm { name } => {
-                let hint = "run `bargee registry ls` to list registries";
-                cx.delete_and_print(&format!("/v1/registries/{}", encode(&name)), hint)
+            Self::Ls { cluster } => list(cx, &Scope::without_node(cluster)),
+            Self::Rm { name, cluster } => {
+                let scope = Scope::without_node(cluster);
+                let hint = format!("run `bargee registry ls{}` to list registries", scope.flag());
+                cx.delete_and_print(
+                    &scope.path(&format!("/v1/registries/{}", encode(&name))),
+                    &hint,
+                )
             }
         }
     }
 }
 
-fn list(cx: &mut Context) -> Result {
-    let registries: List<Registry> = cx.get("/v1/registries")?;
+fn list(cx: &mut Context, scope: &Scope) -> Result {
+    let registries: List<Registry> = cx.get(&scope.path("/v1/registries"))?;
     if cx.format.is_structured() {
         return cx.print_data(&registries);
     }

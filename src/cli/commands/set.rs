@@ -3,11 +3,17 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::wire::{Applied, AppliedWorkload, ErrorDetail, ManifestError, State, Workload};
+use crate::api::wire::{
+    Applied, AppliedWorkload, DesiredState, ErrorDetail, ManifestError, State, Workload,
+};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
-use crate::cli::error::{CliError, Result};
+use crate::cli::error::{CliError, ErrorCollector, Result};
+use crate::cli::scope::Scope;
 use crate::cli::wait::Blocker;
+use crate::cli::wait::instance::{
+    Delivery, Progress, StoredChange, name_of, offline_error, quiesced_error,
+};
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -17,6 +23,8 @@ rejects them, for example because more memory is in use, the old limits stay. Th
 deploy' restores the limits in the manifest.
 
 The value 'none' removes a limit.
+
+With --cluster, the limits change for all instances. If a node rejects them, the others keep them.
 
 Examples:
   bargee set web --cpus 0.5 --memory 64Mi
@@ -30,6 +38,9 @@ pub(crate) struct Args {
     name: String,
     #[command(flatten)]
     resources: Resources,
+    /// Use the workloads of the cluster instead of this device's
+    #[arg(long)]
+    cluster: bool,
 }
 
 // Serializes as a patch of `spec.resources`, in which `null` removes a limit.
@@ -75,16 +86,20 @@ fn parse_limit(text: &str) -> Result<Value, std::convert::Infallible> {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let body = serde_json::to_vec(&self.resources).map_err(std::io::Error::from)?;
-        let result = cx.post(&format!("{}/set", workload_path(&self.name)), &body);
+        let scope = Scope::without_node(self.cluster);
+        let result = cx.post(&scope.path(&format!("{}/set", workload_path(&self.name))), &body);
         let applied: Applied = result.map_err(|error| match error {
             ApiError::Rejected(422, detail) => validation_error(detail),
-            error => error.into(),
+            error => scope.error(error),
         })?;
         for warning in &applied.warnings {
             cx.io.warn(warning);
         }
         for item in &applied.items {
-            wait_for_resize(cx, item)?;
+            match self.cluster {
+                true => wait_for_instances(cx, &scope, item)?,
+                false => wait_for_resize(cx, item)?,
+            }
             let AppliedWorkload { key, change, generation, .. } = item;
             cx.print_data_or(&applied, &format!("{key} {change} (generation {generation})"))?;
         }
@@ -108,25 +123,7 @@ fn wait_for_resize(cx: &mut Context, item: &AppliedWorkload) -> Result {
     let start_ms = cx.io.clock.now_ms();
     loop {
         let workload: Workload = cx.get(&workload_path(&item.uid))?;
-        // A newer generation of the workload exists. Either the engine rejected the new resource
-        // limits and the agent restored the old ones, or another client changed the workload.
-        if workload.generation > item.generation {
-            let rejected =
-                workload.rejected_resize.filter(|resize| resize.generation == item.generation);
-            return Err(match rejected.map(|resize| resize.message) {
-                Some(error) => CliError::failed(format!("{key}: failed to set limits: {error}")),
-                None => CliError::failed(format!("{key}: the workload was changed concurrently"))
-                    .with_hint("run `bargee node resources` to see the current limits"),
-            });
-        }
-        if workload.observed_generation >= item.generation {
-            return Ok(());
-        }
-        if workload.state != State::Running {
-            cx.io.note(&format!(
-                "{key} is not running; the limits apply when it starts, and `bargee inspect` will \
-                 show if the engine rejects them"
-            ));
+        if let Progress::Done = check_resize(cx, item, &workload)? {
             return Ok(());
         }
         let elapsed_ms = cx.io.clock.now_ms() - start_ms;
@@ -142,4 +139,60 @@ fn wait_for_resize(cx: &mut Context, item: &AppliedWorkload) -> Result {
         }
         cx.io.clock.sleep_ms(limits::SET_POLL_MS);
     }
+}
+
+/// Waits until every instance of a cluster workload has the new resource limits.
+fn wait_for_instances(cx: &mut Context, scope: &Scope, item: &AppliedWorkload) -> Result {
+    let accepted_ms = cx.io.clock.now_ms();
+    let change = StoredChange { scope, uid: &item.uid, action: "set", accepted_ms };
+    let results = change.wait(cx, |cx, instance| match Delivery::of(instance) {
+        _ if instance.desired_state == DesiredState::Deleted => Ok(Progress::Unaffected),
+        Delivery::NodeOffline => Err(offline_error(instance, "set")),
+        Delivery::Refused(reason) if instance.state != State::NotScheduled => {
+            Err(limits_error(instance, &reason))
+        }
+        Delivery::Pending => Ok(Progress::Waiting),
+        _ if instance.quiesced => Err(quiesced_error(instance, "set")),
+        _ => check_resize(cx, item, instance),
+    })?;
+    let mut errors = ErrorCollector::default();
+    for error in results.into_values().filter_map(Result::err) {
+        errors.report(&error, cx.io.stderr);
+    }
+    errors.finish()
+}
+
+/// Returns whether a workload or instance has the resource limits of the generation in `item`.
+fn check_resize(cx: &mut Context, item: &AppliedWorkload, workload: &Workload) -> Result<Progress> {
+    let name = name_of(workload);
+    // If the engine rejects new limits, the agent restores the old ones as a newer generation. The
+    // generation of a cluster workload stays as it is.
+    let is_superseded = workload.generation > item.generation;
+    if let Some(rejected) = &workload.rejected_resize
+        && rejected.generation == item.generation
+        && (is_superseded || workload.cluster.is_some())
+    {
+        return Err(limits_error(workload, &rejected.message));
+    }
+    if is_superseded {
+        let command =
+            if workload.cluster.is_some() { "inspect --cluster" } else { "node resources" };
+        return Err(CliError::failed(format!("{name}: the workload was changed concurrently"))
+            .with_hint(format!("run `bargee {command}` to see the current limits")));
+    }
+    if workload.observed_generation >= item.generation {
+        return Ok(Progress::Done);
+    }
+    if workload.state != State::Running {
+        cx.io.note(&format!(
+            "{name} is not running; the limits apply when it starts, and `bargee inspect` will \
+             show if the engine rejects them"
+        ));
+        return Ok(Progress::Done);
+    }
+    Ok(Progress::Waiting)
+}
+
+fn limits_error(workload: &Workload, cause: &str) -> CliError {
+    CliError::failed(format!("{}: failed to set limits: {cause}", name_of(workload)))
 }

@@ -1,6 +1,6 @@
 //! Implements `bargee status`, which shows the status of the agent and the container engine.
 
-use crate::api::wire::{Engine, ManifestsDirectory, Status};
+use crate::api::wire::{ClusterMembership, ClusterRole, Engine, ManifestsDirectory, Status};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text;
@@ -13,22 +13,47 @@ pub(crate) struct Args;
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let status = cx.status()?;
-        if cx.format.is_structured() {
-            return cx.print_data(&status);
-        }
-        for (label, value) in rows(&status) {
-            cx.io.println(&format!("{label:<14}{value}"))?;
-        }
-        Ok(())
+        cx.print_data_or_fields(&status, rows(&status))
     }
 }
 
 fn rows(status: &Status) -> Vec<(&'static str, String)> {
+    let cluster = status.cluster.as_ref();
+    let mut rows = vec![("node", status.node.clone()), ("version", status.version.clone())];
+    if cluster.is_none_or(|cluster| cluster.roles.contains(&ClusterRole::Node)) {
+        rows.extend(workload_rows(status));
+    } else {
+        rows.push(ready_row(status));
+    }
+    rows.extend(cluster.into_iter().flat_map(cluster_rows));
+    for condition in &status.conditions {
+        rows.push(("condition", format!("{}: {}", condition.kind, condition.message)));
+    }
+    rows
+}
+
+fn ready_row(status: &Status) -> (&'static str, String) {
+    ("ready", if status.ready { "yes" } else { "no" }.to_owned())
+}
+
+fn cluster_rows(cluster: &ClusterMembership) -> [(&'static str, String); 2] {
+    let roles = cluster.roles.iter().map(|role| match role {
+        ClusterRole::Coordinator if cluster.leader => format!("{role} (leader)"),
+        role => role.to_string(),
+    });
+    let connection = if cluster.connected { "connected" } else { "not connected" };
+    let store = format!("{}, {connection}", cluster.store);
+    [
+        ("roles", roles.collect::<Vec<_>>().join(", ")),
+        ("cluster", text::join_nonempty(&[&store, &cluster.error], ": ")),
+    ]
+}
+
+/// Returns the rows of an agent that runs workloads, which a pure coordinator does not.
+fn workload_rows(status: &Status) -> Vec<(&'static str, String)> {
     let mut rows = vec![
-        ("node", status.node.clone()),
-        ("version", status.version.clone()),
         ("store ID", status.store_id.clone()),
-        ("ready", if status.ready { "yes" } else { "no" }.to_owned()),
+        ready_row(status),
         ("engine", describe_engine(&status.engine)),
         ("event stream", status.event_stream.clone()),
         ("workloads", describe_workloads(status)),
@@ -51,9 +76,6 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
     }
     if !status.recovering.is_empty() {
         rows.push(("recovering", status.recovering.clone()));
-    }
-    for condition in &status.conditions {
-        rows.push(("condition", format!("{}: {}", condition.kind, condition.message)));
     }
     rows
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod diagnostics;
 pub(crate) mod progress;
+pub(crate) mod resources;
 
 use std::{fmt, io};
 
@@ -55,11 +56,24 @@ pub(crate) fn reformat_json(json: &str, format: Format) -> io::Result<String> {
     let mut deserializer = serde_json::Deserializer::from_str(json);
     let data = Transcoder::new(&mut deserializer);
     if format == Format::Json {
-        return Ok(serde_json::to_string_pretty(&data)? + "\n");
+        return Ok(escape_controls(&serde_json::to_string_pretty(&data)?) + "\n");
     }
     // Keep each YAML value on one line, so that the output can be searched with grep.
     let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
     serde_saphyr::to_string_with_options(&data, options).map_err(io::Error::other)
+}
+
+/// Escapes DEL and the C1 control characters. JSON allows them in strings, but terminals act on
+/// them.
+pub(crate) fn escape_controls(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        match c {
+            '\u{7f}'..='\u{9f}' => escaped += &format!("\\u{:04x}", u32::from(c)),
+            c => escaped.push(c),
+        }
+    }
+    escaped
 }
 
 /// Prints a borderless table like `docker ps`. Nothing is wrapped in a pipe.
@@ -130,8 +144,12 @@ mod tests {
     }
 
     #[test]
-    fn yaml_escapes_control_characters() {
-        let output = yaml(r#""a\n\u001b[2J\u009b""#);
-        assert!(!output.trim_end().contains(char::is_control), "{output:?}");
+    fn yaml_and_json_escape_control_characters() {
+        for format in [Format::Yaml, Format::Json] {
+            for json in [r#""a\n\u001b[2J""#, r#""a\u009b""#, r#""a\u007f""#] {
+                let output = reformat_json(json, format).unwrap();
+                assert!(!output.trim_end().contains(char::is_control), "{output:?}");
+            }
+        }
     }
 }

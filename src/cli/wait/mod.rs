@@ -1,6 +1,8 @@
 //! Polls the agent until an accepted request has taken effect.
 
+pub(crate) mod action;
 pub(crate) mod deploy;
+pub(crate) mod instance;
 pub(crate) mod rollout;
 pub(crate) mod task;
 
@@ -8,6 +10,11 @@ use std::fmt::Display;
 
 use super::context::Context;
 use super::error::{CliError, Exit};
+use crate::limits;
+
+const DEPENDENTS_HINT: &str = "\
+the removal continues once the dependents are gone; use `bargee rm --cascade` to remove them \
+first, or `bargee rm --force` to ignore them";
 
 /// A node-wide condition that stops the agent from making progress for an unknown time.
 #[derive(Clone, Copy)]
@@ -47,6 +54,13 @@ impl Blocker {
         CliError::new(Exit::Conflict, format!("{consequence}: {}", self.reason()))
             .with_hint(self.hint())
     }
+}
+
+/// Sleeps between two polls of an action, then doubles the delay. Polling starts fast, because most
+/// actions take milliseconds.
+fn back_off(cx: &Context, delay_ms: &mut u64) {
+    cx.io.clock.sleep_ms(*delay_ms);
+    *delay_ms = (*delay_ms * 2).min(limits::TASK_POLL_MS);
 }
 
 /// Returns the CLI error for a request, such as a stop, that the agent has stored but cannot

@@ -1,9 +1,11 @@
 //! Decides from polled statuses whether a deployed workload is ready. Performs no I/O.
 
+use super::instance::{Delivery, node_of, offline_error, quiesced_error};
 use crate::api::wire::{
-    AppliedWorkload, Change, Dependency, DesiredState, FailedUpdate, Health, PullProgress,
+    AppliedWorkload, Change, Dependency, DesiredState, FailedUpdate, Health, PullProgress, Reason,
     RolloutPhase, RuntimeState, State, Substate, Workload,
 };
+use crate::cli::error::CliError;
 use crate::cli::output::progress::describe_pull;
 use crate::cli::text::{self, join_nonempty};
 use crate::domain::time::Millis;
@@ -33,6 +35,9 @@ pub(crate) enum WaitState {
     Ready(&'static str),
     /// The deploy failed or timed out. Holds the complete error message.
     Failed(String),
+    /// The deploy is stored, but the node of the cluster that must carry it out is down or
+    /// quiesced.
+    Queued(CliError),
 }
 
 impl WaitState {
@@ -41,11 +46,14 @@ impl WaitState {
     }
 }
 
-/// Tracks one workload until the deployed generation is ready or has failed.
+/// Tracks one workload, or one instance of a cluster workload, until the deployed generation is
+/// ready or has failed.
 #[derive(Clone, Debug)]
 pub(crate) struct RolloutWatch {
     pub(crate) key: String,
     pub(crate) uid: String,
+    /// The instance's node. Empty for a local workload, and for a cluster workload without a node.
+    pub(crate) node: String,
     pub(crate) pull: Option<PullProgress>,
     /// The last log lines of a failed update.
     pub(crate) failed_output: Vec<String>,
@@ -79,6 +87,7 @@ impl RolloutWatch {
         Self {
             key: applied.key.clone(),
             uid: applied.uid.clone(),
+            node: String::new(),
             pull: None,
             failed_output: Vec::new(),
             generation: applied.generation,
@@ -90,6 +99,16 @@ impl RolloutWatch {
             failed_in_last_poll: false,
             state: WaitState::waiting("accepted".to_owned()),
         }
+    }
+
+    /// Returns the name of the workload or instance in messages.
+    pub(crate) fn name(&self) -> String {
+        text::on_node(&self.key, &self.node)
+    }
+
+    /// Returns true if `workload` is a status of the watched workload or instance.
+    pub(crate) fn is_for(&self, workload: &Workload) -> bool {
+        workload.uid == self.uid && node_of(workload) == self.node
     }
 
     pub(crate) fn state(&self) -> &WaitState {
@@ -107,9 +126,17 @@ impl RolloutWatch {
     /// Updates the state of the wait for a deployed workload from its latest polled status. `None`
     /// means that the workload no longer exists.
     pub(crate) fn observe(&mut self, workload: Option<&Workload>, now_ms: u64) {
-        self.state = match workload {
-            Some(workload) if self.pruned => describe_wait(workload),
-            Some(workload) => self.evaluate(workload, now_ms),
+        self.state = match workload.map(|workload| (workload, Delivery::of(workload))) {
+            Some((instance, Delivery::NodeOffline)) => {
+                WaitState::Queued(offline_error(instance, "deploy"))
+            }
+            Some((instance, _)) if instance.quiesced => {
+                WaitState::Queued(quiesced_error(instance, "deploy"))
+            }
+            Some((workload, _)) if self.pruned => describe_wait(workload),
+            Some((_, Delivery::Refused(reason))) => self.failure(&reason),
+            Some((instance, Delivery::Pending)) => describe_pending(instance),
+            Some((workload, Delivery::Applied)) => self.evaluate(workload, now_ms),
             None if self.pruned => WaitState::Ready("removed"),
             None => self.failure("the workload was removed"),
         };
@@ -134,12 +161,12 @@ impl RolloutWatch {
             _ => String::new(),
         };
         let message =
-            format!("timed out after {timeout} waiting for {}: {stage}{suffix}", self.key);
+            format!("timed out after {timeout} waiting for {}: {stage}{suffix}", self.name());
         self.state = WaitState::Failed(message);
     }
 
     fn failure(&self, reason: &str) -> WaitState {
-        WaitState::Failed(format!("{}: {reason}", self.key))
+        WaitState::Failed(format!("{}: {reason}", self.name()))
     }
 
     fn evaluate(&mut self, workload: &Workload, now_ms: u64) -> WaitState {
@@ -233,18 +260,32 @@ pub(crate) fn blocked_by(
     dependency: &Dependency,
     deployed: Option<&WaitState>,
 ) -> Option<String> {
-    let Dependency { name, condition, met, blocked_reason, unsatisfiable, .. } = dependency;
+    let Dependency { name, condition, met, state, blocked_reason, unsatisfiable, .. } = dependency;
     let is_waiting = workload.substate == Substate::WaitingToStart && !met;
     match deployed {
         Some(WaitState::Waiting { .. }) if !unsatisfiable => None,
         _ if !blocked_reason.is_empty() => {
             Some(format!("blocked by dependency {name}: {blocked_reason}"))
         }
-        Some(WaitState::Failed(_)) if is_waiting && condition != "failed" => {
+        _ if is_waiting && *state == State::AgentDisconnected.to_string() => {
+            Some(format!("dependency {name} is on a node that is down"))
+        }
+        Some(WaitState::Failed(_) | WaitState::Queued(_))
+            if is_waiting && condition != "failed" =>
+        {
             Some(format!("dependency {name} did not become ready"))
         }
         _ => None,
     }
+}
+
+/// Describes an instance whose node has not reported the deploy. Only a coordinator's explanations
+/// are up to date.
+fn describe_pending(instance: &Workload) -> WaitState {
+    WaitState::waiting(match instance.reason {
+        Reason::WaitingForDependents | Reason::WaitingForNode => instance.state_info.clone(),
+        _ => "accepted".to_owned(),
+    })
 }
 
 fn describe_wait(workload: &Workload) -> WaitState {

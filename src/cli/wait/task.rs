@@ -1,12 +1,12 @@
 //! Waits for background tasks: workload actions such as `stop`, and image pulls.
 
-use super::{Blocker, queued_error};
+use super::instance::describe_state;
+use super::{Blocker, DEPENDENTS_HINT, back_off, queued_error};
 use crate::api::wire::{Action, Task, TaskState, Workload};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::output::progress::{Row, TransferProgress, describe_pull};
-use crate::cli::text::join_nonempty;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -82,13 +82,6 @@ pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Ta
     }
 }
 
-/// Sleeps between two polls of a background task, then doubles the delay. Polling starts fast,
-/// because most tasks take milliseconds.
-fn back_off(cx: &Context, delay_ms: &mut u64) {
-    cx.io.clock.sleep_ms(*delay_ms);
-    *delay_ms = (*delay_ms * 2).min(limits::TASK_POLL_MS);
-}
-
 fn check_can_succeed(task: &Task) -> Result {
     let Task { key, action, message, .. } = task;
     match task.state {
@@ -98,10 +91,9 @@ fn check_can_succeed(task: &Task) -> Result {
             let cause = if message.is_empty() { "the workload's removal" } else { message };
             Err(CliError::new(Exit::Conflict, format!("{key}: {action} was superseded by {cause}")))
         }
-        _ if !task.blocked_by.is_empty() => Err(queued_error(key, action, message).with_hint(
-            "the removal continues once the dependents are gone; use `bargee rm --cascade` to \
-             remove them first, or `bargee rm --force` to ignore them",
-        )),
+        _ if !task.blocked_by.is_empty() => {
+            Err(queued_error(key, action, message).with_hint(DEPENDENTS_HINT))
+        }
         _ if task.blocked => Err(quiesced_error(task)),
         _ => Ok(()),
     }
@@ -120,7 +112,7 @@ fn check_engine(cx: &mut Context, task: &Task) -> Result {
 
 fn print_current_state(cx: &mut Context, task: &Task) {
     if let Ok(workload) = cx.get::<Workload>(&workload_path(&task.uid)) {
-        let state = join_nonempty(&[&workload.full_state(), &workload.state_info], ": ");
+        let state = describe_state(&workload);
         cx.io.note(&format!("{}: {} in progress: {state}", task.key, task.action));
     }
 }

@@ -1,6 +1,7 @@
 //! `bargee run`: creates a one-off workload, streams its output and exits with its exit code. The
 //! command survives agent restarts by retrying and reconnecting.
 
+mod cluster;
 mod output;
 
 use std::io;
@@ -10,6 +11,7 @@ use crossbeam_channel::Receiver;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
+use self::cluster::JobEnd;
 use self::output::OutputCopier;
 use crate::api::wire::{Applied, ApplyBody, ApplyFile, OutputEvent};
 use crate::cli::client::{ApiError, Client, Request, workload_path};
@@ -19,6 +21,7 @@ use crate::cli::global::parse_duration;
 use crate::cli::io::{Clock, Io, SystemClock};
 use crate::cli::manifest_files;
 use crate::cli::output::diagnostics;
+use crate::cli::scope::PlacementArgs;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::{random, signal, thread};
@@ -34,6 +37,9 @@ engine restart, or an agent shutdown with 'shutdown.policy: drain'.
 Ctrl-C stops the workload; a second Ctrl-C exits without waiting. Stdin and terminals (-i, -t) are \
 not supported yet.
 
+With --cluster, the workload runs on the node that --node names, or on one node that matches \
+--selector, or else on any node.
+
 Exits with the command's exit code, or with:
   124  The timeout expired
   125  The container could not be run
@@ -43,7 +49,8 @@ Exits with the command's exit code, or with:
 
 Examples:
   bargee run --rm busybox -- echo hello
-  bargee run --rm -v data:/data --timeout 10m busybox -- du -sh /data";
+  bargee run --rm -v data:/data --timeout 10m busybox -- du -sh /data
+  bargee run --cluster --node gateway-7 --rm busybox -- uptime";
 
 /// Run a command in a new container and wait for it to exit
 #[derive(clap::Args)]
@@ -72,6 +79,8 @@ pub(crate) struct Args {
     /// Stop the workload after this time, even if this command has exited
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Millis>,
+    #[command(flatten)]
+    placement: PlacementArgs,
     // `bargee run` accepts the unsupported `-i` and `-t` flags only to give Docker users a clear
     // error.
     #[arg(short, long, hide = true)]
@@ -110,7 +119,14 @@ impl Args {
         let uid = self.create(cx, &signals)?;
         let cleanup = self.cleanup(cx, &uid);
         let caught_signal = clean_up_on_signal(signals, cleanup.clone())?;
-        let end = follow_output(cx, &uid, &cleanup)?;
+        let mut end = follow_output(cx, &cleanup)?;
+        if end.exit_code.is_none() && self.placement.scope().is_cluster() {
+            match cluster::await_end(cx, &uid, &end.error)? {
+                JobEnd::Refused => Cleanup { remove: true, ..cleanup.clone() }.run(cx.io.clock),
+                JobEnd::Exited(exit) => end = exit,
+                JobEnd::Unknown => {}
+            }
+        }
         if let Some(signal) = caught_signal.get() {
             return Err(CliError::silent(Exit::from_signal(*signal)));
         }
@@ -134,6 +150,7 @@ impl Args {
         if let Some(timeout) = self.timeout {
             path += &format!("&timeout={}ms", timeout.0);
         }
+        let path = self.placement.path(&path);
         let file = ApplyFile { name: "bargee run".to_owned(), text: self.manifest(id).to_string() };
         let body = manifest_files::encode(&ApplyBody { files: vec![file] })?;
         let mut reconnect = Reconnect::default();
@@ -186,14 +203,15 @@ impl Args {
     }
 
     fn cleanup(&self, cx: &Context, uid: &str) -> Cleanup {
-        Cleanup { client: cx.client.clone(), path: workload_path(uid), remove: self.rm }
+        let path = self.placement.scope().path(&workload_path(uid));
+        Cleanup { client: cx.client.clone(), path, remove: self.rm }
     }
 }
 
 /// Copies the workload's output until it exits, reconnecting to the agent as needed. Returns the
 /// final message, which has the exit code or an error.
-fn follow_output(cx: &mut Context, uid: &str, cleanup: &Cleanup) -> Result<OutputEvent> {
-    let path = format!("{}/output?run=true", workload_path(uid));
+fn follow_output(cx: &mut Context, cleanup: &Cleanup) -> Result<OutputEvent> {
+    let path = format!("{}/output?run=true", cleanup.path);
     let mut copier = OutputCopier::default();
     let mut reconnect = Reconnect::default();
     loop {
@@ -260,6 +278,7 @@ impl Reconnect {
 #[derive(Clone)]
 struct Cleanup {
     client: Client,
+    /// The API path of the workload.
     path: String,
     remove: bool,
 }

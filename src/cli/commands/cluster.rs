@@ -1,0 +1,98 @@
+//! Implements `bargee cluster`, which shows, backs up and recovers a cluster as a whole.
+
+use crate::api::wire::{ClusterCondition, ClusterExport, ClusterInfo, NodeCredentials};
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::cli::text::{self, join_nonempty};
+use crate::domain::ids::NodeName;
+
+const EXPORT_HELP: &str = "\
+The output is a backup that 'bargee deploy --cluster' accepts. It contains inline environment \
+values in plain text, but no one-off runs and no stop requests.
+
+Examples:
+  bargee cluster export > cluster.yaml";
+
+const CONFIRM_HELP: &str = "\
+After the cluster store was wiped or restored from a backup, nodes keep their workloads as they \
+are and report the condition ClusterStoreChanged. First deploy the manifests that should run, then \
+confirm. Nodes keep the containers whose manifests have not changed.";
+
+const CREDENTIALS_HELP: &str = "\
+The user can only read the node's assignments and write its reports. The output is the content of \
+the node's cluster.credentialsFile. Running the command again replaces the password.
+
+Examples:
+  (umask 077; bargee cluster credentials gateway-7 > gateway-7.credentials)";
+
+const LEAVE_HELP: &str = "\
+Run this on the node, after removing cluster.store from its configuration and restarting its \
+agent. Then run 'bargee node rm --force NODE' on a coordinator.";
+
+/// Manage the cluster
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Show the cluster's store, coordinators and conditions
+    Info,
+    /// Print the manifests of all workloads, registries and nodes
+    #[command(after_help = EXPORT_HELP)]
+    Export,
+    /// Have the nodes accept a cluster store that has lost data
+    #[command(after_help = CONFIRM_HELP)]
+    Confirm,
+    /// Create a node's user in the cluster store and print its credentials
+    #[command(after_help = CREDENTIALS_HELP)]
+    Credentials {
+        /// Node name
+        #[arg(value_parser = NodeName::parse)]
+        node: NodeName,
+    },
+    /// Take this device out of its cluster
+    #[command(after_help = LEAVE_HELP)]
+    Leave,
+}
+
+impl Command {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        match self {
+            Self::Info => {
+                let info: ClusterInfo = cx.get("/v1/cluster")?;
+                cx.print_data_or_fields(&info, rows(&info))
+            }
+            Self::Export => {
+                let export: ClusterExport = cx.get("/v1/cluster/export")?;
+                cx.io.print(&export.text)
+            }
+            Self::Confirm => cx.post_and_print("/v1/cluster/confirm"),
+            Self::Credentials { node } => {
+                let user: NodeCredentials =
+                    cx.post(&format!("/v1/cluster/nodes/{node}/credentials"), b"")?;
+                cx.print_data_or(&user, &format!("{}:{}", user.username, user.password))
+            }
+            Self::Leave => cx.post_and_print("/v1/cluster/leave"),
+        }
+    }
+}
+
+fn rows(info: &ClusterInfo) -> Vec<(&'static str, String)> {
+    let or_none = |text: &str| if text.is_empty() { "none" } else { text }.to_owned();
+    let mut rows = vec![
+        ("cluster ID", or_none(&info.id)),
+        ("store", info.store.clone()),
+        ("identifier", info.identifier.clone()),
+        ("leader", or_none(&info.leader)),
+        ("coordinators", or_none(&info.coordinators.join(", "))),
+        ("nodes", format!("{}, {} up", info.nodes, info.nodes_up)),
+        ("workloads", info.workloads.to_string()),
+    ];
+    if info.in_flight > 0 {
+        rows.push(("deploying", text::count(info.in_flight, "object", "objects")));
+    }
+    if info.journal_entries > 0 {
+        rows.push(("journal", text::count(info.journal_entries, "entry", "entries")));
+    }
+    for ClusterCondition { kind, message, node } in &info.conditions {
+        rows.push(("condition", join_nonempty(&[&text::on_node(kind, node), message], ": ")));
+    }
+    rows
+}

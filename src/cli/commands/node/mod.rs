@@ -1,0 +1,184 @@
+//! Implements `bargee node`, which manages the nodes of a cluster and shows a device's resources.
+
+mod resources;
+
+use std::io;
+
+use crate::api::wire::{ClusterNode, List, MessageResponse, NodePatch};
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::domain::ids::{DnsLabel, NodeName};
+
+const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
+
+const LS_HELP: &str = "\
+STATUS is Up, Down or NeverConnected, followed by Cordoned, Test and the node's conditions.";
+
+const LABEL_HELP: &str = "\
+The node need not have connected yet. Instances are added to and removed from the node as its \
+labels start and stop matching their selectors.
+
+Examples:
+  bargee node label gateway-7 site=oslo
+  bargee node label gateway-7 tier=edge canary-";
+
+const RM_HELP: &str = "\
+Deletes the node's settings, assignments and reports from the cluster store. Containers on the \
+device keep running, and an agent that is still connected registers the node again.";
+
+const RESOURCES_HELP: &str = "\
+Without NODE, shows this device. Also reports containers whose limits differ from their manifests, \
+and damaged workload records in the store.
+
+With NODE, shows what cluster workloads and workloads from other sources reserve on that node. \
+Also reports differences between the node's allocation, assignments and containers.";
+
+/// Manage the cluster's nodes, and show this device's resources
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// List the cluster's nodes
+    #[command(after_help = LS_HELP)]
+    Ls,
+    /// Show the settings, capacity and conditions of nodes
+    #[command(after_help = "Prints YAML unless '-o json' is given. Several names produce a list.")]
+    Inspect(Nodes),
+    /// Set or remove labels of a node
+    #[command(after_help = LABEL_HELP)]
+    Label {
+        /// Node name
+        #[arg(value_parser = NodeName::parse)]
+        node: NodeName,
+        /// KEY=VALUE sets a label, and KEY- removes it
+        #[arg(value_name = "LABEL", required = true, value_parser = parse_label)]
+        labels: Vec<(String, Option<String>)>,
+    },
+    /// Change the pool or the test flag of a node
+    #[command(override_usage = "bargee node update <NODE> <OPTIONS>")]
+    Update {
+        /// Node name
+        #[arg(value_parser = NodeName::parse)]
+        node: NodeName,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Stop placing new instances on nodes
+    #[command(after_help = "The nodes keep their instances, which still get updates.")]
+    Cordon(Nodes),
+    /// Allow new instances on nodes again
+    Uncordon(Nodes),
+    /// Remove nodes from the cluster
+    #[command(after_help = RM_HELP)]
+    Rm {
+        #[command(flatten)]
+        nodes: Nodes,
+        /// Remove a node even if it is up or has instances
+        #[arg(short, long)]
+        force: bool,
+    },
+    /// Show CPU and memory capacity, reservations and limits
+    #[command(after_help = RESOURCES_HELP)]
+    Resources {
+        /// Node of the cluster [default: this device]
+        #[arg(value_parser = NodeName::parse)]
+        node: Option<NodeName>,
+        /// Reapply limits that differ and rewrite damaged records; with NODE, derive its allocation
+        /// from its assignments again
+        #[arg(long)]
+        fix: bool,
+    },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Nodes {
+    /// Node names
+    #[arg(value_name = "NODE", required = true, value_parser = NodeName::parse)]
+    names: Vec<NodeName>,
+}
+
+#[derive(clap::Args)]
+#[group(required = true, multiple = true)]
+pub(crate) struct Settings {
+    /// Put the node in this pool
+    #[arg(long, value_parser = DnsLabel::parse)]
+    pool: Option<DnsLabel>,
+    /// Take the node out of its pool
+    #[arg(long, conflicts_with = "pool")]
+    no_pool: bool,
+    /// Whether the node counts as up without a heartbeat
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "true")]
+    test: Option<bool>,
+}
+
+fn parse_label(text: &str) -> Result<(String, Option<String>), &'static str> {
+    match (text.split_once('='), text.strip_suffix('-')) {
+        (Some((key, value)), _) => Ok((key.to_owned(), Some(value.to_owned()))),
+        (None, Some(key)) => Ok((key.to_owned(), None)),
+        (None, None) => Err("expected KEY=VALUE or KEY-"),
+    }
+}
+
+impl Command {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        match self {
+            Self::Ls => list(cx),
+            Self::Inspect(nodes) => cx.inspect_each(&nodes.names, |cx, node| {
+                let node = cx.get::<ClusterNode>(&node_path(node));
+                Ok(vec![node.map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))?])
+            }),
+            Self::Label { node, labels } => {
+                let labels = labels.into_iter().collect();
+                patch(cx, &node, &NodePatch { labels, ..NodePatch::default() })
+            }
+            Self::Update { node, settings: Settings { pool, no_pool, test } } => {
+                let pool = pool.map(|pool| pool.to_string()).or(no_pool.then(String::new));
+                patch(cx, &node, &NodePatch { pool, test, ..NodePatch::default() })
+            }
+            Self::Cordon(nodes) => post_each(cx, &nodes, "cordon"),
+            Self::Uncordon(nodes) => post_each(cx, &nodes, "uncordon"),
+            Self::Rm { nodes, force } => cx.send_each(&nodes.names, NOT_FOUND_HINT, |cx, node| {
+                cx.delete(&format!("{}?force={force}", node_path(node)))
+            }),
+            Self::Resources { node: None, fix } => resources::show_local(cx, fix),
+            Self::Resources { node: Some(node), fix } => resources::show_node(cx, &node, fix)
+                .map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT)),
+        }
+    }
+}
+
+fn node_path(node: &NodeName) -> String {
+    format!("/v1/cluster/nodes/{node}")
+}
+
+fn patch(cx: &mut Context, node: &NodeName, patch: &NodePatch) -> Result {
+    let body = serde_json::to_vec(patch).map_err(io::Error::from)?;
+    let done: MessageResponse = cx
+        .post(&format!("{}/set", node_path(node)), &body)
+        .map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))?;
+    cx.print_data_or(&done, &done.message)
+}
+
+fn post_each(cx: &mut Context, nodes: &Nodes, action: &str) -> Result {
+    cx.send_each(&nodes.names, NOT_FOUND_HINT, |cx, node| {
+        cx.post(&format!("{}/{action}", node_path(node)), b"")
+    })
+}
+
+fn list(cx: &mut Context) -> Result {
+    let nodes: List<ClusterNode> = cx.get("/v1/cluster/nodes")?;
+    if cx.format.is_structured() {
+        return cx.print_data(&nodes);
+    }
+    let header = ["NAME", "STATUS", "POOL", "INSTANCES", "ENGINE", "VERSION", "LABELS"];
+    cx.print_table(header, nodes.items.into_iter().map(row).collect())
+}
+
+fn row(node: ClusterNode) -> [String; 7] {
+    let mut status = vec![node.state.to_string()];
+    status.extend(node.bypass.then(|| "Cordoned".to_owned()));
+    status.extend(node.test.then(|| "Test".to_owned()));
+    status.extend(node.conditions.into_iter().map(|condition| condition.kind));
+    let labels: Vec<_> = node.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let instances = node.instances.to_string();
+    [node.name, status.join(","), node.pool, instances, node.engine, node.version, labels.join(",")]
+}

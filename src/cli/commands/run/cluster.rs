@@ -1,0 +1,53 @@
+//! Handles a job of `bargee run --cluster` whose output the coordinator could not stream to its
+//! end.
+
+use crate::api::wire::{ClusterNode, OutputEvent, State, Workload};
+use crate::cli::context::Context;
+use crate::cli::error::Result;
+use crate::cli::scope::Scope;
+use crate::cli::wait::instance::{Delivery, offline_error};
+use crate::limits;
+
+/// The outcome of a job whose output stream ended without an exit code.
+pub(super) enum JobEnd {
+    /// No node runs the job. It must be removed, or it would start unattended once a node fits.
+    Refused,
+    /// The job's node has no API address, and reported this exit.
+    Exited(OutputEvent),
+    /// The error that ended the stream is all that is known.
+    Unknown,
+}
+
+/// Finds out why the output of the job `uid` ended with `error`. If the job is running on a node
+/// that coordinators cannot connect to, waits for its exit. Fails if the node is down.
+pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobEnd> {
+    let mut has_warned = false;
+    loop {
+        let Some(job) = Scope::without_node(true).remaining_instances(cx, uid)?.pop() else {
+            return Ok(JobEnd::Unknown);
+        };
+        match Delivery::of(&job) {
+            Delivery::Refused(_) => return Ok(JobEnd::Refused),
+            Delivery::NodeOffline => return Err(offline_error(&job, "run")),
+            Delivery::Pending | Delivery::Applied => {}
+        }
+        if !has_warned {
+            if job.node.is_empty() || has_address(cx, &job)? {
+                return Ok(JobEnd::Unknown);
+            }
+            cx.io.warn(&format!("waiting for the exit without showing output: {error}"));
+            has_warned = true;
+        }
+        if matches!(job.state, State::Succeeded | State::Failed | State::Stopped) {
+            let error = if job.exit_code.is_none() { job.state_info } else { String::new() };
+            let exit_code = job.exit_code;
+            return Ok(JobEnd::Exited(OutputEvent { exit_code, error, ..OutputEvent::default() }));
+        }
+        cx.io.clock.sleep_ms(limits::TASK_POLL_MS);
+    }
+}
+
+fn has_address(cx: &mut Context, job: &Workload) -> Result<bool> {
+    let node: ClusterNode = cx.get(&format!("/v1/cluster/nodes/{}", job.node))?;
+    Ok(!node.address.is_empty())
+}

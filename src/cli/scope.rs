@@ -1,0 +1,132 @@
+//! The `--cluster`, `--node` and `--selector` options, which direct a command at a cluster.
+//!
+//! A coordinator serves the route `/v1/X` of a device as `/v1/cluster/X`, with the same types. A
+//! command therefore builds its local path and lets its [`Scope`] translate it.
+
+use super::client::{ApiError, workload_path};
+use super::context::Context;
+use super::error::{CliError, Result};
+use crate::api::http::query::encode;
+use crate::api::wire::{List, NameMatch, Workload};
+use crate::domain::ids::NodeName;
+
+// The workloads that a command addresses: those of one device, which is the default, or those of a
+// cluster. This is not a doc comment, because clap would show that as help text.
+#[derive(clap::Args, Clone, Default)]
+pub(crate) struct Scope {
+    /// Use the workloads of the cluster instead of this device's
+    #[arg(long)]
+    cluster: bool,
+    /// With --cluster, use only the instances on this node
+    #[arg(long, requires = "cluster", value_parser = NodeName::parse)]
+    node: Option<NodeName>,
+}
+
+impl Scope {
+    /// Returns the scope of a command that has `--cluster` but cannot select an instance.
+    pub(crate) fn without_node(cluster: bool) -> Self {
+        Self { cluster, node: None }
+    }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.cluster
+    }
+
+    pub(crate) fn has_node(&self) -> bool {
+        self.node.is_some()
+    }
+
+    /// Translates the path and query of a local API route to this scope.
+    pub(crate) fn path(&self, local: &str) -> String {
+        let path = match self.cluster {
+            true => local.replacen("/v1", "/v1/cluster", 1),
+            false => local.to_owned(),
+        };
+        let separator = if path.contains('?') { '&' } else { '?' };
+        match &self.node {
+            Some(node) => format!("{path}{separator}node={node}"),
+            None => path,
+        }
+    }
+
+    /// Returns the text that a command in a hint needs to address this scope.
+    pub(crate) fn flag(&self) -> &'static str {
+        if self.cluster { " --cluster" } else { "" }
+    }
+
+    /// Converts the error of a request about a workload, with a hint that fits this scope.
+    pub(crate) fn error(&self, error: ApiError) -> CliError {
+        if let ApiError::Rejected(409, detail) = &error
+            && let Some(matches) = detail.read::<Vec<NameMatch>>()
+            && matches.iter().any(|instance| !instance.node.is_empty())
+        {
+            // The message says to choose one of the instances with --node.
+            return CliError { hint: None, ..error.into() };
+        }
+        let flag = self.flag();
+        error.with_not_found_hint(&format!("run `bargee ps{flag} -a` to list all workloads"))
+    }
+
+    /// Fetches all workloads. In a cluster, each instance is an item of its own.
+    pub(crate) fn list(&self, cx: &mut Context) -> Result<Vec<Workload>, ApiError> {
+        Ok(cx.get::<List<Workload>>(&self.path("/v1/ms"))?.items)
+    }
+
+    /// Fetches the instances of the workload with this name or UID. A local workload has one.
+    pub(crate) fn instances(
+        &self,
+        cx: &mut Context,
+        name: &str,
+    ) -> Result<Vec<Workload>, ApiError> {
+        if self.cluster && self.node.is_none() {
+            let path = self.path(&format!("/v1/ms?name={}", encode(name)));
+            return Ok(cx.get::<List<Workload>>(&path)?.items);
+        }
+        Ok(vec![cx.get(&self.path(&workload_path(name)))?])
+    }
+
+    /// Like [`Self::instances`], but a workload that does not exist has no instances.
+    pub(crate) fn remaining_instances(&self, cx: &mut Context, uid: &str) -> Result<Vec<Workload>> {
+        match self.instances(cx, uid) {
+            Err(ApiError::Rejected(404, _)) => Ok(Vec::new()),
+            result => Ok(result?),
+        }
+    }
+}
+
+// The options of a command that creates workloads, on one device or in a cluster.
+#[derive(clap::Args)]
+pub(crate) struct PlacementArgs {
+    /// Use the cluster instead of this device
+    #[arg(long)]
+    cluster: bool,
+    /// With --cluster, the node to run on
+    #[arg(long, requires = "cluster", value_parser = NodeName::parse)]
+    node: Option<NodeName>,
+    /// With --cluster, a label that nodes must have, or 'pool=NAME' (repeatable)
+    #[arg(long, value_name = "KEY=VALUE", requires = "cluster", conflicts_with = "node")]
+    #[arg(value_delimiter = ',', value_parser = parse_selector)]
+    selector: Vec<String>,
+}
+
+fn parse_selector(text: &str) -> Result<String, &'static str> {
+    match text.split_once('=') {
+        Some((key, _)) if !key.is_empty() => Ok(text.to_owned()),
+        _ => Err("expected KEY=VALUE"),
+    }
+}
+
+impl PlacementArgs {
+    pub(crate) fn scope(&self) -> Scope {
+        Scope::without_node(self.cluster)
+    }
+
+    /// Translates a local API path, which must have a query, and adds the placement to it.
+    pub(crate) fn path(&self, local: &str) -> String {
+        let mut path = Scope { cluster: self.cluster, node: self.node.clone() }.path(local);
+        if !self.selector.is_empty() {
+            path += &format!("&selector={}", encode(&self.selector.join(",")));
+        }
+        path
+    }
+}

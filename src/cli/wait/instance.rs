@@ -1,0 +1,146 @@
+//! Waits for the instances of a cluster workload. A cluster has no tasks: a coordinator stores a
+//! change, and the instances' reports show when their nodes have carried it out.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use super::{Blocker, back_off, queued_error};
+use crate::api::wire::{State, Workload};
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Result};
+use crate::cli::scope::Scope;
+use crate::cli::text::{self, join_nonempty};
+use crate::domain::time::Millis;
+use crate::limits;
+
+/// How far the latest change to a workload has come on its way to one instance.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Delivery {
+    /// The status reflects the change. That is always so for a local workload.
+    Applied,
+    /// The node is up but has not reported the change yet, so the status is outdated.
+    Pending,
+    /// The node gets the change when it connects.
+    NodeOffline,
+    /// No node fits the workload, or the node rejected it. Holds the explanation.
+    Refused(String),
+}
+
+impl Delivery {
+    pub(crate) fn of(workload: &Workload) -> Self {
+        let Some(instance) = &workload.cluster else { return Self::Applied };
+        if workload.state == State::NotScheduled {
+            Self::Refused(describe_state(workload))
+        } else if instance.node_offline {
+            Self::NodeOffline
+        } else if !instance.rejection.is_empty() {
+            Self::Refused(format!("rejected by the node: {}", instance.rejection))
+        } else if instance.pending {
+            Self::Pending
+        } else {
+            Self::Applied
+        }
+    }
+}
+
+/// Returns the node of a cluster workload's instance. The result is empty for a local workload, and
+/// for a cluster workload that is not scheduled.
+pub(crate) fn node_of(workload: &Workload) -> &str {
+    if workload.cluster.is_some() { &workload.node } else { "" }
+}
+
+/// Returns the name of a workload or instance in messages, such as `shop/web on gateway-7`.
+pub(crate) fn name_of(workload: &Workload) -> String {
+    text::on_node(&workload.key(), node_of(workload))
+}
+
+/// Returns the workload's state, followed by its status message.
+pub(crate) fn describe_state(workload: &Workload) -> String {
+    join_nonempty(&[&workload.full_state(), &workload.state_info], ": ")
+}
+
+/// Returns the error for a change that is stored for an instance whose node is not connected.
+pub(crate) fn offline_error(instance: &Workload, action: impl Display) -> CliError {
+    queued_error(&name_of(instance), action, &format!("node {} is down", instance.node))
+        .with_hint("the change is stored and will be applied when the node returns")
+}
+
+/// Returns the error for a change that is stored for an instance whose node is quiesced.
+pub(crate) fn quiesced_error(instance: &Workload, action: impl Display) -> CliError {
+    queued_error(&name_of(instance), action, Blocker::Quiesced.reason())
+        .with_hint(format!("run `bargee resume` on {} to resume it now", instance.node))
+}
+
+/// A change to a cluster workload that a coordinator has stored.
+pub(crate) struct StoredChange<'a> {
+    /// The instances that the change addresses.
+    pub(crate) scope: &'a Scope,
+    pub(crate) uid: &'a str,
+    /// The name of the change in messages, such as `stop`.
+    pub(crate) action: &'a str,
+    /// When the coordinator stored the change. The timeout counts from then.
+    pub(crate) accepted_ms: u64,
+}
+
+/// The state of the wait for one instance.
+pub(crate) enum Progress {
+    Waiting,
+    Done,
+    /// The change does not concern the instance.
+    Unaffected,
+}
+
+impl StoredChange<'_> {
+    /// Polls the instances until `check` has ended the wait for each of them. Returns the results
+    /// by instance name. Instances that disappear first have no result.
+    pub(crate) fn wait(
+        &self,
+        cx: &mut Context,
+        mut check: impl FnMut(&mut Context, &Workload) -> Result<Progress>,
+    ) -> Result<BTreeMap<String, Result>> {
+        let mut results = BTreeMap::new();
+        let mut delay_ms = limits::TASK_POLL_FIRST_MS;
+        let mut has_noted_delay = false;
+        loop {
+            let instances = self.scope.remaining_instances(cx, self.uid)?;
+            let elapsed_ms = cx.io.clock.now_ms() - self.accepted_ms;
+            let mut waiting = Vec::new();
+            for instance in &instances {
+                let name = name_of(instance);
+                if results.contains_key(&name) {
+                    continue;
+                }
+                let result = match check(cx, instance) {
+                    Ok(Progress::Unaffected) => continue,
+                    Ok(Progress::Waiting) if elapsed_ms < limits::TASK_WAIT_MS => {
+                        waiting.push(instance);
+                        continue;
+                    }
+                    Ok(Progress::Waiting) => Err(self.timeout_error(instance)),
+                    result => result.map(drop),
+                };
+                results.insert(name, result);
+            }
+            if waiting.is_empty() {
+                return Ok(results);
+            }
+            if elapsed_ms >= limits::TASK_NOTICE_MS && !has_noted_delay {
+                has_noted_delay = true;
+                for instance in waiting {
+                    let (name, state) = (name_of(instance), describe_state(instance));
+                    cx.io.note(&format!("{name}: {} in progress: {state}", self.action));
+                }
+            }
+            back_off(cx, &mut delay_ms);
+        }
+    }
+
+    fn timeout_error(&self, instance: &Workload) -> CliError {
+        let (name, timeout) = (name_of(instance), Millis(limits::TASK_WAIT_MS));
+        CliError::failed(format!("{name}: timed out after {timeout} waiting for {}", self.action))
+            .with_hint(format!(
+                "the change stays stored; run `bargee inspect --cluster {}` to see its state",
+                instance.key()
+            ))
+    }
+}
