@@ -8,6 +8,21 @@ pub const CLUSTER_STORE_TIMEOUT_MS: u64 = 3_000;
 pub const CLUSTER_TRANSACTION_OPERATIONS: usize = 128;
 /// Maximum size of the keys and values in one transaction. etcd's default limit is 1.5 MiB.
 pub const CLUSTER_TRANSACTION_BYTES: usize = 1 << 20;
+/// Maximum size of one workload, registry or node's settings in the cluster store. A workload's
+/// assignment is slightly larger, and must fit in half of a transaction.
+pub const CLUSTER_OBJECT_BYTES: usize = CLUSTER_TRANSACTION_BYTES / 4;
+/// How many times a coordinator tries to commit a request that conflicts with other changes.
+pub const CLUSTER_COMMIT_ATTEMPTS: usize = 32;
+/// How long a coordinator keeps trying to commit a request that conflicts with other changes.
+pub const CLUSTER_COMMIT_RETRY_MS: u64 = 10_000;
+/// How long a request waits for the coordinator's watch, for a staged apply or for the leader.
+pub const CLUSTER_REQUEST_WAIT_MS: u64 = 5_000;
+/// How long a coordinator that shuts down waits for the requests in flight.
+pub const CLUSTER_SHUTDOWN_WAIT_MS: u64 = 2_000;
+/// How long the replay of one entry in a coordinator's journal may take before it is retried later.
+pub const CLUSTER_REPLAY_TIMEOUT_MS: u64 = 32_000;
+/// Number of events that a coordinator keeps for `bargee events --cluster`.
+pub const CLUSTER_EVENTS_KEPT: usize = 4_096;
 /// Maximum size of one value that a node writes. Coordinators ignore larger ones.
 pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
 /// How long after its start an agent waits for the cluster store before it starts workloads again

@@ -21,7 +21,8 @@ pub struct Meta {
 pub struct Holder {
     /// The address under which the coordinator registers.
     pub address: String,
-    /// Differs each time the key is acquired, so that it fences off earlier holders.
+    /// Differs each time the key is acquired, so that it fences off earlier holders. A registration
+    /// has the same token for as long as the coordinator's process runs.
     pub token: Token,
 }
 
@@ -36,6 +37,14 @@ pub struct ApplyHead {
     /// True while the apply's staged objects are still being copied to their own keys. Until then
     /// the staged values are the valid ones, and no other apply can commit.
     pub staged: bool,
+}
+
+impl ApplyHead {
+    /// Returns the head that commits `apply` after `previous`.
+    pub fn after(previous: Option<&Self>, apply: Token, staged: bool) -> Self {
+        let revision = previous.map_or(0, |previous| previous.revision).saturating_add(1);
+        Self { apply, revision, staged }
+    }
 }
 
 /// The in-flight counter of a staged apply. It is only displayed.

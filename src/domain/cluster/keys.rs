@@ -16,6 +16,11 @@ pub enum Key {
     Service(String),
     /// The leased [`Holder`](super::coordination::Holder) that makes a coordinator the leader.
     Leader,
+    /// A [`Token`] that each of the leader's plans replaces, so that the leader can tell when its
+    /// view contains its own writes.
+    LeaderWrite,
+    /// A [`Token`] that a coordinator replaces to test a watch that has been silent.
+    Probe,
     /// The [`JournalEntry`](super::coordination::JournalEntry) with this address and sequence
     /// number.
     Journal(String, u64),
@@ -62,6 +67,8 @@ pub enum ObjectKey {
 pub const SERVICES_PREFIX: &str = "services/";
 /// The prefix of all journals.
 pub const JOURNALS_PREFIX: &str = "wal/";
+/// The prefix of all requests to derive a node's allocation again.
+pub const REPAIRS_PREFIX: &str = "repair/";
 
 /// Returns the prefix of the keys that the leader writes for `node`, and that the node may read.
 pub fn assignments_prefix(node: &NodeName) -> String {
@@ -99,6 +106,8 @@ impl Key {
             ["meta"] => Self::Meta,
             ["services", at] => Self::Service(address(at)?),
             ["selfmon", "active"] => Self::Leader,
+            ["selfmon", "write"] => Self::LeaderWrite,
+            ["selfmon", "probe"] => Self::Probe,
             ["wal", at, seq] => Self::Journal(address(at)?, seq.parse().ok()?),
             ["wal-replay", at] => Self::ReplayLock(address(at)?),
             ["apply", "head"] => Self::ApplyHead,
@@ -145,13 +154,15 @@ impl fmt::Display for Key {
             Self::Meta => f.write_str("meta"),
             Self::Service(address) => write!(f, "{SERVICES_PREFIX}{}", escape(address)),
             Self::Leader => f.write_str("selfmon/active"),
+            Self::LeaderWrite => f.write_str("selfmon/write"),
+            Self::Probe => f.write_str("selfmon/probe"),
             Self::Journal(address, seq) => write!(f, "{}{seq:020}", journal_prefix(address)),
             Self::ReplayLock(address) => write!(f, "wal-replay/{}", escape(address)),
             Self::ApplyHead => f.write_str("apply/head"),
             Self::Object(object) => object.fmt(f),
             Self::Staged(apply, object) => write!(f, "{}{object}", staged_prefix(apply)),
             Self::Processing(apply) => write!(f, "processing/{apply}"),
-            Self::Repair(node) => write!(f, "repair/{node}"),
+            Self::Repair(node) => write!(f, "{REPAIRS_PREFIX}{node}"),
             Self::Head(node) => write!(f, "assign/{node}/head"),
             Self::Instance(node, id) => write!(f, "assign/{node}/instances/{id}"),
             Self::RemoteDependency(node, key) => write!(f, "assign/{node}/remote/{key}"),
@@ -181,6 +192,7 @@ mod tests {
     fn keys_round_trip() {
         let keys = "meta services/https:%2F%2Fa:1 selfmon/active wal/a:1/00000000000000000007 \
             wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
+            selfmon/write selfmon/probe \
             staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \
             assign/n/remote/shop/db alloc/n report/n/heartbeat report/n/node report/n/instances/i";
         for text in keys.split(' ') {

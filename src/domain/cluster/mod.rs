@@ -4,10 +4,12 @@
 //! [`desired`] state, the leader writes each node's [`assignment`]s, and a node writes its
 //! [`report`]s. Every value is JSON. Readers ignore unknown fields, so that versions can be mixed.
 
+pub mod admission;
 pub mod assignment;
 pub mod coordination;
 mod dependencies;
 pub mod desired;
+pub mod events;
 pub mod keys;
 pub mod leader;
 pub mod local;

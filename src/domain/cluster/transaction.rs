@@ -30,6 +30,11 @@ impl Entry {
         Self { key: key.to_string(), value: None }
     }
 
+    /// Returns the entry in which this entry's key does not exist.
+    pub fn deletion(&self) -> Self {
+        Self { key: self.key.clone(), value: None }
+    }
+
     /// Returns the size of the key and value in bytes.
     pub fn size_bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, |value| value.len())

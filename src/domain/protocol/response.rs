@@ -74,3 +74,16 @@ pub enum Rejection {
     /// The agent is shutting down.
     ShuttingDown(String),
 }
+
+impl Rejection {
+    /// Returns the explanation for the user.
+    pub fn message(&self) -> &str {
+        let (Self::NotFound(text)
+        | Self::Manifest(text)
+        | Self::Conflict(text)
+        | Self::Busy(text)
+        | Self::Store(text)
+        | Self::ShuttingDown(text)) = self;
+        text
+    }
+}

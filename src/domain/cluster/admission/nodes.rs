@@ -1,0 +1,135 @@
+//! Validates requests that concern nodes and pools.
+
+use super::{NodeEdit, Proposal};
+use crate::domain::cluster::desired::{NodeSettings, Placement, check_label};
+use crate::domain::cluster::keys::ObjectKey;
+use crate::domain::cluster::view::{ClusterView, NodeView};
+use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
+use crate::domain::protocol::Rejection;
+use crate::util::text::quoted;
+
+/// Returns a node's settings, or the defaults if it has none.
+pub(super) fn settings(view: &ClusterView, name: &NodeName) -> NodeSettings {
+    view.nodes().get(name).and_then(|node| node.settings.clone()).unwrap_or_default()
+}
+
+fn find<'a>(view: &'a ClusterView, name: &NodeName) -> Result<&'a NodeView, Rejection> {
+    view.nodes().get(name).ok_or_else(|| Rejection::NotFound(format!("node {name} not found")))
+}
+
+/// Plans a change of a node's settings.
+pub(super) fn edit(
+    view: &ClusterView,
+    name: &NodeName,
+    edit: &NodeEdit,
+) -> Result<Proposal, Rejection> {
+    let mut settings = settings(view, name);
+    for (key, value) in &edit.labels {
+        let Some(value) = value else {
+            settings.labels.remove(key);
+            continue;
+        };
+        check_label(key, value).map_err(|rule| {
+            Rejection::Manifest(format!("invalid label {}: {rule}", quoted(key)))
+        })?;
+        settings.labels.insert(key.clone(), value.clone());
+    }
+    settings.pool = edit.pool.clone().unwrap_or(settings.pool);
+    settings.bypass = edit.bypass.unwrap_or(settings.bypass);
+    settings.test = edit.test.unwrap_or(settings.test);
+    let mut proposal = Proposal::with_message(if view.nodes().contains_key(name) {
+        format!("updated node {name}")
+    } else {
+        format!("created node {name}, which has not connected yet")
+    });
+    proposal.set_node(view, name, &settings)?;
+    Ok(proposal)
+}
+
+/// Plans the removal of a node from the desired state. The coordinator then deletes its reports.
+pub(super) fn remove(
+    view: &ClusterView,
+    name: &NodeName,
+    force: bool,
+) -> Result<Proposal, Rejection> {
+    let node = find(view, name)?;
+    let instances: Vec<_> = node.instances.values().map(|one| one.workload().to_string()).collect();
+    if !force && !instances.is_empty() {
+        return Err(Rejection::Conflict(format!(
+            "node {name} still has instances of {}; move or remove them first, or use --force, \
+             which leaves their containers running",
+            format_names(&instances)
+        )));
+    }
+    if !force && node.is_connected() {
+        let text = format!("node {name} is up and would join again; stop its agent first");
+        return Err(Rejection::Conflict(text));
+    }
+    let mut proposal = Proposal::with_message(format!("removed node {name}"));
+    let placed: Vec<_> = placed_by_name(view, name).map(ToString::to_string).collect();
+    if !placed.is_empty() {
+        let placed = format_names(&placed);
+        proposal.response.message +=
+            &format!("; it stays listed because of the placement of {placed}");
+    }
+    proposal.objects.insert(ObjectKey::Node(name.clone()), None);
+    Ok(proposal)
+}
+
+/// Returns true if a removed node is gone, except for workloads whose placement still names it.
+pub fn is_node_removed(view: &ClusterView, name: &NodeName) -> bool {
+    let Some(node) = view.nodes().get(name) else { return true };
+    node.report.is_none() && placed_by_name(view, name).next().is_some()
+}
+
+fn placed_by_name<'a>(
+    view: &'a ClusterView,
+    name: &NodeName,
+) -> impl Iterator<Item = &'a WorkloadKey> {
+    let placement = Some(Placement::Node(name.clone()));
+    let active = view.workloads().iter().filter(|(_, workload)| workload.stored.deletion.is_none());
+    active.filter(move |(_, workload)| workload.stored.placement == placement).map(|(key, _)| key)
+}
+
+/// Plans the repair of a node's allocation.
+pub(super) fn repair_node(view: &ClusterView, name: &NodeName) -> Result<Proposal, Rejection> {
+    find(view, name)?;
+    let proposal = Proposal::with_message(format!("requested a repair of node {name}"));
+    Ok(Proposal { repairs: vec![name.clone()], ..proposal })
+}
+
+/// Plans the repair of the allocation of every node in a pool.
+pub(super) fn repair_pool(view: &ClusterView, pool: &DnsLabel) -> Result<Proposal, Rejection> {
+    let mut proposal = Proposal::with_message(format!("requested a repair of pool {pool}"));
+    for (name, node) in view.nodes() {
+        if node.settings.as_ref().is_some_and(|settings| settings.pool.as_ref() == Some(pool)) {
+            proposal.repairs.push(name.clone());
+        }
+    }
+    if proposal.repairs.is_empty() {
+        return Err(Rejection::NotFound(format!("pool {pool} not found")));
+    }
+    Ok(proposal)
+}
+
+/// Plans `bargee cluster confirm`, for each node whose head lacks its last applied change.
+pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
+    let (mut proposal, mut names) = (Proposal::default(), Vec::new());
+    for (name, node) in view.nodes() {
+        if node.needs_confirm() {
+            let confirmed_change = node.applied_change().cloned();
+            proposal.set_node(
+                view,
+                name,
+                &NodeSettings { confirmed_change, ..settings(view, name) },
+            )?;
+            names.push(name.to_string());
+        }
+    }
+    proposal.response.message = if names.is_empty() {
+        "no node is waiting for confirmation".to_owned()
+    } else {
+        format!("confirmed the cluster store for {}", format_names(&names))
+    };
+    Ok(proposal)
+}

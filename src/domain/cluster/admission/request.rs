@@ -1,0 +1,134 @@
+//! The requests that change a cluster, and their responses.
+
+use std::collections::BTreeMap;
+
+use crate::domain::cluster::desired::{ClusterDocuments, Deletion, OneOff, Placement};
+use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey};
+use crate::domain::protocol::{Applied, AppliedRegistry, Change};
+use crate::domain::spec::WorkloadManifest;
+
+/// A request from the API to a coordinator.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ClusterRequest {
+    /// Apply a set of manifests atomically.
+    Apply(ClusterApply),
+    /// Start, stop, restart, rebuild or remove a workload.
+    Action(ActionRequest),
+    /// Replace a workload's manifest with one that differs only in its resource limits.
+    SetResources {
+        /// The generation from which `manifest` was derived. Any other is a conflict.
+        generation: u64,
+        /// The new manifest, which also names the workload.
+        manifest: Box<WorkloadManifest>,
+    },
+    /// Create a job that runs once, on one node.
+    Run(Box<RunRequest>),
+    /// Remove a registry definition.
+    RemoveRegistry(DnsLabel),
+    /// Change the settings of a node, which need not have connected yet.
+    EditNode(NodeName, NodeEdit),
+    /// Delete everything that the cluster store holds about a node. Its containers keep running.
+    RemoveNode {
+        /// The node to remove.
+        node: NodeName,
+        /// If true, the node is removed even if it is up or has instances.
+        force: bool,
+    },
+    /// Have the leader derive a node's allocation from its assignments again.
+    RepairNode(NodeName),
+    /// Repair every node of a pool.
+    RepairPool(DnsLabel),
+    /// Have the nodes accept the cluster store as it is now, after it has lost data.
+    Confirm,
+}
+
+/// A request to apply workload, registry and node manifests.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct ClusterApply {
+    /// The manifests to apply.
+    pub documents: ClusterDocuments,
+    /// If true, report what would change, without changing anything.
+    pub dry_run: bool,
+    /// If true, remove the workloads that have the same application as an applied manifest, but no
+    /// manifest in this request.
+    pub prune: bool,
+    /// If true, start the stopped instances of the applied workloads.
+    pub start: bool,
+}
+
+/// A request to perform an action on a workload.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ActionRequest {
+    /// The workload's `application/name`.
+    pub workload: WorkloadKey,
+    /// The action to perform.
+    pub action: ClusterAction,
+    /// The node of the only instance to act on, or `None` for all instances.
+    pub node: Option<NodeName>,
+    /// If true, the action also applies to the workloads that need this one to be running.
+    pub cascade: bool,
+}
+
+/// An action on a cluster workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterAction {
+    /// Set the desired state to running.
+    Start,
+    /// Set the desired state to stopped.
+    Stop,
+    /// Stop the container and start it again.
+    Restart,
+    /// Pull the image again and recreate the container.
+    Rebuild,
+    /// Remove the workload. With a node, remove an instance that has no assignment.
+    Remove(Deletion),
+}
+
+/// A request to create a job for `bargee run`.
+#[derive(Clone, PartialEq, Debug)]
+pub struct RunRequest {
+    /// The job's manifest.
+    pub manifest: WorkloadManifest,
+    /// The job's node, or the nodes from which the leader chooses one.
+    pub placement: Placement,
+    /// The job's UID. A client that missed the response retries with the same one.
+    pub uid: Uid,
+    /// The job's options.
+    pub one_off: OneOff,
+}
+
+/// A change to a node's settings. Settings that it does not mention are kept.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NodeEdit {
+    /// The labels to set. A value of `None` removes the label.
+    pub labels: BTreeMap<String, Option<String>>,
+    /// The node's new pool. `Some(None)` takes the node out of its pool.
+    pub pool: Option<Option<DnsLabel>>,
+    /// Whether the node is cordoned.
+    pub bypass: Option<bool>,
+    /// Whether the node is a test node.
+    pub test: Option<bool>,
+}
+
+/// A coordinator's response to a request that it accepted.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ClusterResponse {
+    /// The effect on each workload of an apply, a `set` or a `run`. For an action, the workloads
+    /// that it addresses, with the requested one last.
+    pub workloads: Vec<Applied>,
+    /// The effect of an apply on each registry.
+    pub registries: Vec<AppliedRegistry>,
+    /// The effect of an apply or an edit on each node's settings.
+    pub nodes: Vec<AppliedNode>,
+    /// A one-sentence summary, or empty if the lists say everything.
+    pub message: String,
+}
+
+/// The effect of a request on one node's settings.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AppliedNode {
+    /// The node's name.
+    pub name: NodeName,
+    /// Whether the settings were created, updated or left as they were.
+    pub change: Change,
+}
