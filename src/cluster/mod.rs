@@ -7,6 +7,7 @@
 use crate::domain::ids::Token;
 use crate::domain::time::{Millis, Now};
 
+pub mod coordinator;
 pub mod lease;
 pub mod store;
 

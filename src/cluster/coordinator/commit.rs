@@ -1,0 +1,214 @@
+//! Executes a request to change the cluster: validates it against the view, and commits it on
+//! condition that `apply/head` has not changed since.
+
+use super::error::{ClusterError, WriteError};
+use super::journal::{self, Operation};
+use super::shared::Shared;
+use crate::cluster::store::ClusterStoreError;
+use crate::domain::cluster::admission::{
+    self, ClusterApply, ClusterRequest, ClusterResponse, ObjectChanges, Proposal, RequestInputs,
+};
+use crate::domain::cluster::coordination::{ApplyHead, JournalEvent, Processing};
+use crate::domain::cluster::keys::{Key, REPAIRS_PREFIX, reports_prefix};
+use crate::domain::cluster::transaction::{Entry, Transaction, batches, encode};
+use crate::domain::ids::{NodeName, Token};
+use crate::domain::protocol::{Applied, Change, Rejection};
+use crate::domain::time::Millis;
+use crate::limits;
+
+/// Executes `request`. When it succeeds, the view shows its changes.
+pub(super) fn execute(
+    shared: &Shared,
+    request: &ClusterRequest,
+) -> Result<ClusterResponse, ClusterError> {
+    let response = commit(shared, request)?;
+    // The leader's part of a request is stored, so it succeeds even if these waits time out.
+    match request {
+        ClusterRequest::Apply(ClusterApply { dry_run: false, .. }) | ClusterRequest::Run(_) => {
+            let is_deployed = |one: &&Applied| {
+                matches!(one.change, Change::Created | Change::Replaced | Change::UpdatedInPlace)
+            };
+            let count = response.workloads.iter().filter(is_deployed).count();
+            shared.lock().counters.deploys += count as u64;
+        }
+        ClusterRequest::RepairNode(_) | ClusterRequest::RepairPool(_) => {
+            shared.wait_for(|view| view.entries(REPAIRS_PREFIX).next().is_none());
+        }
+        ClusterRequest::RemoveNode { node, .. } => {
+            delete_reports(shared, node).map_err(|error| {
+                let text = format!("failed to delete the reports of node {node}: {error}");
+                ClusterError::OutcomeUnknown(text)
+            })?;
+            shared.wait_for(|view| admission::is_node_removed(view, node));
+        }
+        _ => {}
+    }
+    Ok(response)
+}
+
+/// Validates and commits `request`, and repeats both if another change was committed in between.
+fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, ClusterError> {
+    let (now, seed) = (shared.platform.now(), shared.platform.random());
+    let inputs = RequestInputs { now_ms: now.wall_ms, seed };
+    let deadline = now.instant + Millis(limits::CLUSTER_COMMIT_RETRY_MS);
+    let mut failed: Option<(Prepared, Entry)> = None;
+    for attempt in 0..limits::CLUSTER_COMMIT_ATTEMPTS {
+        // Staging can take longer than the deadline, so one retry is always allowed.
+        if attempt > 1 && shared.now() >= deadline {
+            break;
+        }
+        let (head, previous, proposal) = validate(shared, request, inputs)?;
+        let Proposal { objects, repairs, intent, response } = proposal;
+        if objects.is_empty() && repairs.is_empty() {
+            return Ok(response);
+        }
+        // The commit that follows changes no object, but shows when these keys are in the view.
+        for writes in batches(journal::repairs(shared, repairs)) {
+            shared.commit(&Transaction { expected: Vec::new(), writes })?;
+        }
+        // Staging the same objects again would let small changes starve a large one. If the head is
+        // the same, the previous attempt failed because its journal entry was taken over.
+        let reusable =
+            failed.take().filter(|(old, tried)| old.objects == objects && *tried != head);
+        let prepared = match reusable {
+            Some((prepared, _)) => prepared,
+            None => Prepared::new(shared, objects, intent, &response)?,
+        };
+        let next = ApplyHead::after(previous.as_ref(), prepared.apply.clone(), prepared.is_staged);
+        if !prepared.commit(shared, &head, &next)? {
+            failed = Some((prepared, head));
+            continue;
+        }
+        if let Err(error) = prepared.finish(shared) {
+            log::warn!("cluster: failed to clean up after a committed change, retrying: {error}");
+        }
+        if !shared.wait_for(|view| view.apply_head().is_some_and(|at| at.revision >= next.revision))
+        {
+            shared.distrust_view();
+        }
+        return Ok(response);
+    }
+    let text = "failed to commit the change, because other changes keep being committed; try again";
+    Err(ClusterError::Rejected(Rejection::Busy(text.to_owned())))
+}
+
+/// Waits until the view has the latest desired state, and validates `request` against it. Even a
+/// rejection or "unchanged" must not come from an older one. Also returns the view's `apply/head`.
+fn validate(
+    shared: &Shared,
+    request: &ClusterRequest,
+    inputs: RequestInputs,
+) -> Result<(Entry, Option<ApplyHead>, Proposal), ClusterError> {
+    let mut is_current = false;
+    for () in shared.polls() {
+        let head = shared.get(&Key::ApplyHead)?;
+        shared.drain_for_request();
+        let state = shared.lock();
+        let view = &state.view;
+        let decoded = view.apply_head();
+        let matches = view.entry(&Key::ApplyHead) == head;
+        is_current |= matches;
+        if matches && !decoded.as_ref().is_some_and(|head| head.staged) {
+            let proposal = admission::admit(view, request, inputs);
+            return Ok((head, decoded, proposal.map_err(ClusterError::Rejected)?));
+        }
+    }
+    if is_current {
+        let text = "a large apply is still being finished, and blocks other changes; try again";
+        return Err(ClusterError::Rejected(Rejection::Busy(text.to_owned())));
+    }
+    Err(shared.distrust_view().into())
+}
+
+/// A change whose journal entries and staged objects, if it needs any, have been written.
+struct Prepared<'a> {
+    objects: ObjectChanges,
+    apply: Token,
+    is_staged: bool,
+    operation: Operation<'a>,
+}
+
+impl<'a> Prepared<'a> {
+    fn new(
+        shared: &'a Shared,
+        objects: ObjectChanges,
+        intent: Option<JournalEvent>,
+        response: &ClusterResponse,
+    ) -> Result<Self, WriteError> {
+        let apply = shared.platform.token();
+        let is_staged = batches(object_writes(&objects)).len() > 1;
+        let events =
+            if is_staged { staged_events(&apply, response) } else { Vec::from_iter(intent) };
+        let operation = Operation::new(shared, &events);
+        if !events.is_empty() {
+            shared.commit(&operation.open())?;
+        }
+        if is_staged {
+            let counter = Processing { count: objects.len() };
+            let counter = Entry::json(&Key::Processing(apply.clone()), &counter);
+            let staged = objects.iter().map(|(object, value)| Entry {
+                key: Key::Staged(apply.clone(), object.clone()).to_string(),
+                value: Some(value.clone().unwrap_or_else(|| encode(&()))),
+            });
+            for writes in batches([counter].into_iter().chain(staged)) {
+                shared.commit(&Transaction { expected: operation.entries().to_vec(), writes })?;
+            }
+        }
+        Ok(Self { objects, apply, is_staged, operation })
+    }
+
+    /// Commits the change by replacing `head` with `next`. Returns false on a conflict.
+    fn commit(
+        &self,
+        shared: &Shared,
+        head: &Entry,
+        next: &ApplyHead,
+    ) -> Result<bool, ClusterError> {
+        let mut writes = vec![Entry::json(&Key::ApplyHead, next)];
+        if !self.is_staged {
+            writes.extend(object_writes(&self.objects));
+        }
+        let expected = self.operation.entries().iter().chain([head]).cloned().collect();
+        shared.store.commit(&Transaction { expected, writes }).map_err(|error| match error {
+            ClusterStoreError::Unreachable(_) => ClusterError::OutcomeUnknown(error.to_string()),
+            _ => error.into(),
+        })
+    }
+
+    /// Copies the staged objects of a committed change, and deletes its journal entries.
+    fn finish(self, shared: &Shared) -> Result<(), WriteError> {
+        let entries = self.operation.entries();
+        if self.is_staged {
+            for entry in entries.iter().rev() {
+                journal::finish(shared, entry, &mut |transaction| shared.commit(&transaction))?;
+            }
+        } else if !entries.is_empty() {
+            let writes = self.operation.deletions();
+            shared.commit(&Transaction { expected: entries.to_vec(), writes })?;
+        }
+        self.operation.set_finished();
+        Ok(())
+    }
+}
+
+/// Returns the writes that give `objects` their new values.
+fn object_writes(objects: &ObjectChanges) -> impl Iterator<Item = Entry> {
+    objects.iter().map(|(object, value)| Entry { key: object.to_string(), value: value.clone() })
+}
+
+fn staged_events(apply: &Token, response: &ClusterResponse) -> Vec<JournalEvent> {
+    let (counter, apply) = (JournalEvent::CreateProcessing { apply: apply.clone() }, apply.clone());
+    let is_kept = |one: &Applied| matches!(one.change, Change::Created | Change::Unchanged);
+    if response.workloads.iter().all(is_kept) {
+        vec![counter, JournalEvent::CreateWorkload { apply }]
+    } else {
+        vec![counter, JournalEvent::ReplaceWorkload { apply }]
+    }
+}
+
+/// Deletes the keys that a node has written. The leader then deletes its own keys for the node.
+fn delete_reports(shared: &Shared, node: &NodeName) -> Result<(), WriteError> {
+    let reports = shared.store.list(&reports_prefix(node))?;
+    let mut batches = batches(reports.iter().map(Entry::deletion)).into_iter();
+    batches.try_for_each(|writes| shared.commit(&Transaction { expected: Vec::new(), writes }))
+}

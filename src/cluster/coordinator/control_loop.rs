@@ -1,0 +1,206 @@
+//! The background work of a coordinator, in the order in which it starts: mirror the store,
+//! register, replay the own journal, serve, and lead if elected.
+
+use std::mem::discriminant;
+use std::sync::Arc;
+
+use crossbeam_channel::{Receiver, Select, TryRecvError, bounded, never};
+
+use super::error::NotServing;
+use super::handle::Coordinator;
+use super::journal;
+use super::leases::Leases;
+use super::mirror::Mirror;
+use super::shared::Shared;
+use super::term::Term;
+use crate::cluster::Platform;
+use crate::cluster::store::ClusterStore;
+use crate::domain::cluster::coordination::{Meta, SCHEMA_VERSION};
+use crate::domain::cluster::keys::{Key, journal_prefix};
+use crate::domain::cluster::leader::Leader;
+use crate::domain::cluster::timing::ClusterTiming;
+use crate::domain::cluster::transaction::{Entry, Transaction};
+use crate::domain::time::{BootInstant, Millis};
+use crate::limits;
+
+/// The delay after the first failure to serve. It doubles with each further failure.
+const FIRST_RETRY: Millis = Millis(100);
+
+/// A coordinator's background work. One thread calls [`Self::tick`] and [`Self::wait`] in turn.
+pub struct CoordinatorLoop {
+    shared: Arc<Shared>,
+    woken: Receiver<()>,
+    mirror: Mirror,
+    leases: Leases,
+    term: Option<Term>,
+    /// When to look for leftover entries in the own journal. `None` before the replay at startup.
+    replay_at: Option<BootInstant>,
+    /// Until this time only leases are renewed, because the last attempt to serve failed.
+    retry_at: BootInstant,
+    retry_delay: Millis,
+}
+
+impl CoordinatorLoop {
+    /// Creates the coordinator that registers under `address`. It connects in its first tick.
+    pub fn new(
+        store: Arc<dyn ClusterStore>,
+        platform: Arc<dyn Platform>,
+        address: String,
+        timing: ClusterTiming,
+    ) -> Self {
+        let (wake, woken) = bounded(1);
+        Self {
+            leases: Leases::new(platform.token()),
+            shared: Arc::new(Shared::new(store, platform, address, timing, wake)),
+            woken,
+            mirror: Mirror::default(),
+            term: None,
+            replay_at: None,
+            retry_at: BootInstant::default(),
+            retry_delay: FIRST_RETRY,
+        }
+    }
+
+    /// Returns the handle through which other threads read and change the cluster.
+    pub fn handle(&self) -> Coordinator {
+        Coordinator::new(Arc::clone(&self.shared))
+    }
+
+    /// Does the work that is due, with blocking calls to the store. Returns when to call again,
+    /// unless the store changes first.
+    pub fn tick(&mut self) -> BootInstant {
+        let shared = &*Arc::clone(&self.shared);
+        let _ = self.woken.try_recv();
+        shared.drain();
+        let renewed = self.leases.renew(shared).map_err(NotServing::from);
+        let deadline = if shared.now() < self.retry_at {
+            self.retry_at
+        } else {
+            let served = renewed.and_then(|()| self.serve(shared));
+            served.unwrap_or_else(|reason| self.stop_serving(shared, reason))
+        };
+        if self.leases.leader_fence().is_none() {
+            self.term = None;
+            shared.lock().leader = None;
+        }
+        self.leases.renew_at().map_or(deadline, |renew_at| renew_at.min(deadline))
+    }
+
+    /// Blocks until `deadline`, a change in the store, or a request that needs a tick. Returns
+    /// false if `stop` has a message or is disconnected.
+    pub fn wait(&self, deadline: BootInstant, stop: &Receiver<()>) -> bool {
+        let changes = self.shared.lock().changes.clone().unwrap_or_else(never);
+        let mut select = Select::new();
+        select.recv(stop);
+        select.recv(&self.woken);
+        select.recv(&changes);
+        let _ = select.ready_timeout(deadline.since(self.shared.now()).into());
+        stop.try_recv() == Err(TryRecvError::Empty)
+    }
+
+    /// Refuses new requests, unregisters, resigns, and waits a bounded time for the requests in
+    /// flight. The next leader takes over those that do not finish.
+    pub fn shutdown(mut self) {
+        let shared = &*self.shared;
+        let deadline = shared.now() + Millis(limits::CLUSTER_SHUTDOWN_WAIT_MS);
+        shared.lock().leader = None;
+        let previous = shared.lock().not_serving.replace(NotServing::ShuttingDown);
+        if !matches!(previous, Some(NotServing::Store(_)))
+            && let Err(error) = self.leases.release(shared)
+        {
+            log::warn!("cluster: failed to unregister the coordinator: {error}");
+        }
+        let mut polls = shared.polls().take_while(|()| shared.now() < deadline);
+        polls.any(|()| shared.lock().requests_in_flight == 0);
+    }
+
+    fn serve(&mut self, shared: &Shared) -> Result<BootInstant, NotServing> {
+        if self.mirror.maintain(shared)? {
+            self.replay_at = self.replay_at.map(|_| shared.now());
+        }
+        shared.edit_view(&mut shared.lock(), |view| view.end_grace(shared.now()));
+        check_meta(shared)?;
+        self.leases.verify(shared)?;
+        self.leases.register(shared)?;
+        self.replay_own_journal(shared)?;
+        if shared.lock().not_serving.take().is_some() {
+            log::info!("cluster: coordinator {} is serving requests", shared.address);
+        }
+        if self.leases.campaign(shared)? {
+            self.term = self.leases.leader_fence().map(Term::new);
+            let state = &mut *shared.lock();
+            state.leader = Some(Leader::new(&state.view));
+        }
+        let lead_at = match &mut self.term {
+            Some(term) if self.leases.leader_fence().is_some() => {
+                Some(term.tick(shared, &mut self.leases)?)
+            }
+            _ => None,
+        };
+        self.retry_delay = FIRST_RETRY;
+        let grace_until = shared.lock().view.grace_until();
+        let deadlines = [lead_at, grace_until, self.replay_at, self.leases.campaign_at()];
+        Ok(deadlines.into_iter().flatten().fold(self.mirror.deadline(shared), Ord::min))
+    }
+
+    /// Replays the entries that an earlier process, or a failed operation of this one, has left in
+    /// the coordinator's own journal.
+    fn replay_own_journal(&mut self, shared: &Shared) -> Result<(), NotServing> {
+        let (now, mut state) = (shared.now(), shared.lock());
+        let is_requested = std::mem::take(&mut state.needs_replay) || self.replay_at.is_none();
+        if !is_requested && self.replay_at > Some(now) {
+            return Ok(());
+        }
+        let prefix = journal_prefix(&shared.address);
+        let has_leftovers =
+            state.view.entries(&prefix).any(|(key, _)| !state.active_entries.contains(key));
+        drop(state);
+        if is_requested || has_leftovers {
+            let replayed = journal::replay(shared, &mut self.leases, &shared.address, None)?;
+            if replayed.is_none() && self.replay_at.is_none() {
+                return Err(NotServing::Replaying);
+            }
+        }
+        self.replay_at = Some(shared.now() + shared.timing.takeover);
+        Ok(())
+    }
+
+    /// Refuses requests for `reason`, and returns when to try again.
+    fn stop_serving(&mut self, shared: &Shared, reason: NotServing) -> BootInstant {
+        let previous = shared.lock().not_serving.replace(reason.clone());
+        let is_permanent = matches!(reason, NotServing::AddressInUse(_) | NotServing::NewerSchema);
+        if previous.is_none_or(|previous| discriminant(&previous) != discriminant(&reason)) {
+            let level = if is_permanent { log::Level::Error } else { log::Level::Warn };
+            log::log!(level, "cluster: not serving requests: {reason}");
+        }
+        match reason {
+            NotServing::Store(_) => self.mirror.close(shared),
+            NotServing::Replaying => {}
+            // A key that cannot be deleted expires, because it is no longer renewed.
+            _ => drop(self.leases.release(shared)),
+        }
+        self.retry_at = shared.now() + shared.platform.jitter(self.retry_delay);
+        // A leader renews its lease meanwhile, so a long delay would hold up all planning.
+        let limit = shared.timing.max_retry.min(Millis(shared.timing.leader_ttl.0 / 4));
+        self.retry_delay = Millis(2 * self.retry_delay.0).min(limit);
+        self.retry_at
+    }
+}
+
+/// Creates the cluster's identity in an empty store, and refuses the store of a newer version.
+fn check_meta(shared: &Shared) -> Result<(), NotServing> {
+    let (entry, meta) = {
+        let state = shared.lock();
+        (state.view.entry(&Key::Meta), state.view.meta())
+    };
+    if entry.value.is_some() {
+        let is_known = meta.is_some_and(|meta| meta.schema <= SCHEMA_VERSION);
+        return if is_known { Ok(()) } else { Err(NotServing::NewerSchema) };
+    }
+    let meta = Meta { schema: SCHEMA_VERSION, cluster: shared.platform.token() };
+    let writes = vec![Entry::json(&Key::Meta, &meta)];
+    if shared.store.commit(&Transaction { expected: vec![entry], writes })? {
+        log::info!("cluster: created cluster {} in an empty cluster store", meta.cluster);
+    }
+    Ok(())
+}

@@ -1,0 +1,81 @@
+//! The reasons why a coordinator's requests and writes fail.
+
+use crate::cluster::store::ClusterStoreError;
+use crate::domain::protocol::Rejection;
+
+/// Why a coordinator currently serves no requests. Another coordinator may be able to.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NotServing {
+    /// The coordinator has not read the cluster store yet.
+    #[error("coordinator is starting")]
+    Starting,
+    /// A call to the cluster store failed.
+    #[error(transparent)]
+    Store(#[from] ClusterStoreError),
+    /// The cluster store has a key layout that this version does not know.
+    #[error("cluster store was created by a newer version of bargee; upgrade this coordinator")]
+    NewerSchema,
+    /// The coordinator's address is registered, possibly by its own previous process.
+    #[error(
+        "address {0} is already registered; waiting for the registration to expire, in case it \
+         belongs to an earlier process of this coordinator"
+    )]
+    AddressNotExpired(String),
+    /// The registration of the coordinator's address has outlasted its TTL, so its holder is alive.
+    #[error(
+        "another running coordinator has registered address {0}; give each coordinator its own \
+         cluster.advertise"
+    )]
+    AddressInUse(String),
+    /// Another coordinator holds the lock on this coordinator's journal.
+    #[error("coordinator is waiting for the leader to finish replaying its journal")]
+    Replaying,
+    /// The coordinator's process is exiting.
+    #[error("coordinator is shutting down")]
+    ShuttingDown,
+}
+
+/// Why a request to change the cluster failed.
+#[derive(Clone, PartialEq, Debug, thiserror::Error)]
+pub enum ClusterError {
+    /// The request is not acceptable. Nothing has changed.
+    #[error("{}", .0.message())]
+    Rejected(Rejection),
+    /// The coordinator could not process the request. Nothing has changed.
+    #[error(transparent)]
+    NotServing(#[from] NotServing),
+    /// The cluster store did not acknowledge a write, for the given reason.
+    #[error("the request may or may not have taken effect: {0}")]
+    OutcomeUnknown(String),
+}
+
+impl From<ClusterStoreError> for ClusterError {
+    fn from(error: ClusterStoreError) -> Self {
+        Self::NotServing(error.into())
+    }
+}
+
+/// Why a sequence of conditional writes did not finish.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum WriteError {
+    #[error(transparent)]
+    Store(#[from] ClusterStoreError),
+    #[error("another coordinator changed the cluster store in the meantime")]
+    Conflict,
+    #[error("the time limit was exceeded")]
+    TimedOut,
+    #[error("this version of bargee cannot read {0}")]
+    Unreadable(String),
+}
+
+/// Converts the error of a write that comes before the commit, and so has changed nothing.
+impl From<WriteError> for ClusterError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Store(error) => error.into(),
+            error => Self::Rejected(Rejection::Busy(format!(
+                "failed to prepare the change, so it was not applied: {error}"
+            ))),
+        }
+    }
+}
