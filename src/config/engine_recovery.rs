@@ -7,8 +7,7 @@ use crate::util::duration;
 use crate::util::text::must_be;
 use crate::yaml::field::Field;
 
-/// The key of the engine restart command, which is the only list-valued setting in the
-/// configuration file.
+/// The key of the engine restart command, which the configuration file may give as a list.
 pub(super) const COMMAND_KEY: &str = "engineRecovery.command";
 
 /// The settings for restarting the container engine.

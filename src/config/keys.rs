@@ -21,6 +21,7 @@ pub(super) const ROOT: Schema = Schema {
         "statsd",
         "sentryDsn",
         "debug",
+        "cluster",
     ],
 };
 pub(super) const API: Schema = Schema {
@@ -50,6 +51,20 @@ pub(super) const IMAGE_GC: Schema =
 /// The environment variables that only the CLI reads.
 pub(super) const CLI_VARIABLES: [&str; 3] = ["BARGEE_HOST", "BARGEE_TOKEN", "BARGEE_CA_FILE"];
 
+pub(super) const CLUSTER: Schema = Schema {
+    path: "cluster",
+    keys: &[
+        "store",
+        "prefix",
+        "roles",
+        "advertise",
+        "credentialsFile",
+        "caFile",
+        "certFile",
+        "keyFile",
+    ],
+};
+
 /// A configuration key, with the environment variable and the flag that can also set it.
 pub(super) struct Key {
     pub name: &'static str,
@@ -63,7 +78,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 29] = [
+pub(super) const KEYS: [&Key; 37] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -93,4 +108,12 @@ pub(super) const KEYS: [&Key; 29] = [
     &key("statsd", "BARGEE_STATSD", ""),
     &key("sentryDsn", "BARGEE_SENTRY_DSN", ""),
     &key("debug", "BARGEE_DEBUG", ""),
+    &key("cluster.store", "BARGEE_CLUSTER_STORE", ""),
+    &key("cluster.prefix", "BARGEE_CLUSTER_PREFIX", ""),
+    &key("cluster.roles", "BARGEE_CLUSTER_ROLES", ""),
+    &key("cluster.advertise", "BARGEE_CLUSTER_ADVERTISE", ""),
+    &key("cluster.credentialsFile", "BARGEE_CLUSTER_CREDENTIALS_FILE", ""),
+    &key("cluster.caFile", "BARGEE_CLUSTER_CA_FILE", ""),
+    &key("cluster.certFile", "BARGEE_CLUSTER_CERT_FILE", ""),
+    &key("cluster.keyFile", "BARGEE_CLUSTER_KEY_FILE", ""),
 ];

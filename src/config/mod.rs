@@ -24,14 +24,16 @@ use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{self, Bounds, Diagnostics};
 
 mod api;
+mod cluster;
 mod engine_recovery;
 mod keys;
 mod telemetry;
 mod values;
 
 pub use api::AccessConfig;
+pub use cluster::{ClusterConfig, ClusterRoles};
 pub use engine_recovery::EngineRecoveryConfig;
-use keys::{API, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
+use keys::{API, CLUSTER, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
 
@@ -105,6 +107,8 @@ pub struct Config {
     pub access: AccessConfig,
     /// The statsd, Sentry and debugging settings.
     pub telemetry: TelemetryConfig,
+    /// The settings of cluster mode.
+    pub cluster: ClusterConfig,
     /// The number of worker threads that make engine calls.
     pub workers: Setting<usize>,
     /// The lowest severity that is logged.
@@ -233,7 +237,7 @@ impl Config {
     pub fn entries(&self) -> Vec<Entry> {
         let Self { access, engine_recovery: recovery, telemetry, .. } = self;
         let path = |path: &PathBuf| path.display().to_string();
-        vec![
+        let mut entries = vec![
             self.node.entry("node", String::clone),
             self.engine.entry("engine", |engine| engine.as_str().to_owned()),
             self.engine_sockets.entry("engineUrl", |sockets| values::format_engine_urls(sockets)),
@@ -270,7 +274,9 @@ impl Config {
             telemetry.statsd.entry("statsd", |server| or_none(server.as_slice())),
             telemetry.sentry_dsn.entry("sentryDsn", |dsn| or_none(dsn.as_slice())),
             telemetry.debug.entry("debug", bool::to_string),
-        ]
+        ];
+        entries.extend(self.cluster.entries());
+        entries
     }
 }
 
@@ -348,7 +354,7 @@ impl ConfigBuilder {
     fn add_mapping(&mut self, field: &Field<'_>, schema: &Schema, path: &Path) {
         let Some(members) = field.members(schema) else { return };
         for (name, value) in members.all().filter(|(name, _)| schema.keys.contains(name)) {
-            let inner = [&API, &ENGINE_RECOVERY, &LOG, &SHUTDOWN, &IMAGE_GC]
+            let inner = [&API, &ENGINE_RECOVERY, &LOG, &SHUTDOWN, &IMAGE_GC, &CLUSTER]
                 .into_iter()
                 .find(|inner| inner.path == name);
             if let Some(inner) = inner.filter(|_| schema.path.is_empty()) {
@@ -357,10 +363,12 @@ impl ConfigBuilder {
             }
             let full = value.path();
             let Some(key) = KEYS.into_iter().find(|key| key.name == full) else { continue };
-            let text = if key.name == engine_recovery::COMMAND_KEY && value.is_list() {
-                engine_recovery::command_text(&value)
-            } else {
-                value.text("a value").map(str::to_owned)
+            let text = match key.name {
+                engine_recovery::COMMAND_KEY if value.is_list() => {
+                    engine_recovery::command_text(&value)
+                }
+                cluster::ROLES_KEY if value.is_list() => cluster::roles_text(&value),
+                _ => value.text("a value").map(str::to_owned),
             };
             if let Some(text) = text {
                 self.add(key, &text, Origin::File(path.to_owned(), value.line()));
@@ -403,6 +411,7 @@ impl ConfigBuilder {
         let data_dir = self.resolve("dataDir", "/var/lib/bargee".into(), values::absolute_path);
         let policy = ShutdownPolicy::LeaveRunning;
         let (image_gc_high_percent, image_gc_low_percent) = self.image_gc_thresholds();
+        let access = self.access(&data_dir.value);
         let mut config = Config {
             node,
             engine,
@@ -424,8 +433,9 @@ impl ConfigBuilder {
             ),
             image_gc_high_percent,
             image_gc_low_percent,
-            access: self.access(&data_dir.value),
             telemetry: self.telemetry(),
+            cluster: self.cluster(access.listen.value),
+            access,
             data_dir,
         };
         if config.node.origin == Origin::Default {

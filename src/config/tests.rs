@@ -73,6 +73,14 @@ fn empty_config_uses_defaults() {
             "statsd=none",
             "sentryDsn=none",
             "debug=false",
+            "cluster.store=none",
+            "cluster.prefix=/bargee",
+            "cluster.roles=node",
+            "cluster.advertise=none",
+            "cluster.credentialsFile=none",
+            "cluster.caFile=none",
+            "cluster.certFile=none",
+            "cluster.keyFile=none",
         ]
     );
     assert!(config.entries().iter().all(|(_, _, origin)| origin == "default"));
@@ -91,7 +99,10 @@ fn every_key_is_read_from_the_file() {
                 shutdown:\n  policy: drain\n  perContainer: 20s\n\
                 imageGc:\n  highThresholdPercent: 70\n  lowThresholdPercent: 60\n\
                 statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n\
-                engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n";
+                engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n\
+                cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
+                advertise: 'https://a.b:1', credentialsFile: /u, caFile: /ca, certFile: /c, \
+                keyFile: /k}\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
@@ -125,13 +136,22 @@ fn every_key_is_read_from_the_file() {
             "statsd=s:1",
             "sentryDsn=http://***@h:9/p/7",
             "debug=true",
+            "cluster.store=etcds://e:1",
+            "cluster.prefix=/p",
+            "cluster.roles=node, coordinator",
+            "cluster.advertise=https://a.b:1",
+            "cluster.credentialsFile=/u",
+            "cluster.caFile=/ca",
+            "cluster.certFile=/c",
+            "cluster.keyFile=/k",
         ]
     );
     let line = |origin: &str| origin.rsplit_once(':').unwrap().1.to_owned();
     let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
     assert_eq!(
         lines.join(" "),
-        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22"
+        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22 \
+         24 24 24 24 24 24 24 24"
     );
 }
 
@@ -168,6 +188,9 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "api.readTokenFile" => "/y",
         "api.certFile" | "api.keyFile" => "none",
         "debug" => "true",
+        "cluster.store" => "etcds://x:1",
+        "cluster.roles" => "node,coordinator",
+        "cluster.advertise" => "[::1]:1",
         _ => "/x",
     };
     let environment = KEYS.map(|key| (key.variable, value(key)));
@@ -223,7 +246,7 @@ fn file_errors_include_line_number() {
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
              engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, log, \
-             shutdown, imageGc, statsd, sentryDsn, debug"],
+             shutdown, imageGc, statsd, sentryDsn, debug, cluster"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",
@@ -440,4 +463,34 @@ fn unreadable_file_is_an_error_only_if_it_was_requested() {
         builder.add_read_result(Path::new(DEFAULT_PATH), denied, required);
         assert_eq!((builder.errors.len(), builder.warnings.len()), expected);
     }
+}
+
+#[test]
+fn rejects_invalid_and_conflicting_cluster_settings() {
+    assert_rejected("cluster: {roles: node}", &["c.yaml:1: cluster.roles requires cluster.store"]);
+    for (keys, listen, error) in [
+        ("roles: [node, leader]", "none", "c.yaml:1: cluster.roles: must be"),
+        ("advertise: '0.0.0.0:1'", "[::]:1", "c.yaml:1: cluster.advertise: must be"),
+        ("advertise: 'http://a'", "[::]:1", "c.yaml:1: cluster.advertise: must be"),
+        ("advertise: 'a:1'", "none", "cluster.advertise requires api.listen"),
+        ("roles: coordinator", "0.0.0.0:1", "cluster.advertise is required"),
+        ("keyFile: /k", "none", "cluster.certFile and cluster.keyFile must be set together"),
+        ("keyFile: /k, certFile: /c", "none", "cluster.certFile requires an etcds://"),
+        ("caFile: /c", "none", "cluster.caFile requires an etcds://"),
+    ] {
+        let file = format!("cluster: {{store: 'etcd://e:1', {keys}}}\napi: {{listen: '{listen}'}}");
+        let errors = load_from(&file, &[], &Flags::default()).unwrap_err();
+        assert!(matches!(&errors[..], [only] if only.starts_with(error)), "{keys}: {errors:?}");
+    }
+}
+
+#[test]
+fn store_set_to_none_turns_cluster_mode_off() {
+    let file = "cluster: {store: 'etcd://e:1', roles: coordinator}";
+    let roles = |environment: &[(&str, &str)]| {
+        let cluster = load_from(file, environment, &Flags::default()).unwrap().0.cluster;
+        (cluster.runs_workloads(), cluster.is_coordinator())
+    };
+    assert_eq!(roles(&[]), (false, true));
+    assert_eq!(roles(&[("BARGEE_CLUSTER_STORE", "none")]), (true, false));
 }

@@ -1,12 +1,16 @@
-//! Passes a [`Timing`] (the agent's intervals and timeouts) from a test to the agent process that
-//! the test starts.
+//! Passes a [`Timing`] (the agent's intervals and timeouts) or a [`ClusterTiming`] from a test to the
+//! agent process that the test starts.
 
+use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::time::Millis;
 use crate::domain::timing::Timing;
 
 /// The environment variable through which a test overrides the agent's intervals and timeouts. The
 /// leading underscore keeps it apart from the `BARGEE_*` settings.
 pub const VARIABLE: &str = "_BARGEE_TIMING";
+
+/// The environment variable through which a test overrides the periods of cluster mode.
+pub const CLUSTER_VARIABLE: &str = "_BARGEE_CLUSTER_TIMING";
 
 /// Returns each interval and timeout in `timing`, with the name it has in the `_BARGEE_TIMING`
 /// environment variable.
@@ -43,9 +47,37 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 13] {
     ]
 }
 
+fn cluster_periods(timing: &mut ClusterTiming) -> [(&'static str, &mut Millis); 8] {
+    let ClusterTiming {
+        heartbeat_ttl,
+        service_ttl,
+        leader_ttl,
+        replay_lock_ttl,
+        takeover,
+        resync,
+        reconnect_grace,
+        max_retry,
+    } = timing;
+    [
+        ("heartbeat_ttl", heartbeat_ttl),
+        ("service_ttl", service_ttl),
+        ("leader_ttl", leader_ttl),
+        ("replay_lock_ttl", replay_lock_ttl),
+        ("takeover", takeover),
+        ("resync", resync),
+        ("reconnect_grace", reconnect_grace),
+        ("max_retry", max_retry),
+    ]
+}
+
 /// Encodes the agent's intervals and timeouts as a comma-separated list of `name=duration` pairs.
 pub fn encode(mut timing: Timing) -> String {
     periods(&mut timing).map(|(name, period)| format!("{name}={period}")).join(",")
+}
+
+/// Encodes the periods of cluster mode in the format of [`encode`].
+pub fn encode_cluster(mut timing: ClusterTiming) -> String {
+    cluster_periods(&mut timing).map(|(name, period)| format!("{name}={period}")).join(",")
 }
 
 /// Decodes the agent's intervals and timeouts from a list such as `stable=2s,orphan=1h`. Omitted
@@ -55,14 +87,25 @@ pub fn encode(mut timing: Timing) -> String {
 /// An item has an unknown name, or its value is not a positive duration.
 pub fn decode(text: &str) -> Result<Timing, String> {
     let mut timing = Timing::DEFAULT;
-    for item in text.split(',') {
-        let invalid = || format!("invalid item '{item}' in {VARIABLE}: expected PERIOD=DURATION");
-        let (name, value) = item.split_once('=').ok_or_else(invalid)?;
-        let found = periods(&mut timing).into_iter().find(|(known, _)| *known == name);
-        let (_, period) = found.ok_or_else(invalid)?;
-        *period = Millis::parse(value).ok_or_else(invalid)?;
-    }
+    set_periods(&mut periods(&mut timing), VARIABLE, text)?;
     Ok(timing)
+}
+
+/// Decodes the periods of cluster mode, with the format and the errors of [`decode`].
+pub fn decode_cluster(text: &str) -> Result<ClusterTiming, String> {
+    let mut timing = ClusterTiming::DEFAULT;
+    set_periods(&mut cluster_periods(&mut timing), CLUSTER_VARIABLE, text)?;
+    Ok(timing)
+}
+
+fn set_periods(all: &mut [(&str, &mut Millis)], variable: &str, text: &str) -> Result<(), String> {
+    for item in text.split(',') {
+        let invalid = || format!("invalid item '{item}' in {variable}: expected PERIOD=DURATION");
+        let (name, value) = item.split_once('=').ok_or_else(invalid)?;
+        let (_, period) = all.iter_mut().find(|(known, _)| *known == name).ok_or_else(invalid)?;
+        **period = Millis::parse(value).ok_or_else(invalid)?;
+    }
+    Ok(())
 }
 
 /// Returns `timing` with every interval or timeout that is shorter than its default reset to the
