@@ -9,6 +9,7 @@ use crate::domain::time::{Millis, Now};
 
 pub mod coordinator;
 pub mod lease;
+pub mod node;
 pub mod store;
 
 /// The clock and the random numbers of a node or coordinator.

@@ -28,6 +28,14 @@ pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
 /// How long after its start an agent waits for the cluster store before it starts workloads again
 /// without their dependencies on other nodes, and for its engine before it reports their status.
 pub const CLUSTER_STARTUP_WAIT_MS: u64 = 10_000;
+/// Maximum length of the message of a condition or rejection that a node reports.
+pub const CLUSTER_REPORT_MESSAGE_BYTES: usize = 2 << 10;
+/// Minimum time between two reports of status changes, which merges a burst into one write.
+pub const CLUSTER_REPORT_INTERVAL_MS: u64 = 50;
+/// How long a stopping agent waits for its coordinator to unregister and finish its requests.
+pub const COORDINATOR_STOP_MS: u64 = 3_000;
+/// The delay before a node first tries to reconnect to the cluster store. It doubles each time.
+pub const CLUSTER_RECONNECT_MS: u64 = 200;
 /// Maximum number of instance reports that a coordinator keeps for one node.
 pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
 /// Maximum number of batches of changes that wait in a watch's channel.
