@@ -8,7 +8,9 @@ info:
     when they are empty, false, zero or unknown. Clients should tolerate enum values that they do
     not know. Streams of container output use Docker's framing: each frame has the header `[stream,
     0, 0, 0, length as 4 big-endian bytes]`, followed by the data. Stream 1 is standard output,
-    stream 2 is standard error, and stream 3 is a JSON message from the agent.
+    stream 2 is standard error, and stream 3 is a JSON message from the agent. The routes under
+    `/v1/cluster` return 409 on an agent that is not a coordinator. An agent with only the
+    coordinator role returns 409 on all routes that need a container engine or local workloads.
 security:
   - {token: []}
   - {}
@@ -40,7 +42,8 @@ paths:
     get:
       description: >-
         Readiness check. Fails until the journal is replayed and the engine has listed its
-        containers, and while the engine is unreachable.
+        containers, and while the engine is unreachable. An agent with only the coordinator role is
+        ready while it serves the cluster.
       responses:
         "200":
           description: The agent is ready.
@@ -1123,6 +1126,1018 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/cluster:
+    get:
+      description: >-
+        Returns the state of the cluster, and the conditions of the cluster and its nodes.
+      responses:
+        "200":
+          description: The cluster.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterInfo"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms:
+    get:
+      description: >-
+        Lists the instances of cluster workloads. A workload without an instance has one item with
+        an empty `node`. All instances of a workload share its `uid` and `generation`.
+      parameters:
+        - name: source
+          in: query
+          example: local
+          description: Only workloads from this source.
+          schema: {type: string, enum: [managed, local, directory, cluster, controlplane]}
+        - name: application
+          in: query
+          example: default
+          description: Only workloads of this application.
+          schema: {type: string}
+        - name: state
+          in: query
+          example: Running
+          description: Only workloads in this state.
+          schema:
+            type: string
+            enum: [Pending, Running, Stopping, Stopped, Succeeded, Failed, AgentDisconnected,
+              NotScheduled, Unassigned]
+        - name: name
+          in: query
+          example: web
+          description: Only the instances of this workload, which must exist.
+          schema: {type: string}
+        - name: node
+          in: query
+          example: n1
+          description: Only the instances on this node.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The matching workloads.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Workload"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}:
+    get:
+      description: Returns one instance of a cluster workload.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: node
+          in: query
+          example: n1
+          description: The instance's node. Required if the workload has several instances.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The workload.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Workload"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    delete:
+      description: Removes a cluster workload from all of its nodes.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: cascade
+          in: query
+          example: false
+          description: Also act on all workloads that depend on this one, dependents first.
+          schema: {type: boolean}
+        - name: force
+          in: query
+          example: false
+          description: Do not wait for the workloads that depend on this one.
+          schema: {type: boolean}
+        - name: volumes
+          in: query
+          example: false
+          description: >-
+            Also delete the volumes that the image declares with `VOLUME`, with their data. Named
+            volumes are always kept.
+          schema: {type: boolean}
+        - name: node
+          in: query
+          example: n1
+          description: Remove only the unassigned instance on this node.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "202":
+          description: The request was stored. The nodes carry it out later.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterAccepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/start:
+    post:
+      description: >-
+        Starts the instances of a cluster workload. Each has `cluster.pending` until its node has
+        applied the request.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: node
+          in: query
+          example: n1
+          description: Only the instance on this node.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "202":
+          description: The request was stored. The nodes carry it out later.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterAccepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/stop:
+    post:
+      description: >-
+        Stops the instances of a cluster workload. Each has `cluster.pending` until its node has
+        applied the request.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: cascade
+          in: query
+          example: false
+          description: Also act on all workloads that depend on this one, dependents first.
+          schema: {type: boolean}
+        - name: node
+          in: query
+          example: n1
+          description: Only the instance on this node.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "202":
+          description: The request was stored. The nodes carry it out later.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterAccepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/restart:
+    post:
+      description: >-
+        Restarts the instances of a cluster workload. Each has `cluster.pending` until its node has
+        applied the request.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: node
+          in: query
+          example: n1
+          description: Only the instance on this node.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "202":
+          description: The request was stored. The nodes carry it out later.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterAccepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/rebuild:
+    post:
+      description: >-
+        Rebuilds the instances of a cluster workload. Each has `cluster.pending` until its node has
+        applied the request.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: node
+          in: query
+          example: n1
+          description: Only the instance on this node.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "202":
+          description: The request was stored. The nodes carry it out later.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterAccepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/set:
+    post:
+      description: >-
+        Changes the resource limits of all instances of a cluster workload. A change that a node
+        rejects is reported in `cluster.rejection` or `rejectedResize`, and is not undone.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              minProperties: 1
+              properties:
+                cpus: {description: "A value as in `spec.resources`, or null to remove it."}
+                memory: {description: "A value as in `spec.resources`, or null to remove it."}
+                memoryReservation:
+                  description: A value as in `spec.resources`, or null to remove it.
+                memorySwap: {description: "A value as in `spec.resources`, or null to remove it."}
+                cpuset: {description: "A value as in `spec.resources`, or null to remove it."}
+                cpuBind: {description: "A value as in `spec.resources`, or null to remove it."}
+                pids: {description: "A value as in `spec.resources`, or null to remove it."}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/logs:
+    get:
+      description: Returns an instance's log from its node.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: follow
+          in: query
+          example: false
+          description: Keep streaming until the workload is stopped, finishes or is removed.
+          schema: {type: boolean}
+        - name: tail
+          in: query
+          example: 10
+          description: Return only this many lines from the end.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: since
+          in: query
+          example: 0
+          description: Return only lines written at or after this time.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: timestamps
+          in: query
+          example: false
+          description: Prefix each line with its timestamp.
+          schema: {type: boolean}
+        - name: node
+          in: query
+          example: n1
+          description: The instance's node. Required if the workload has several instances.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200": {description: "The log lines.", content: {text/plain: {}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/output:
+    get:
+      description: >-
+        Waits until an instance is on its node, and streams its output from there until it exits.
+        The last OutputEvent has an `error` if the workload is not scheduled, or its node rejects
+        it, is down or has no API address.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: run
+          in: query
+          example: false
+          description: End the stream if a deploy turns the one-off run into a regular workload.
+          schema: {type: boolean}
+        - name: node
+          in: query
+          example: n1
+          description: The instance's node. Required if the workload has several instances.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The framed output.
+          content: {application/vnd.docker.multiplexed-stream: {}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/exec/sessions:
+    get:
+      description: Lists the exec sessions of an instance.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: node
+          in: query
+          example: n1
+          description: The instance's node. Required if the workload has several instances.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The sessions.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/ExecSession"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    post:
+      description: Runs a command in an instance's container, like the local route.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: node
+          in: query
+          example: n1
+          description: The instance's node. Required if the workload has several instances.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ExecBody"}}}
+      responses:
+        "200":
+          description: The framed output.
+          content: {application/vnd.docker.multiplexed-stream: {}}
+        "101": {description: "The connection now carries frames in both directions."}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/exec/sessions/{session}:
+    delete:
+      description: Ends an exec session of an instance.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: session
+          in: path
+          required: true
+          example: 1
+          description: Session ID.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: node
+          in: query
+          example: n1
+          description: The instance's node. Required if the workload has several instances.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The session was ended.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/deploy/microservices:apply:
+    post:
+      description: >-
+        Applies workload, registry and node manifests to the cluster. Either all of them are applied
+        or none.
+      parameters:
+        - name: dryRun
+          in: query
+          example: false
+          description: Report what would change without changing anything.
+          schema: {type: boolean}
+        - name: prune
+          in: query
+          example: false
+          description: >-
+            Remove previously applied workloads of the same applications that are not in the
+            manifests.
+          schema: {type: boolean}
+        - name: start
+          in: query
+          example: false
+          description: Also start workloads that were stopped on request.
+          schema: {type: boolean}
+        - name: node
+          in: query
+          example: n1
+          description: The placement of manifests that have none. Excludes `selector`.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+        - name: selector
+          in: query
+          example: ""
+          description: >-
+            The placement of manifests that have none, as `KEY=VALUE,KEY=VALUE`. The key `pool`
+            selects a pool.
+          schema: {type: string}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ApplyBody"}}
+          application/yaml: {schema: {type: string, description: "The text of one manifest file."}}
+      responses:
+        "200":
+          description: The changes that were stored, or that would be in a dry run.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/deploy/microservices:run:
+    post:
+      description: >-
+        Creates a one-off workload on one node. Without a placement, that is any node that fits.
+      parameters:
+        - name: rm
+          in: query
+          example: false
+          description: Remove the workload when it has finished.
+          schema: {type: boolean}
+        - name: timeout
+          in: query
+          example: "60s"
+          description: Maximum time that the workload may run.
+          schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}
+        - name: id
+          in: query
+          example: a1
+          description: >-
+            Idempotency key. Repeating a request with the same key does not run the workload again.
+          schema: {type: string, pattern: "^[0-9a-f]{1,32}$"}
+        - name: node
+          in: query
+          example: n1
+          description: The placement of manifests that have none. Excludes `selector`.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+        - name: selector
+          in: query
+          example: ""
+          description: >-
+            The placement of manifests that have none, as `KEY=VALUE,KEY=VALUE`. The key `pool`
+            selects a pool.
+          schema: {type: string}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ApplyBody"}}
+          application/yaml: {schema: {type: string, description: "The text of one manifest file."}}
+      responses:
+        "200":
+          description: The workload was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/events:
+    get:
+      description: >-
+        Streams the state changes of instances and nodes that this coordinator has seen since it
+        started, one Transition object per line. Empty lines are heartbeats.
+      parameters:
+        - name: since
+          in: query
+          example: 0
+          description: Return only events with a higher `seq`.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: follow
+          in: query
+          example: false
+          description: Keep streaming new events.
+          schema: {type: boolean}
+        - name: node
+          in: query
+          example: n1
+          description: Only the events of this node.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200": {description: "The transitions, oldest first.", content: {application/x-ndjson: {}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/registries:
+    get:
+      description: Lists the cluster's registries.
+      responses:
+        "200":
+          description: The registries.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Registry"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/registries/{name}:
+    delete:
+      description: Removes a registry from the cluster.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: Registry name.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The registry was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes:
+    get:
+      description: Lists the nodes.
+      responses:
+        "200":
+          description: The nodes.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/ClusterNode"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}:
+    get:
+      description: Returns one node.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The node.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterNode"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    delete:
+      description: Removes a node from the cluster. Its containers keep running.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+        - name: force
+          in: query
+          example: false
+          description: Remove the node even if it is up or has instances.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The node was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/set:
+    post:
+      description: >-
+        Changes the labels, pool or test flag of a node, which need not have connected yet.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/NodePatch"}}}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/cordon:
+    post:
+      description: Excludes a node from new placements. It keeps its instances.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/uncordon:
+    post:
+      description: Allows new placements on a node again.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/credentials:
+    post:
+      description: >-
+        Creates a user of the cluster store that can access only this node's keys, or replaces that
+        user's password.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The credentials.
+          content: {application/json: {schema: {$ref: "#/components/schemas/NodeCredentials"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/resources:
+    get:
+      description: >-
+        Compares a node's allocation with its assignments, and asks the node for its own check.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The result of the check.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ResourceCheck"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/resources:fix:
+    post:
+      description: Checks a node's resources, and has the leader derive its allocation again.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The result of the check before the repair.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ResourceCheck"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/pools:
+    get:
+      description: Lists the pools that have at least one node.
+      responses:
+        "200":
+          description: The pools.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Pool"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/pools/{pool}/resources:
+    get:
+      description: Checks the resources of each node in a pool.
+      parameters:
+        - name: pool
+          in: path
+          required: true
+          example: edge
+          description: Pool name.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The result for each node.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/ResourceCheck"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/pools/{pool}/resources:fix:
+    post:
+      description: >-
+        Checks the resources of each node in a pool, and has the leader derive their allocation
+        again.
+      parameters:
+        - name: pool
+          in: path
+          required: true
+          example: edge
+          description: Pool name.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The result for each node before the repair.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/ResourceCheck"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/export:
+    get:
+      description: Returns the manifests of all workloads, registries and nodes.
+      responses:
+        "200":
+          description: The manifests.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterExport"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/confirm:
+    post:
+      description: Has the nodes accept the cluster store as it is now, after it has lost data.
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/leave:
+    post:
+      description: >-
+        Turns this node's cluster workloads into local ones. Unlike the other cluster routes it is
+        sent to a node, and only after `cluster.store` has been removed from its configuration.
+      responses:
+        "200":
+          description: The node has left the cluster.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/debug/threads:
     get:
       description: >-
@@ -1632,9 +2647,11 @@ components:
           type: string
           description: What caused the transition.
           enum: [agentStart, agentStop, specChanged, request, dependency, exit, health, timer,
-            engine]
-        uid: {type: string, description: "The workload's UID."}
-        key: {type: string, description: "The workload's `application/name`."}
+            engine, report, heartbeat]
+        uid: {type: string, description: "The workload's UID or, in a cluster, the instance's ID."}
+        key:
+          type: string
+          description: The workload's `application/name`. Empty if a node went `Up` or `Down`.
         generation: {type: integer, description: "The workload's desired generation at the time."}
         from:
           type: string

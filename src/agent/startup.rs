@@ -144,7 +144,9 @@ pub fn start(
         usage_samples,
         removal_lock: Default::default(),
     });
-    let start_statsd = |to| statsd::start(to, timing.statsd.into(), Arc::downgrade(&backend));
+    let cluster = server_options.cluster.clone();
+    let start_statsd =
+        |to| statsd::start(to, timing.statsd.into(), Arc::downgrade(&backend), cluster);
     let _statsd = config.telemetry.statsd.value.clone().map(start_statsd).transpose()?;
     let server = api::serve(server_options, backend.clone())?;
     let socket = config.api_socket.value.display();

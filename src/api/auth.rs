@@ -13,6 +13,7 @@ use super::backend::role::Role;
 use super::error::{ApiError, ApiResult, Code};
 use super::http::connection::Connection;
 use super::http::head::RequestHead;
+use super::route::coordinator::{ClusterRoute, ClusterStream};
 use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
 
 /// The listening socket on which an API connection arrived.
@@ -123,6 +124,11 @@ impl AccessControl {
         if principal.role >= route.map_or(Role::ReadOnly, |route| self.required_role(route)) {
             return Ok(principal);
         }
+        if principal.role == Role::Proxy {
+            let text = "this token is only for the logs, output and exec of cluster workloads";
+            let is_allowed = route.is_some_and(is_proxied);
+            return is_allowed.then_some(principal).ok_or(ApiError::new(Code::Forbidden, text));
+        }
         if principal.role == Role::Anonymous {
             let text = "authentication required: send `Authorization: Bearer TOKEN` with a token \
                         from the api.tokenFile or api.readTokenFile file on the device";
@@ -189,9 +195,34 @@ impl AccessControl {
             | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
             | Unary(ListJournal | ShowJournalEntry(_) | ListRegistries)
             | Streaming(Events(_) | Inventory(ListImages | ListVolumes)) => Role::ReadOnly,
+            Unary(Coordinator(
+                ClusterRoute::Info
+                | ClusterRoute::ListInstances { .. }
+                | ClusterRoute::ShowInstance(_)
+                | ClusterRoute::ListRegistries
+                | ClusterRoute::ListNodes
+                | ClusterRoute::ShowNode(_)
+                | ClusterRoute::ListPools,
+            ))
+            | Streaming(CoordinatorStream(
+                ClusterStream::Events(..)
+                | ClusterStream::CheckNode { fix: false, .. }
+                | ClusterStream::CheckPool { fix: false, .. },
+            )) => Role::ReadOnly,
             _ => Role::Admin,
         }
     }
+}
+
+/// Returns true if coordinators use `route` on a node. The handlers of these routes show a client
+/// with [`Role::Proxy`] only cluster workloads.
+fn is_proxied(route: &Route) -> bool {
+    use {Route::*, StreamingRoute::*, UnaryRoute::*};
+    matches!(
+        route,
+        Streaming(Logs(_) | Output { .. } | Exec(_))
+            | Unary(ListSessions(_) | EndSession { .. } | ShowNodeResources)
+    )
 }
 
 impl State {

@@ -1,7 +1,10 @@
 //! The roles that the agent has in a cluster, which decide the routes that the API serves.
 
+use crate::cluster::coordinator::Coordinator;
+use crate::os::tls::ClientOptions;
+
 /// The agent's part in a cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ClusterOptions {
     /// The URL of the cluster store, without credentials.
     pub store: String,
@@ -10,4 +13,14 @@ pub struct ClusterOptions {
     /// True if the agent has the node role. Without it, the agent has no engine and no reconciler,
     /// and the API rejects the routes that need them.
     pub is_node: bool,
+    /// The agent's coordinator role, which serves the routes under `/v1/cluster`.
+    pub coordinator: Option<Coordinator>,
+    /// The TLS settings with which the coordinator connects to nodes that have an `https` address.
+    pub proxy_tls: ClientOptions,
+}
+
+/// Returns true if an agent with these options runs workloads, as every agent outside a cluster
+/// does.
+pub(super) fn has_node_role(cluster: Option<&ClusterOptions>) -> bool {
+    cluster.is_none_or(|cluster| cluster.is_node)
 }

@@ -8,7 +8,7 @@ use super::auth::{Listener, Principal};
 use super::backend::Backend;
 use super::http::connection::Connection;
 use super::http::head::RequestHead;
-use super::http::response;
+use super::http::response::{self, Reply};
 use super::quota::Permits;
 use super::state::ApiState;
 use crate::limits;
@@ -39,6 +39,12 @@ impl RequestContext<'_> {
     /// stopping.
     pub fn is_canceled(&self) -> bool {
         self.connection.cancel.is_cancelled() || self.backend().is_stopping()
+    }
+
+    /// Sends a buffered response. A failure is ignored, because it means that the client has
+    /// disconnected.
+    pub fn send_reply(&self, reply: Reply) {
+        let _ = self.connection.send(&reply.into_final_bytes());
     }
 
     /// Streams a response whose body is written by `write_body`. If that fails, the final chunk is

@@ -4,8 +4,8 @@ use super::context::RequestContext;
 use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
-    debug, deploy, events, exec, inventory, journal, logs, node, output, registries, system,
-    workloads,
+    cluster, debug, deploy, events, exec, inventory, journal, logs, node, output, registries,
+    system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -18,21 +18,21 @@ use super::state::ApiState;
 pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
     use UnaryRoute::*;
     let UnaryRequest { head, route, role, body, .. } = request;
-    let backend = &*state.backend;
+    let (backend, membership) = (&*state.backend, state.cluster.as_ref());
     let files = |body| decode::parse_manifest_files(body, head.is_json);
     let changed = |changes| Reply::ok(&applied(backend, &changes));
     Ok(match route? {
         Live => system::live(backend),
-        Ready => system::ready(backend),
-        Metrics => system::metrics(backend),
+        Ready => system::ready(backend, membership),
+        Metrics => system::metrics(backend, membership),
         ListWorkloads(filter) => workloads::list(backend, &filter, role),
         ShowWorkload(name) => workloads::show(backend, &name, role)?,
         ChangeWorkload { name, action, cascade } => {
             workloads::change(backend, &name, action, cascade)?
         }
         SetResources(name) => deploy::set_resources(backend, &name, &body)?,
-        ListSessions(name) => exec::list_sessions(state, &name)?,
-        EndSession { name, id } => exec::end_session(state, &name, id)?,
+        ListSessions(name) => exec::list_sessions(state, &name, role)?,
+        EndSession { name, id } => exec::end_session(state, &name, id, role)?,
         ShowTask(id) => workloads::task(backend, id, role)?,
         Apply(options) => changed(backend.apply(&files(body)?, options)?),
         Run { one_off, id } => changed(backend.run_one_off(&files(body)?, one_off, id)?),
@@ -41,14 +41,15 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
         PullImage(name) => inventory::pull(backend, &name)?,
         ListRegistries => registries::list(backend),
         RemoveRegistry(name) => registries::remove(backend, &name)?,
-        ShowNodeResources => node::show_resources(backend)?,
+        ShowNodeResources => node::show_resources(backend, role)?,
         FixNodeResources => node::fix_resources(backend)?,
-        Status => system::status(backend),
+        Status => system::status(backend, membership),
         Version => system::version(backend),
         Config => Reply::ok(&backend.config()),
         Adopt(name) => system::adopt(backend, name.as_deref())?,
         RotateToken(role) => system::rotate_token(backend, role)?,
         Submit(request) => Reply::ok(&backend.submit(request)?),
+        Coordinator(route) => cluster::unary(membership, route, role, body, head.is_json)?,
     })
 }
 
@@ -69,11 +70,11 @@ pub fn streaming(
         Events(query) => return events::send(context, query),
         Exec(name) => return exec::run(context, &name, body),
         Output { name, one_off_only } => return output::send(context, &name, one_off_only),
+        CoordinatorStream(route) => return cluster::streaming(context, route, body),
         Inventory(route) => inventory::handle(context.backend(), route, &mut body)?,
         Threads => debug::threads(context)?,
         Profile { seconds } => debug::profile(context, seconds)?,
     };
-    // Ignore a failure to send the API response, because it means that the client has disconnected.
-    let _ = context.connection.send(&reply.into_final_bytes());
+    context.send_reply(reply);
     Ok(())
 }

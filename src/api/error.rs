@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::backend::BackendError;
 use super::wire;
+use crate::cluster::coordinator::{ClusterError, NotServing};
 use crate::domain::protocol::Rejection;
 use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::spec::ValidationError;
@@ -193,6 +194,22 @@ impl From<Rejection> for ApiError {
             Rejection::Conflict(text) => Self::conflict(text),
             Rejection::Busy(text) => Self::new(Code::Busy, text),
             Rejection::Store(text) | Rejection::ShuttingDown(text) => Self::unavailable(text),
+        }
+    }
+}
+
+impl From<NotServing> for ApiError {
+    fn from(reason: NotServing) -> Self {
+        Self::unavailable(reason.to_string())
+    }
+}
+
+impl From<ClusterError> for ApiError {
+    fn from(error: ClusterError) -> Self {
+        match error {
+            ClusterError::Rejected(rejection) => rejection.into(),
+            ClusterError::NotServing(reason) => reason.into(),
+            ClusterError::OutcomeUnknown(_) => Self::new(Code::DeadlineExceeded, error.to_string()),
         }
     }
 }

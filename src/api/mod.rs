@@ -36,7 +36,8 @@ use crossbeam_channel::Receiver;
 use self::auth::AccessControl;
 use self::backend::Backend;
 pub use self::cluster::ClusterOptions;
-pub use self::route::parse_route;
+pub use self::convert::cluster::details::cluster_details;
+pub use self::route::parse::parse_route;
 use self::server::handoff::AcceptorHandle;
 use self::server::tiny_http::TinyHttpServer;
 use self::server::{acceptor, pool};
@@ -45,7 +46,6 @@ use crate::limits;
 use crate::os::{clock, thread};
 
 /// The listeners and access settings with which the API is served.
-#[derive(Debug)]
 pub struct ServerOptions {
     /// The listener on the API's Unix socket.
     pub local: UnixListener,

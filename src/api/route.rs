@@ -1,12 +1,18 @@
 //! Maps an HTTP method and URL to a [`Route`]. Does no I/O.
 
+pub mod cluster;
+pub mod coordinator;
+pub mod parse;
+mod query;
+
+use self::coordinator::{ClusterRoute, ClusterStream};
+pub use self::query::{EventsQuery, Filter, LogsQuery, STATE_NAMES};
 use self::{InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
 use super::backend::ApplyOptions;
 use super::backend::role::Role;
-
 use super::error::{ApiError, ApiResult, Code};
-use super::http::query::{self, Query};
-use crate::domain::ids::{DnsLabel, TaskId};
+use super::http::query::Query;
+use crate::domain::ids::TaskId;
 use crate::domain::protocol::{Request, WorkloadAction};
 use crate::domain::record::{OneOffRun, Seq};
 use crate::domain::time::Millis;
@@ -69,6 +75,7 @@ pub enum UnaryRoute {
     /// An API request that is passed to the reconciler unchanged, such as pausing or resuming
     /// reconciliation.
     Submit(Request),
+    Coordinator(ClusterRoute),
 }
 
 /// A route whose response is unbounded or slow. Served on the request's own thread, as the last
@@ -91,6 +98,7 @@ pub enum StreamingRoute {
     Profile {
         seconds: u64,
     },
+    CoordinatorStream(ClusterStream),
 }
 
 /// A route for images or volumes.
@@ -112,12 +120,25 @@ pub enum InventoryRoute {
 
 impl Route {
     /// Returns true if the route can be served while the agent replays its journal of unfinished
-    /// container operations at startup, because the route only reads state that is already known.
+    /// container operations at startup, because the route only reads state that is already known,
+    /// or concerns only the cluster.
     pub fn is_allowed_during_recovery(&self) -> bool {
         matches!(
             self,
             Unary(Live | Ready | Metrics | Status | Version | ListJournal | ShowJournalEntry(_))
-                | Streaming(Threads | Profile { .. })
+                | Unary(Coordinator(_))
+                | Streaming(Threads | Profile { .. } | CoordinatorStream(_))
+        )
+    }
+
+    /// Returns true if the route needs an engine or a reconciler, which an agent with only the
+    /// coordinator role does not have.
+    pub fn needs_node_role(&self) -> bool {
+        !matches!(
+            self,
+            Unary(Live | Ready | Metrics | Status | Version | Config | RotateToken(_))
+                | Unary(Coordinator(_))
+                | Streaming(Threads | Profile { .. } | CoordinatorStream(_))
         )
     }
 
@@ -128,66 +149,25 @@ impl Route {
     }
 }
 
-/// Criteria for listing workloads. A field that is `None` matches every workload.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Filter {
-    /// The source of the workload's manifest, such as `local` or `directory`.
-    pub source: Option<String>,
-    pub application: Option<String>,
-    /// The workload state to filter by, such as `running`: in lower case and without a substate.
-    pub state: Option<String>,
-}
-
-/// The parameters of a request for a workload's log.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct LogsQuery {
-    /// The workload's name, `application/name`, UID or UID prefix.
-    pub name: String,
-    /// Whether to keep streaming new log lines.
-    pub follow: bool,
-    /// Number of existing lines to send from the end of the log, or `None` for all of them.
-    pub tail: Option<u64>,
-    /// Send only lines written at or after this time, in Unix milliseconds.
-    pub since_ms: Option<u64>,
-    /// Whether to prefix each log line with its timestamp.
-    pub timestamps: bool,
-}
-
-/// The parameters of a request for workload state transitions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EventsQuery {
-    /// Send only workload state transitions whose sequence number is above this value.
-    pub since: u64,
-    /// Whether to keep streaming new workload state transitions.
-    pub follow: bool,
-}
-
-/// Accepted values of the filter that lists workloads by the source of their manifest. Includes
-/// sources that only future versions of the agent will have.
-const SOURCES: [&str; 5] = ["managed", "local", "directory", "cluster", "controlplane"];
-
-/// The states of a workload, without substates. A state's index is its value in the
-/// `workload_state` metric.
-pub const STATE_NAMES: [&str; 6] =
-    ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
-
-/// Returns the route for an HTTP method and URL. Fails if the route does not exist, does not
-/// support the method, or has invalid parameters.
-pub fn parse_route(method: &str, url: &str) -> ApiResult<Route> {
-    let (segments, mut query) = query::split(url)?;
-    let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    let query = &mut query;
+/// Returns the allowed methods and the route for the path `segments` of a request that concerns
+/// this agent itself.
+fn local_route(
+    method: &str,
+    url: &str,
+    segments: &[&str],
+    query: &mut Query,
+) -> ApiResult<(&'static str, Route)> {
     let submit = |request| Unary(Submit(request));
     let inventory = |route| Streaming(Inventory(route));
-    let (allowed_methods, route) = match *segments {
+    Ok(match *segments {
         ["health", "live"] => ("GET", Unary(Live)),
         ["health", "ready"] => ("GET", Unary(Ready)),
         ["metrics"] => ("GET", Unary(Metrics)),
-        ["v1", "ms"] => ("GET", Unary(ListWorkloads(filter(query)?))),
+        ["v1", "ms"] => ("GET", Unary(ListWorkloads(query::filter(query, &STATE_NAMES)?))),
         ["v1", "ms" | "images" | "volumes", ""] => return Err(not_found(url)),
         ["v1", "ms", name] if method == "DELETE" => ("DELETE", remove_workload(name, query)?),
         ["v1", "ms", name] => ("GET, DELETE", Unary(ShowWorkload(name.into()))),
-        ["v1", "ms", name, "logs"] => ("GET", logs(name, query)?),
+        ["v1", "ms", name, "logs"] => ("GET", Streaming(Logs(query::logs(name, query)?))),
         ["v1", "ms", name, "output"] => {
             ("GET", Streaming(Output { name: name.into(), one_off_only: query.flag("run")? }))
         }
@@ -201,9 +181,15 @@ pub fn parse_route(method: &str, url: &str) -> ApiResult<Route> {
         ["v1", "ms", name, "set"] => ("POST", Unary(SetResources(name.into()))),
         ["v1", "ms", name, action] => ("POST", change_workload(name, action, query)?),
         ["v1", "tasks", id] => ("GET", Unary(ShowTask(TaskId(number("task", id)?)))),
-        ["v1", "deploy", "microservices:apply"] => ("POST", apply(query)?),
-        ["v1", "deploy", "microservices:run"] => ("POST", run(query)?),
-        ["v1", "events"] => ("GET", events(query)?),
+        ["v1", "deploy", "microservices:apply"] => {
+            let (options, overcommit) = (query::apply(query)?, query.flag("overcommit")?);
+            ("POST", Unary(Apply(ApplyOptions { overcommit, ..options })))
+        }
+        ["v1", "deploy", "microservices:run"] => {
+            let (one_off, id) = query::run(query)?;
+            ("POST", Unary(Run { one_off, id }))
+        }
+        ["v1", "events"] => ("GET", Streaming(Events(query::events(query)?))),
         ["v1", "journal"] => ("GET", Unary(ListJournal)),
         ["v1", "journal", "replay"] => ("POST", submit(Request::Replay(None))),
         ["v1", "journal", entry] => match method {
@@ -247,12 +233,7 @@ pub fn parse_route(method: &str, url: &str) -> ApiResult<Route> {
         ["v1", "debug", "threads"] => ("GET", Streaming(Threads)),
         ["v1", "debug", "profile"] => ("GET", profile(query)?),
         _ => return Err(not_found(url)),
-    };
-    if !allowed_methods.split(", ").any(|allowed| allowed == method) {
-        return Err(wrong_method(method, allowed_methods));
-    }
-    query.finish()?;
-    Ok(route)
+    })
 }
 
 fn not_found(url: &str) -> ApiError {
@@ -278,26 +259,6 @@ fn seq(text: &str) -> ApiResult<Seq> {
 
 fn image(query: &mut Query) -> ApiResult<String> {
     query.text("image").ok_or_else(|| ApiError::invalid("image=NAME is missing"))
-}
-
-fn filter(query: &mut Query) -> ApiResult<Filter> {
-    let source = query.parse("source", &format!("one of {}", SOURCES.join(", ")), |text| {
-        SOURCES.contains(&text).then(|| text.to_owned())
-    })?;
-    let application = query.text("application");
-    if let Some(Err(rule)) = application.as_deref().map(DnsLabel::parse) {
-        return Err(ApiError::invalid(format!("application: {rule}")));
-    }
-    let state = query.parse("state", &format!("one of {}", STATE_NAMES.join(", ")), |text| {
-        STATE_NAMES.iter().any(|name| name.eq_ignore_ascii_case(text)).then(|| text.to_lowercase())
-    })?;
-    Ok(Filter { source, application, state })
-}
-
-fn logs(name: &str, query: &mut Query) -> ApiResult<Route> {
-    let (follow, tail) = (query.flag("follow")?, query.number("tail")?);
-    let (since_ms, timestamps) = (query.number("since")?, query.flag("timestamps")?);
-    Ok(Streaming(Logs(LogsQuery { name: name.into(), follow, tail, since_ms, timestamps })))
 }
 
 fn remove_workload(name: &str, query: &mut Query) -> ApiResult<Route> {
@@ -330,18 +291,6 @@ fn signal(query: &mut Query) -> ApiResult<String> {
     Ok(query.parse("signal", expected, signal::normalize)?.unwrap_or("SIGKILL".into()))
 }
 
-fn apply(query: &mut Query) -> ApiResult<Route> {
-    let (dry_run, prune) = (query.flag("dryRun")?, query.flag("prune")?);
-    let (start, overcommit) = (query.flag("start")?, query.flag("overcommit")?);
-    Ok(Unary(Apply(ApplyOptions { dry_run, prune, start, overcommit })))
-}
-
-fn run(query: &mut Query) -> ApiResult<Route> {
-    let (auto_remove, timeout) = (query.flag("rm")?, query.duration("timeout")?);
-    let id = query.parse("id", "up to 32 hex digits", |id| u128::from_str_radix(id, 16).ok())?;
-    Ok(Unary(Run { one_off: OneOffRun { auto_remove, timeout, timed_out: false }, id }))
-}
-
 fn quiesce(query: &mut Query) -> ApiResult<Request> {
     let duration = query.duration("for")?.unwrap_or(Millis(limits::DEFAULT_QUIESCE_MS));
     let max = Millis(limits::QUIESCE_MAX_MS);
@@ -350,11 +299,6 @@ fn quiesce(query: &mut Query) -> ApiResult<Request> {
         return Err(ApiError::invalid(format!("for={duration}: must not exceed {max}")));
     }
     Ok(Request::Quiesce(duration))
-}
-
-fn events(query: &mut Query) -> ApiResult<Route> {
-    let since = query.number("since")?.unwrap_or(0);
-    Ok(Streaming(Events(EventsQuery { since, follow: query.flag("follow")? })))
 }
 
 fn profile(query: &mut Query) -> ApiResult<Route> {

@@ -3,13 +3,58 @@
 use std::sync::Arc;
 
 use super::backend::StatusReader;
+use super::backend::role::Role;
 use super::error::{ApiError, ApiResult};
 use super::wire;
+use crate::domain::ids::{Source, WorkloadKey};
 use crate::domain::record::Desired;
 use crate::domain::status::WorkloadStatus;
 
 /// Minimum number of hex digits in a UID prefix that selects a workload.
 const MIN_PREFIX_DIGITS: usize = 4;
+
+/// A workload that a client can select by name.
+pub trait Selectable {
+    /// Returns the workload's `application/name`.
+    fn key(&self) -> &WorkloadKey;
+    /// Returns the workload's unique ID.
+    fn uid(&self) -> &str;
+    /// Returns true if the workload is being removed, and a new one may already have its name.
+    fn is_deleted(&self) -> bool {
+        false
+    }
+}
+
+impl Selectable for Arc<WorkloadStatus> {
+    fn key(&self) -> &WorkloadKey {
+        &self.manifest.key
+    }
+
+    fn uid(&self) -> &str {
+        self.uid.as_str()
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.desired == Desired::Deleted
+    }
+}
+
+/// Returns the agent's workloads that a client with `role` may know of. A coordinator knows only
+/// the cluster's.
+pub fn visible_workloads(backend: &dyn StatusReader, role: Role) -> Vec<Arc<WorkloadStatus>> {
+    let mut workloads = backend.workloads();
+    workloads.retain(|workload| role != Role::Proxy || workload.source == Source::Cluster);
+    workloads
+}
+
+/// Finds a workload like [`find`], among those that a client with `role` may know of.
+pub fn find_visible(
+    backend: &dyn StatusReader,
+    name: &str,
+    role: Role,
+) -> ApiResult<Arc<WorkloadStatus>> {
+    select(&visible_workloads(backend, role), name).cloned()
+}
 
 /// Finds the agent's workload that `name` refers to, by name, `application/name`, UID or UID
 /// prefix. See [`select`].
@@ -23,16 +68,14 @@ pub fn find(backend: &dyn StatusReader, name: &str) -> ApiResult<Arc<WorkloadSta
 ///
 /// # Errors
 /// Fails if no workload matches, or if several do; the error details then list them.
-pub fn select<'a>(
-    workloads: &'a [Arc<WorkloadStatus>],
-    name: &str,
-) -> ApiResult<&'a Arc<WorkloadStatus>> {
-    let matching = |matches: Matcher| workloads.iter().filter(|item| matches(item, name)).collect();
+pub fn select<'a, T: Selectable>(workloads: &'a [T], name: &str) -> ApiResult<&'a T> {
+    let matching =
+        |matches: Matcher| workloads.iter().filter(|item| matches(*item, name)).collect();
     let mut by_matcher = MATCHERS.into_iter().map(matching);
-    let found: Vec<_> = by_matcher.find(|found: &Vec<_>| !found.is_empty()).unwrap_or_default();
-    let is_replaced = |old: &WorkloadStatus| {
-        let mut active = found.iter().filter(|new| new.desired != Desired::Deleted);
-        old.desired == Desired::Deleted && active.any(|new| new.manifest.key == old.manifest.key)
+    let found: Vec<&T> = by_matcher.find(|found: &Vec<_>| !found.is_empty()).unwrap_or_default();
+    let is_replaced = |old: &T| {
+        let mut active = found.iter().filter(|new| !new.is_deleted());
+        old.is_deleted() && active.any(|new| new.key() == old.key())
     };
     let candidates: Vec<_> = found.iter().copied().filter(|found| !is_replaced(found)).collect();
     match *candidates {
@@ -42,32 +85,32 @@ pub fn select<'a>(
     }
 }
 
-type Matcher = fn(&WorkloadStatus, &str) -> bool;
+type Matcher = fn(&dyn Selectable, &str) -> bool;
 
 /// The ways in which a name can refer to a workload, in order of precedence.
 const MATCHERS: [Matcher; 4] = [
     matches_key,
-    |workload, name| workload.uid.as_str() == name,
-    |workload, name| workload.manifest.key.name.as_str() == name,
+    |workload, name| workload.uid() == name,
+    |workload, name| workload.key().name.as_str() == name,
     matches_uid_prefix,
 ];
 
-fn matches_key(workload: &WorkloadStatus, name: &str) -> bool {
-    let key = &workload.manifest.key;
+fn matches_key(workload: &dyn Selectable, name: &str) -> bool {
+    let key = workload.key();
     // Application and workload names cannot contain '/' or '.', so the first such character
     // separates the two names.
     name.split_once(['/', '.']) == Some((key.application.as_str(), key.name.as_str()))
 }
 
-fn matches_uid_prefix(workload: &WorkloadStatus, prefix: &str) -> bool {
+fn matches_uid_prefix(workload: &dyn Selectable, prefix: &str) -> bool {
     prefix.bytes().filter(u8::is_ascii_hexdigit).count() >= MIN_PREFIX_DIGITS
-        && workload.uid.as_str().starts_with(&prefix.to_ascii_lowercase())
+        && workload.uid().starts_with(&prefix.to_ascii_lowercase())
 }
 
-fn ambiguous(name: &str, candidates: &[&Arc<WorkloadStatus>]) -> ApiError {
-    let to_match = |workload: &&Arc<WorkloadStatus>| wire::NameMatch {
-        uid: workload.uid.to_string(),
-        key: workload.manifest.key.to_string(),
+fn ambiguous<T: Selectable>(name: &str, candidates: &[&T]) -> ApiError {
+    let to_match = |workload: &&T| wire::NameMatch {
+        uid: workload.uid().to_owned(),
+        key: workload.key().to_string(),
         node: String::new(),
     };
     let matches: Vec<_> = candidates.iter().map(to_match).collect();

@@ -52,6 +52,11 @@ pub const KEEP_ALIVE_PROBE_S: u32 = 30;
 /// How long the API's HTTP front end, which accepts client connections, waits for the response to a
 /// request that it proxied to the agent's internal HTTP server.
 pub const PROXY_TIMEOUT_MS: u64 = 45_000;
+/// How long a coordinator waits for a connection to a node's API, and then for a response that is
+/// not a stream.
+pub const NODE_CALL_TIMEOUT_MS: u64 = 5_000;
+/// How long a coordinator goes on asking the nodes of a pool for their own resource checks.
+pub const POOL_CHECK_TIMEOUT_MS: u64 = 15_000;
 /// Number of threads that handle API requests.
 pub const API_THREADS: usize = 4;
 /// The `Retry-After` value, in seconds, that is sent when the agent is busy.

@@ -20,7 +20,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("engine", &["limits", "util", "os", "domain"]),
     ("store", &["limits", "util", "os", "domain"]),
     ("cluster", &["limits", "util", "os", "domain", "manifest"]),
-    ("api", &["limits", "util", "os", "domain", "cluster"]),
+    ("api", &["limits", "util", "os", "domain", "manifest", "cluster"]),
     ("testkit", &["limits", "util", "domain", "cluster"]),
     (
         "agent",

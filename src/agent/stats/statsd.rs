@@ -9,7 +9,7 @@ use std::time::Duration;
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 
 use crate::agent::server::backend::AgentBackend;
-use crate::api::metrics;
+use crate::api::{ClusterOptions, metrics};
 use crate::limits::STATSD_BYTES;
 use crate::os::thread;
 
@@ -19,13 +19,15 @@ pub fn start(
     address: String,
     interval: Duration,
     backend: Weak<AgentBackend>,
+    cluster: Option<ClusterOptions>,
 ) -> io::Result<Sender<()>> {
     let (stop, stopped) = bounded(0);
     thread::spawn("statsd", move || {
         let (mut socket, mut failure_logged) = (None, false);
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let Some(agent) = backend.upgrade() else { return };
-            let lines = metrics::statsd::render(&metrics::collect::snapshot(&*agent));
+            let lines =
+                metrics::statsd::render(&metrics::collect::snapshot(&*agent, cluster.as_ref()));
             // Release the API backend before resolving the statsd address, because a blocked DNS
             // lookup must not keep the backend alive.
             drop(agent);

@@ -7,6 +7,12 @@ use crate::domain::protocol::Applied;
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
 pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
+    let warnings = memory_overcommit_warning(backend, &changes.workloads).into_iter().collect();
+    wire::Applied { warnings, ..changes_to_wire(changes) }
+}
+
+/// Converts the changes to workloads and registries to their JSON form.
+pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
     let &Changes { ref workloads, ref registries, revision } = changes;
     let items = workloads.iter().map(|applied| wire::AppliedWorkload {
         key: applied.key.to_string(),
@@ -18,9 +24,8 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
         name: applied.name.as_str().to_owned(),
         change: applied.change.into(),
     });
-    let warnings = memory_overcommit_warning(backend, workloads).into_iter().collect();
     let (items, registries) = (items.collect(), registries.collect());
-    wire::Applied { revision, items, registries, nodes: Vec::new(), warnings }
+    wire::Applied { revision, items, registries, nodes: Vec::new(), warnings: Vec::new() }
 }
 
 /// Returns a warning if the applied workloads have a memory limit and all limits together exceed

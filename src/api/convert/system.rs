@@ -1,10 +1,13 @@
 //! Converts the status of the agent, its engine and its registries to JSON types.
 
 use crate::api::backend::StatusReader;
+use crate::api::cluster::ClusterOptions;
 use crate::api::wire;
 use crate::domain::record::Quiesce;
 use crate::domain::runtime::Capabilities;
-use crate::domain::status::{ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress};
+use crate::domain::status::{
+    ClusterConnection, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
+};
 use crate::domain::time::Now;
 
 /// Returns a message that says how much longer reconciliation is paused, or `None` if it is not
@@ -15,7 +18,7 @@ pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
 }
 
 /// Builds the JSON status of the agent.
-pub fn status(backend: &dyn StatusReader) -> wire::Status {
+pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> wire::Status {
     let status = backend.status();
     let identity = backend.identity();
     let mut counts = std::collections::BTreeMap::new();
@@ -36,7 +39,7 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
         node: identity.node.clone(),
         store_id: identity.store_id.clone(),
         version: identity.version.to_owned(),
-        ready: not_ready_reason(&status).is_none(),
+        ready: not_ready_reason(&status, cluster).is_none(),
         revision: backend.revision(),
         engine: wire::Engine {
             name: status.engine.name.clone(),
@@ -58,8 +61,34 @@ pub fn status(backend: &dyn StatusReader) -> wire::Status {
         recovering: recovering(&status).map(|progress| progress.to_string()).unwrap_or_default(),
         registries: registries(&status.registries, backend.now()),
         manifests: status.manifests.as_deref().map(manifests),
-        cluster: None,
+        cluster: cluster.map(|cluster| membership(cluster, &status)),
         conditions: conditions.collect(),
+    }
+}
+
+fn membership(cluster: &ClusterOptions, status: &NodeStatus) -> wire::ClusterMembership {
+    let coordinator = cluster.coordinator.as_ref().map(|coordinator| coordinator.status());
+    let roles = [
+        cluster.is_node.then_some(wire::ClusterRole::Node),
+        coordinator.as_ref().map(|_| wire::ClusterRole::Coordinator),
+    ];
+    let node_error = match &status.cluster.connection {
+        Some(ClusterConnection::Connected) => None,
+        Some(ClusterConnection::Unreachable(cause) | ClusterConnection::AccessDenied(cause)) => {
+            Some(cause.clone())
+        }
+        Some(ClusterConnection::NameInUse) => Some("another agent uses this node's name".into()),
+        None => cluster.is_node.then(|| "the node has not connected yet".into()),
+    };
+    let error =
+        node_error.or_else(|| Some(coordinator.as_ref()?.not_serving.as_ref()?.to_string()));
+    wire::ClusterMembership {
+        roles: roles.into_iter().flatten().collect(),
+        store: cluster.store.clone(),
+        identifier: cluster.identifier.clone(),
+        connected: error.is_none(),
+        error: error.unwrap_or_default(),
+        leader: coordinator.is_some_and(|coordinator| coordinator.is_leader),
     }
 }
 
@@ -98,8 +127,12 @@ fn recovering(status: &NodeStatus) -> Option<wire::RecoveryProgress> {
     status.recovering.map(|ReplayProgress { done, total }| wire::RecoveryProgress { done, total })
 }
 
-/// Returns the reason why the agent is not ready, or `None` if it is ready.
-pub fn not_ready_reason(status: &NodeStatus) -> Option<String> {
+/// Returns the reason why the agent is not ready, or `None` if it is ready. A node does not need
+/// its cluster, so the coordinator role decides only for an agent that has no other role.
+pub fn not_ready_reason(status: &NodeStatus, cluster: Option<&ClusterOptions>) -> Option<String> {
+    if let Some(ClusterOptions { is_node: false, coordinator: Some(coordinator), .. }) = cluster {
+        return coordinator.status().not_serving.map(|reason| reason.to_string());
+    }
     if let Some(progress) = recovering(status) {
         return Some(format!("recovering {progress}"));
     }

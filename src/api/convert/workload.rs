@@ -173,12 +173,8 @@ fn engine_unreachable_message(context: ResponseContext) -> Option<String> {
 /// Returns true if the workload matches the source, application and state filters of a list
 /// request.
 pub fn matches_filter(status: &WorkloadStatus, filter: &Filter) -> bool {
-    let field_matches = |wanted: &Option<String>, value: &str| {
-        wanted.as_ref().is_none_or(|wanted| value.eq_ignore_ascii_case(wanted))
-    };
-    field_matches(&filter.source, status.source.as_str())
-        && field_matches(&filter.application, status.manifest.key.application.as_str())
-        && field_matches(&filter.state, status.state.parts().0)
+    let application = status.manifest.key.application.as_str();
+    filter.matches(status.source.as_str(), application, status.state.parts().0)
 }
 
 pub(super) fn progress(pull: PullProgress, stalled_ms: u64) -> wire::PullProgress {

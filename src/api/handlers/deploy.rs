@@ -7,19 +7,29 @@ use crate::api::convert::deploy::applied;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::select::find;
+use crate::domain::spec::WorkloadManifest;
 
 /// Changes a workload's resource limits (`bargee set`) by merging the fields in `body` into
 /// `spec.resources` of its manifest. A `null` value removes that limit.
 pub fn set_resources(backend: &dyn Backend, name: &str, body: &[u8]) -> ApiResult<Reply> {
     let patch = parse_patch(body)?;
     let workload = find(backend, name)?;
-    let text = patch_resources(&workload.manifest.json, patch)
-        .ok_or_else(|| ApiError::invalid("failed to parse the workload's manifest"))?;
-    let file = ManifestFile { name: workload.manifest.key.to_string(), text };
+    let file = patched_file(&workload.manifest, patch)?;
     Ok(Reply::ok(&applied(backend, &backend.set_resources(&workload, file)?)))
 }
 
-fn parse_patch(body: &[u8]) -> ApiResult<Map<String, Value>> {
+/// Returns `manifest` with `patch` merged into `spec.resources`, as a file that is not validated
+/// yet.
+pub(super) fn patched_file(
+    manifest: &WorkloadManifest,
+    patch: Map<String, Value>,
+) -> ApiResult<ManifestFile> {
+    let text = patch_resources(&manifest.json, patch)
+        .ok_or_else(|| ApiError::invalid("failed to parse the workload's manifest"))?;
+    Ok(ManifestFile { name: manifest.key.to_string(), text })
+}
+
+pub(super) fn parse_patch(body: &[u8]) -> ApiResult<Map<String, Value>> {
     match serde_json::from_slice(body) {
         Ok(Value::Object(fields)) if !fields.is_empty() => Ok(fields),
         _ => Err(ApiError::invalid(

@@ -3,17 +3,37 @@
 use std::io;
 use std::time::Duration;
 
-use crate::api::backend::NumberedTransition;
 use crate::api::context::{BodyWriter, RequestContext};
 use crate::api::convert::event;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::EventsQuery;
+use crate::api::wire;
+use crate::domain::ids::NodeName;
 use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 
 /// Streams the retained workload state transitions to the client and, with `follow`, new ones as
 /// they happen. Fails if `since` is higher than any sequence number issued so far.
 pub fn send(context: &RequestContext, events: EventsQuery) -> ApiResult<()> {
-    let (since, last) = (events.since, context.backend().last_transition());
+    let (backend, role) = (context.backend(), context.principal.role);
+    stream(context, events, backend.last_transition(), None, &|since, wait| {
+        let transitions = backend.transitions(since, wait).into_iter();
+        transitions.map(|one| event::transition(one.seq, &one.transition, role)).collect()
+    })
+}
+
+/// Returns the events after a sequence number, and waits for the first one up to the given time.
+type EventSource<'a> = &'a dyn Fn(u64, Duration) -> Vec<wire::Transition>;
+
+/// Streams the events from `source`, whose latest sequence number is `last`. With `node`, streams
+/// only the events of that node.
+pub(super) fn stream(
+    context: &RequestContext,
+    events: EventsQuery,
+    last: u64,
+    node: Option<&NodeName>,
+    source: EventSource,
+) -> ApiResult<()> {
+    let since = events.since;
     if since > last {
         let text = format!(
             "since={since}: the latest event is {last}, so this number comes from another \
@@ -21,26 +41,34 @@ pub fn send(context: &RequestContext, events: EventsQuery) -> ApiResult<()> {
         );
         return Err(ApiError::conflict(text));
     }
-    context.stream_response("application/x-ndjson", |body| write_events(body, events));
+    context
+        .stream_response("application/x-ndjson", |body| write_events(body, events, node, source));
     Ok(())
 }
 
-fn write_events(body: &BodyWriter, events: EventsQuery) -> io::Result<()> {
+fn write_events(
+    body: &BodyWriter,
+    events: EventsQuery,
+    node: Option<&NodeName>,
+    source: EventSource,
+) -> io::Result<()> {
     let tick = Duration::from_millis(if events.follow { EVENT_POLL_INTERVAL_MS } else { 0 });
-    let (mut since, mut idle_ms, role) = (events.since, 0, body.context.principal.role);
+    let (mut since, mut idle_ms) = (events.since, 0);
     loop {
-        let transitions = body.context.backend().transitions(since, tick);
+        let transitions = source(since, tick);
         if !events.follow && transitions.is_empty() {
             return Ok(());
         }
         body.check_not_canceled()?;
         let mut lines = Vec::new();
-        for NumberedTransition { seq, transition } in &transitions {
-            since = *seq;
-            serde_json::to_writer(&mut lines, &event::transition(*seq, transition, role))?;
-            lines.push(b'\n');
+        for transition in &transitions {
+            since = transition.seq;
+            if node.is_none_or(|node| node.as_str() == transition.node) {
+                serde_json::to_writer(&mut lines, transition)?;
+                lines.push(b'\n');
+            }
         }
-        idle_ms = if transitions.is_empty() { idle_ms + EVENT_POLL_INTERVAL_MS } else { 0 };
+        idle_ms = if lines.is_empty() { idle_ms + EVENT_POLL_INTERVAL_MS } else { 0 };
         if idle_ms >= EVENT_HEARTBEAT_MS {
             idle_ms = 0;
             lines.push(b'\n');

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api::backend::role::Role;
 use crate::api::backend::{Exec, ExecInput, ExecOutput};
 use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL, RequestContext};
 use crate::api::error::{ApiError, ApiResult, Code};
@@ -13,7 +14,7 @@ use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::connection::Connection;
 use crate::api::http::decode;
 use crate::api::http::response::Reply;
-use crate::api::select::find;
+use crate::api::select::find_visible;
 use crate::api::state::ApiState;
 use crate::api::wire::{ExecBody, ExecControl, ExecResult, ExecSession, MessageResponse};
 use crate::domain::runtime::{Attach, EngineErrorKind, Input, Output, Size};
@@ -27,12 +28,12 @@ const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
 /// The Ctrl-D byte, which signals end of input on a terminal.
 const CONTROL_D: u8 = 4;
 
-pub fn list_sessions(state: &ApiState, name: &str) -> ApiResult<Reply> {
-    Ok(Reply::list(state.sessions.list(&find(&*state.backend, name)?.uid)))
+pub fn list_sessions(state: &ApiState, name: &str, role: Role) -> ApiResult<Reply> {
+    Ok(Reply::list(state.sessions.list(&find_visible(&*state.backend, name, role)?.uid)))
 }
 
-pub fn end_session(state: &ApiState, name: &str, id: u64) -> ApiResult<Reply> {
-    let workload = find(&*state.backend, name)?;
+pub fn end_session(state: &ApiState, name: &str, id: u64, role: Role) -> ApiResult<Reply> {
+    let workload = find_visible(&*state.backend, name, role)?;
     let key = &workload.manifest.key;
     if !state.sessions.terminate(&workload.uid, id) {
         return Err(ApiError::not_found(format!("{key} has no session {id}; it may have ended")));
@@ -56,7 +57,7 @@ pub fn run(
         let hint = "send `Connection: Upgrade` and `Upgrade: tcp`";
         return Err(ApiError::invalid(format!("stdin requires a connection upgrade: {hint}")));
     }
-    let workload = find(context.backend(), name)?;
+    let workload = find_visible(context.backend(), name, context.principal.role)?;
     let size = terminal_size(request.cols, request.rows).unwrap_or(DEFAULT_TERMINAL_SIZE);
     let attach = Attach { has_input: request.stdin, terminal: request.tty.then_some(size) };
     let Exec { output, input } = start_command(context, &workload, &request, attach)?;
@@ -88,7 +89,7 @@ fn terminal_size(columns: u16, rows: u16) -> Option<Size> {
     (columns > 0 && rows > 0).then_some(Size { columns, rows })
 }
 
-fn thread_spawn_error(error: io::Error) -> ApiError {
+pub(super) fn thread_spawn_error(error: io::Error) -> ApiError {
     ApiError::unavailable(format!("failed to spawn a thread: {error}"))
 }
 
@@ -152,7 +153,7 @@ fn stream_output(body: &BodyWriter, mut command: ExecOutput) -> io::Result<()> {
 }
 
 /// Reads from an exec client's connection without a timeout, because the user may type at any time.
-struct ClientInput(Arc<Connection>);
+pub(super) struct ClientInput(pub Arc<Connection>);
 
 impl Read for ClientInput {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -1,5 +1,6 @@
 //! Request handlers, one module per resource.
 
+pub mod cluster;
 pub mod debug;
 pub mod deploy;
 pub mod events;

@@ -4,9 +4,11 @@
 use std::path::Path;
 
 use crate::api::backend::Backend;
+use crate::api::backend::role::Role;
 use crate::api::convert::node::{total_usage, workload_resources};
 use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
+use crate::api::select::visible_workloads;
 use crate::api::wire::NodeResources;
 use crate::domain::ids::{EngineKind, Uid};
 use crate::domain::protocol::Request;
@@ -21,14 +23,14 @@ const MAX_PAGE_BYTES: u64 = 65_536;
 
 /// Reports the node's CPU and memory, the containers whose actual limits differ from their spec,
 /// and damaged workload rows in the store.
-pub fn show_resources(backend: &dyn Backend) -> ApiResult<Reply> {
-    Ok(Reply::ok(&inspect(backend)?.0))
+pub fn show_resources(backend: &dyn Backend, role: Role) -> ApiResult<Reply> {
+    Ok(Reply::ok(&inspect(backend, role)?.0))
 }
 
 /// Reports the node's resources like [`show_resources`], and also reapplies container limits that
 /// differ from the spec and rewrites damaged workload rows in the store.
 pub fn fix_resources(backend: &dyn Backend) -> ApiResult<Reply> {
-    let (report, drifted) = inspect(backend)?;
+    let (report, drifted) = inspect(backend, Role::Admin)?;
     if !drifted.is_empty() {
         backend.submit(Request::ReapplyResources(drifted))?;
     }
@@ -37,9 +39,9 @@ pub fn fix_resources(backend: &dyn Backend) -> ApiResult<Reply> {
 
 /// Returns the report on the node's resources, and the workloads whose container limits differ from
 /// the spec or whose row in the store is damaged.
-fn inspect(backend: &dyn Backend) -> ApiResult<(NodeResources, Vec<Uid>)> {
+fn inspect(backend: &dyn Backend, role: Role) -> ApiResult<(NodeResources, Vec<Uid>)> {
     let capacity = &backend.identity().capacity;
-    let mut workloads = backend.workloads();
+    let mut workloads = visible_workloads(backend, role);
     workloads.retain(|workload| workload.desired != Desired::Deleted);
     let engine = backend.status().engine_kind;
     let damaged = backend.find_damaged_rows()?;

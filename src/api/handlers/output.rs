@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use crate::api::backend::{LogRequest, StatusReader};
 use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL, RequestContext};
 use crate::api::error::ApiResult;
-use crate::api::select::find;
+use crate::api::select::find_visible;
 use crate::api::wire::OutputEvent;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::status::WorkloadStatus;
@@ -26,7 +26,7 @@ struct Run {
 /// With `one_off_only`, the stream also ends if a deploy turns a workload created by `bargee run`
 /// into a regular workload.
 pub fn send(context: &RequestContext, name: &str, one_off_only: bool) -> ApiResult<()> {
-    let uid = find(context.backend(), name)?.uid.clone();
+    let uid = find_visible(context.backend(), name, context.principal.role)?.uid.clone();
     context.stream_response(FRAMES_CONTENT_TYPE, |body| follow(body, &uid, one_off_only));
     Ok(())
 }

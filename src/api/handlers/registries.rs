@@ -15,7 +15,9 @@ pub fn list(backend: &dyn StatusReader) -> Reply {
 /// Removes a registry's configuration. Fails if the registry does not exist or is managed by
 /// another source, such as the manifests directory.
 pub fn remove(backend: &dyn Commands, name: &str) -> ApiResult<Reply> {
-    let not_found = |_| ApiError::not_found(format!("registry {name} not found"));
-    let name = DnsLabel::parse(name).map_err(not_found)?;
-    Ok(Reply::ok(&backend.submit(Request::RemoveRegistry(name))?))
+    Ok(Reply::ok(&backend.submit(Request::RemoveRegistry(registry_name(name)?))?))
+}
+
+pub(super) fn registry_name(name: &str) -> ApiResult<DnsLabel> {
+    DnsLabel::parse(name).map_err(|_| ApiError::not_found(format!("registry {name} not found")))
 }

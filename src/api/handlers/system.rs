@@ -2,6 +2,7 @@
 
 use crate::api::backend::role::Role;
 use crate::api::backend::{Backend, Commands, StatusReader};
+use crate::api::cluster::ClusterOptions;
 use crate::api::convert::system;
 use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
@@ -16,9 +17,10 @@ pub fn live(backend: &dyn StatusReader) -> Reply {
     health(stalled_s.map(|seconds| format!("the monitor thread has been stuck for {seconds}s")))
 }
 
-/// The readiness check, which fails while the agent cannot reconcile workloads.
-pub fn ready(backend: &dyn StatusReader) -> Reply {
-    health(system::not_ready_reason(&backend.status()))
+/// The readiness check, which fails while the agent cannot reconcile workloads or, if it is only a
+/// coordinator, cannot serve the cluster.
+pub fn ready(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> Reply {
+    health(system::not_ready_reason(&backend.status(), cluster))
 }
 
 fn health(failure: Option<String>) -> Reply {
@@ -27,13 +29,13 @@ fn health(failure: Option<String>) -> Reply {
     Reply::json(status, &body)
 }
 
-pub fn metrics(backend: &dyn StatusReader) -> Reply {
-    let body = prometheus::render(&collect::snapshot(backend)).into_bytes();
+pub fn metrics(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> Reply {
+    let body = prometheus::render(&collect::snapshot(backend, cluster)).into_bytes();
     Reply { status: 200, content_type: prometheus::CONTENT_TYPE, body, headers: Vec::new() }
 }
 
-pub fn status(backend: &dyn StatusReader) -> Reply {
-    Reply::ok(&system::status(backend))
+pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> Reply {
+    Reply::ok(&system::status(backend, cluster))
 }
 
 pub fn version(backend: &dyn StatusReader) -> Reply {

@@ -3,46 +3,28 @@
 
 use std::sync::Arc;
 
+use super::cluster::coordinator_metrics;
+use super::family::{Family, Metrics, Values};
 use crate::api::backend::StatusReader;
-use crate::api::backend::counters::Histogram;
+use crate::api::cluster::{ClusterOptions, has_node_role};
 use crate::api::convert::{node, system};
 use crate::api::route::STATE_NAMES;
-use crate::domain::ids::WorkloadKey;
 use crate::domain::runtime::Health;
 use crate::domain::status::WorkloadStatus;
 use crate::os::process;
 
-/// A snapshot of all metrics.
-#[derive(Debug)]
-pub struct Metrics {
-    pub node: String,
-    pub engine: &'static str,
-    pub families: Vec<Family>,
-}
-
-/// All samples that share one metric name. A name that ends in `_total` denotes a counter.
-#[derive(Debug)]
-pub struct Family {
-    /// Metric name without the `bargee_` prefix.
-    pub name: &'static str,
-    pub help: &'static str,
-    pub values: Values,
-}
-
-#[derive(Debug)]
-pub enum Values {
-    /// A metric with a single value for the whole node, or `None` if the value is unknown.
-    Node(Option<f64>),
-    /// One value for each workload to which the metric applies.
-    Workloads(Vec<(WorkloadKey, f64)>),
-    Durations(Histogram),
-}
-
 /// Collects the current values of all metrics.
-pub fn snapshot(backend: &dyn StatusReader) -> Metrics {
-    let workloads = backend.workloads();
-    let mut families = workload_metrics(backend, &workloads);
-    families.extend(node_metrics(backend, &workloads));
+pub fn snapshot(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> Metrics {
+    let mut families = Vec::new();
+    if has_node_role(cluster) {
+        let workloads = backend.workloads();
+        families.extend(workload_metrics(backend, &workloads));
+        families.extend(node_metrics(backend, &workloads));
+    }
+    families.extend(process_metrics());
+    if let Some(coordinator) = cluster.and_then(|cluster| cluster.coordinator.as_ref()) {
+        families.extend(coordinator_metrics(coordinator));
+    }
     let engine = backend.status().engine_kind.map_or("none", |kind| kind.as_str());
     Metrics { node: backend.identity().node.clone(), engine, families }
 }
@@ -84,13 +66,11 @@ fn workload_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> 
 fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<Family> {
     let (status, counters, now) = (backend.status(), backend.counters(), backend.now().instant);
     let (capacity, used) = (&backend.identity().capacity, node::total_usage(all));
-    let process = process::usage();
     let deploying = all.iter().filter(|workload| workload.is_deploying()).count();
     let oldest = counters.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
-    let is_ready = system::not_ready_reason(&status).is_none();
+    let is_ready = system::not_ready_reason(&status, None).is_none();
     let float = |name, help, value| Family { name, help, values: Values::Node(value) };
-    let optional = |name, help, value: Option<u64>| float(name, help, value.map(|n| n as f64));
-    let integer = |name, help, value| optional(name, help, Some(value));
+    let integer = |name, help, value: u64| float(name, help, Some(value as f64));
     let histogram = |name, help, values| Family { name, help, values: Values::Durations(values) };
     vec![
         integer("deploys_total", "Workload generations applied.", counters.deploys),
@@ -108,13 +88,17 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
         histogram("engine_call_duration_seconds", "Time per engine call.", counters.engine_calls),
         histogram("reconcile_step_duration_seconds", "Time per reconciler step.", counters.steps),
         integer("reconcile_loop_overruns_total", "Endless loops aborted.", status.loop_overruns),
+    ]
+}
+
+fn process_metrics() -> Vec<Family> {
+    let process = process::usage();
+    let float = |name, help, value| Family { name, help, values: Values::Node(value) };
+    let optional = |name, help, value: Option<u64>| float(name, help, value.map(|n| n as f64));
+    vec![
         float("process_cpu_seconds_total", "CPU time used by the agent.", process.cpu_seconds),
         optional("process_resident_memory_bytes", "Resident memory.", process.resident_bytes),
         optional("process_threads", "Threads.", process.threads),
         optional("process_open_fds", "Open files.", process.descriptors),
     ]
-}
-
-pub(super) fn seconds(micros: u64) -> f64 {
-    micros as f64 / 1e6
 }

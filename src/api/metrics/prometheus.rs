@@ -1,7 +1,7 @@
-//! Renders metrics in the Prometheus text format. Label values are not escaped, because node
-//! and workload names cannot contain characters that need it.
+//! Renders metrics in the Prometheus text format. Label values are not escaped, because node,
+//! pool and workload names cannot contain characters that need it.
 
-use super::collect::{Family, Metrics, Values, seconds};
+use super::family::{Family, Metrics, NodeSample, Values, seconds};
 use crate::domain::ids::WorkloadKey;
 use crate::limits::BUCKETS_US;
 
@@ -18,7 +18,9 @@ pub fn render(metrics: &Metrics) -> String {
             _ => "gauge",
         };
         lines.push(format!("# HELP bargee_{name} {help}\n# TYPE bargee_{name} {kind}\n"));
-        let mut labels = format!("node=\"{}\"", metrics.node);
+        // In a coordinator's metrics, `node` is the node that a series describes.
+        let agent_label = if name.starts_with("cluster_") { "hostname" } else { "node" };
+        let mut labels = format!("{agent_label}=\"{}\"", metrics.node);
         if name.starts_with("engine_") {
             labels.push_str(&format!(",engine=\"{}\"", metrics.engine));
         }
@@ -31,6 +33,12 @@ pub fn render(metrics: &Metrics) -> String {
                 for (WorkloadKey { application, name }, value) in all {
                     let extra = format!(",application=\"{application}\",workload=\"{name}\"");
                     line("", &extra, *value);
+                }
+            }
+            Values::ClusterNodes(all) => {
+                for NodeSample { node, pool, value } in all {
+                    let pool = pool.as_ref().map_or("", |pool| pool.as_str());
+                    line("", &format!(",pool=\"{pool}\",node=\"{node}\""), *value);
                 }
             }
             Values::Durations(histogram) => {

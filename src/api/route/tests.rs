@@ -1,5 +1,6 @@
 //! Tests that requests are routed correctly and that invalid requests are rejected.
 
+use super::parse::parse_route;
 use super::*;
 use crate::domain::status::ConditionType;
 

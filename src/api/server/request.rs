@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::handoff::{PendingConnection, Phase, UnaryRequest};
 use super::proxy::proxy;
 use crate::api::auth::{Listener, Principal};
+use crate::api::cluster::has_node_role;
 use crate::api::context::RequestContext;
 use crate::api::dispatch;
 use crate::api::error::{ApiError, ApiResult, catch_panic};
@@ -14,7 +15,8 @@ use crate::api::http::decode;
 use crate::api::http::head::{BodyLength, RequestHead};
 use crate::api::http::response::Reply;
 use crate::api::quota::Permits;
-use crate::api::route::{Route, parse_route};
+use crate::api::route::Route;
+use crate::api::route::parse::parse_route;
 use crate::api::state::ApiState;
 use crate::domain::status::ReplayProgress;
 use crate::limits;
@@ -83,15 +85,15 @@ impl AdmittedRequest {
         let connection = &client.connection;
         let reader = TimedReader::new(connection, &mut client.unread, head, route.as_ref().ok());
         let mut body = BodyReader::new(reader, head.length);
-        let recovered = route.as_ref().map_or(Ok(()), |route| require_recovered(state, route));
+        let available = route.as_ref().map_or(Ok(()), |route| require_available(state, route));
         let route = match route.clone() {
             Ok(Route::Streaming(route)) => {
-                recovered?;
+                available?;
                 let context =
                     RequestContext { state, connection, head, number, principal, permits };
                 return dispatch::streaming(&context, route, body).map(|()| Phase::CLOSING);
             }
-            Ok(Route::Unary(route)) => recovered.map(|()| route),
+            Ok(Route::Unary(route)) => available.map(|()| route),
             // Pass a routing error to a worker thread, which sends it as an ordinary response and
             // so keeps the connection usable.
             Err(error) => Err(error),
@@ -102,9 +104,15 @@ impl AdmittedRequest {
     }
 }
 
-/// Fails if the agent is still replaying its journal of unfinished container operations and `route`
-/// cannot be served until that finishes.
-fn require_recovered(state: &ApiState, route: &Route) -> ApiResult<()> {
+/// Fails if `route` needs the node role and the agent does not have it, or if the agent is still
+/// replaying its journal of unfinished container operations and `route` has to wait for that.
+fn require_available(state: &ApiState, route: &Route) -> ApiResult<()> {
+    if route.needs_node_role() && !has_node_role(state.cluster.as_ref()) {
+        return Err(ApiError::conflict(
+            "this agent has only the coordinator role and runs no workloads; use --cluster, or \
+             send the request to a node",
+        ));
+    }
     match state.backend.status().recovering {
         Some(ReplayProgress { done, total }) if !route.is_allowed_during_recovery() => {
             Err(ApiError::recovering(done, total))

@@ -12,7 +12,7 @@ use crate::domain::status::{task, transition, workload};
 use crate::util::text::display_as_serialized;
 
 /// Declares an enum with an `Unknown` fallback. With `from`, also converts from a domain enum that
-/// has the same variants.
+/// has the same variants, except for those after `and`.
 macro_rules! api_enum {
     ($(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $variant:ident,)* }) => {
         #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -33,8 +33,9 @@ macro_rules! api_enum {
     (
         $(#[$meta:meta])*
         $name:ident from $domain:ty { $($(#[$attribute:meta])* $variant:ident,)* }
+        $(and { $($extra:ident,)* })?
     ) => {
-        api_enum!($(#[$meta])* $name { $($(#[$attribute])* $variant,)* });
+        api_enum!($(#[$meta])* $name { $($(#[$attribute])* $variant,)* $($($extra,)*)? });
         impl From<$domain> for $name {
             fn from(value: $domain) -> Self {
                 match value {
@@ -123,7 +124,7 @@ api_enum! {
     #[serde(rename_all = "camelCase")]
     TransitionReason from transition::TransitionReason {
         AgentStart, AgentStop, SpecChanged, Request, Dependency, Exit, Health, Timer, Engine,
-    }
+    } and { Report, Heartbeat, }
 }
 
 api_enum! {

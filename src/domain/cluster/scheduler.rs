@@ -93,7 +93,7 @@ pub(super) fn selects(workload: &ParsedWorkload, name: &NodeName, node: &NodeVie
 
 /// Returns true if an operator's change has excluded the node from the workload's placement.
 /// Missing settings are not such a change, because the store may have lost them.
-pub(super) fn excludes(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
+pub(crate) fn excludes(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
     let is_unknown = has_selector(workload) && node.settings.is_none();
     !is_unknown && !selects(workload, name, node)
 }

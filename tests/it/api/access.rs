@@ -16,7 +16,7 @@ use crate::support::fake_backend::{
 };
 
 /// The routes that a read-only token may use.
-const READ_ONLY_ROUTES: [&str; 15] = [
+const READ_ONLY_ROUTES: [&str; 25] = [
     "/health/live",
     "/health/ready",
     "/metrics",
@@ -32,6 +32,16 @@ const READ_ONLY_ROUTES: [&str; 15] = [
     "/v1/node/resources",
     "/v1/system/status",
     "/v1/system/version",
+    "/v1/cluster",
+    "/v1/cluster/ms",
+    "/v1/cluster/ms/{id}",
+    "/v1/cluster/events",
+    "/v1/cluster/registries",
+    "/v1/cluster/nodes",
+    "/v1/cluster/nodes/{node}",
+    "/v1/cluster/nodes/{node}/resources",
+    "/v1/cluster/pools",
+    "/v1/cluster/pools/{pool}/resources",
 ];
 
 fn bearer(token: Option<&str>) -> String {

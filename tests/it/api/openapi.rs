@@ -104,14 +104,19 @@ fn documented_operations_match_route_methods_and_parameters() {
 #[test]
 fn each_route_is_documented() {
     let paths: BTreeSet<_> = operations().into_iter().map(|operation| operation.path).collect();
-    let source = include_str!("../../../src/api/route.rs");
-    let routes = source.lines().filter(|line| !line.contains("Err(not_found("));
-    let arms = routes.filter_map(|line| line.strip_prefix("        [\"")?.split_once(']'));
-    let arms: Vec<_> = arms.map(|(segments, _)| format!("\"{segments}")).collect();
-    assert!(arms.len() > 30, "{arms:?}");
+    let sources = [
+        ("", include_str!("../../../src/api/route.rs")),
+        (r#""v1", "cluster", "#, include_str!("../../../src/api/route/cluster.rs")),
+    ];
+    let mut arms = Vec::new();
+    for (prefix, source) in sources {
+        let routes = source.lines().filter(|line| !line.contains("Err(not_found("));
+        let own = routes.filter_map(|line| line.strip_prefix("        [\"")?.split_once(']'));
+        arms.extend(own.map(|(segments, _)| format!("{prefix}\"{segments}")));
+    }
+    assert!(arms.len() > 55, "{arms:?}");
     for arm in arms {
-        // In the match arms of `src/api/route.rs`, a path segment that is not a string literal
-        // matches any value.
+        // In the match arms, a path segment that is not a string literal matches any value.
         let segments: Vec<_> = arm.split(", ").collect();
         let fits = |path: &String| {
             let is =

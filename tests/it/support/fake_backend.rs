@@ -20,7 +20,7 @@ use bargee::api::backend::{
     Streams, Usage, WithUsers,
 };
 use bargee::api::wire::{Accepted, MessageResponse, Settings};
-use bargee::api::{self, Server, ServerOptions};
+use bargee::api::{self, ClusterOptions, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
 use bargee::domain::message::Message;
 use bargee::domain::protocol::{Applied, Request, WorkloadAction};
@@ -517,18 +517,24 @@ pub fn serve(fake: Arc<FakeBackend>) -> TestServer {
 /// Serves the API for the fake backend `fake`, with the route groups in `public` accessible over
 /// TCP without a token.
 pub fn serve_with(fake: Arc<FakeBackend>, public: Vec<&'static str>) -> TestServer {
-    start(fake, public, None)
+    start(fake, public, None, None)
 }
 
 /// Serves the API for the fake backend `fake`, with HTTPS on the TCP port.
 pub fn serve_tls(fake: Arc<FakeBackend>, certificates: &Certificates) -> TestServer {
-    start(fake, Vec::new(), Some(certificates.server_config()))
+    start(fake, Vec::new(), Some(certificates.server_config()), None)
+}
+
+/// Serves the API for the fake backend `fake`, as an agent that has a part in a cluster.
+pub fn serve_in_cluster(fake: Arc<FakeBackend>, cluster: ClusterOptions) -> TestServer {
+    start(fake, Vec::new(), None, Some(cluster))
 }
 
 fn start(
     fake: Arc<FakeBackend>,
     public: Vec<&'static str>,
     tls: Option<Arc<rustls::ServerConfig>>,
+    cluster: Option<ClusterOptions>,
 ) -> TestServer {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("bargee.sock");
@@ -546,7 +552,7 @@ fn start(
         private_dir: private,
         access: access.clone(),
         debug: false,
-        cluster: None,
+        cluster,
     };
     let server = api::serve(setup, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
     TestServer { fake, socket, address, access, server: Some(server), _directory: directory }

@@ -14,13 +14,13 @@ use crate::api::backend::{LogEntries, LogRequest};
 use crate::api::context::{POLL_INTERVAL, RequestContext};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::LogsQuery;
-use crate::api::select::find;
+use crate::api::select::find_visible;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, LogItem};
 use crate::domain::status::{State, WorkloadStatus};
 use crate::limits::{MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
 
-const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
+pub(super) const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const REMOVED_NOTE: &str =
     "lines may be missing here: the container was removed before they were read";
 
@@ -30,7 +30,7 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
     // Read the number of the latest state transition before the workload's status, so that the log
     // stream does not miss a container started in between.
     let since = context.backend().last_transition();
-    let workload = find(context.backend(), &query.name)?;
+    let workload = find_visible(context.backend(), &query.name, context.principal.role)?;
     if query.follow && (workload.container.id.is_some() || !has_finished(&workload)) {
         context.stream_response(TEXT_CONTENT_TYPE, |body| {
             let (printer, positions) = (Printer::new(body, query), Vec::new());

@@ -1,0 +1,30 @@
+//! Converts a coordinator's events to the lines of the event stream.
+
+use super::untrusted;
+use crate::api::wire::{Transition, TransitionReason};
+use crate::cluster::coordinator::{ClusterEvent, ClusterEventKind};
+
+/// Converts an event to one line of the event stream. The event of a node has no workload key.
+pub fn transition(event: ClusterEvent) -> Transition {
+    let ClusterEvent { seq, at_ms, node, kind } = event;
+    let base = Transition { seq, at: at_ms, node: node.to_string(), ..Transition::default() };
+    let heartbeat = |base, to: &str| Transition {
+        reason: TransitionReason::Heartbeat,
+        to: to.to_owned(),
+        message: format!("node {node} is {}", to.to_lowercase()),
+        ..base
+    };
+    match kind {
+        ClusterEventKind::NodeUp => heartbeat(base, "Up"),
+        ClusterEventKind::NodeDown => heartbeat(base, "Down"),
+        ClusterEventKind::Instance { workload, instance, generation, from, to } => Transition {
+            reason: TransitionReason::Report,
+            uid: untrusted::text(instance.as_str()),
+            key: workload.to_string(),
+            generation,
+            from: untrusted::text(&from.unwrap_or_default()),
+            to: untrusted::text(&to),
+            ..base
+        },
+    }
+}

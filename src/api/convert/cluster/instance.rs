@@ -1,0 +1,166 @@
+//! Combines a cluster workload's desired state with a node's report into one item of the list of
+//! workloads.
+
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::untrusted;
+use crate::api::backend::role::Role;
+use crate::api::convert::message::visible_text;
+use crate::api::wire::{self, DesiredState, Reason, RolloutPhase, RuntimeState, State};
+use crate::domain::cluster::assignment::Instance;
+use crate::domain::cluster::desired::{ParsedWorkload, Placement};
+use crate::domain::cluster::scheduler;
+use crate::domain::cluster::status::{InstanceReason, InstanceSummary};
+use crate::domain::cluster::view::{ClusterView, NodeView};
+use crate::domain::ids::Source;
+use crate::domain::message::Message;
+
+/// Converts an instance, or a workload that has none, to its JSON form.
+pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wire::Workload {
+    let node = summary.node.and_then(|name| view.nodes().get(name));
+    let details = summary.status.and_then(|status| untrusted::decode(&status.details));
+    let mut item: wire::Workload = details.unwrap_or_default();
+    redact(&mut item, role);
+    item.application = summary.workload.application.to_string();
+    item.name = summary.workload.name.to_string();
+    item.source = Source::Cluster.as_str().to_owned();
+    item.node = summary.node.map(ToString::to_string).unwrap_or_default();
+    (item.manifest, item.labels) = Default::default();
+    let mut cluster = wire::ClusterInstance {
+        id: summary.id.map(|id| untrusted::text(id.as_str())).unwrap_or_default(),
+        pending: item.cluster.take().is_some_and(|reported| reported.pending),
+        node_offline: node.is_some_and(|node| !node.is_connected()),
+        ..Default::default()
+    };
+    match summary.record {
+        Some(record) => {
+            set_desired_state(&mut item, summary, record, role);
+            cluster.placement = record.stored.placement.as_ref().map(describe).unwrap_or_default();
+            cluster.pending |= is_pending(summary, record, node);
+        }
+        // The node chooses the ID of an unassigned instance, so it could equal a workload's UID.
+        None => item.uid = format!("{}:{}", item.node, cluster.id),
+    }
+    if is_being_removed(summary, node) {
+        cluster.pending = item.desired_state != DesiredState::Deleted;
+        item.desired_state = DesiredState::Deleted;
+    } else if let Some(record) = summary.record.filter(|_| cluster.pending) {
+        // Otherwise the reported value stays, because a user may have stopped the workload locally.
+        let stored = &record.stored;
+        let controls = summary.node.map_or(stored.controls, |node| stored.controls_on(node));
+        item.desired_state =
+            if controls.stopped { DesiredState::Stopped } else { DesiredState::Running };
+    }
+    if let Some(InstanceReason::Rejected(rejection)) = &summary.reason {
+        cluster.rejection = untrusted::text(&rejection.message);
+    }
+    set_state(&mut item, summary);
+    wire::Workload { cluster: Some(cluster), ..item }
+}
+
+/// Removes the probe and container output that a client with `role` cannot see on a node either.
+fn redact(item: &mut wire::Workload, role: Role) {
+    let failed_update = item.failed_update.as_mut().map(|update| {
+        update.output.retain(|_| role == Role::Admin);
+        &mut update.message
+    });
+    let messages = [&mut item.state_info, &mut item.error_message, &mut item.last_error];
+    for text in messages.into_iter().chain(failed_update) {
+        *text = visible_text(&Message::from_stored(std::mem::take(text)), role);
+    }
+}
+
+fn set_desired_state(
+    item: &mut wire::Workload,
+    summary: &InstanceSummary,
+    record: &ParsedWorkload,
+    role: Role,
+) {
+    let ParsedWorkload { stored, manifest } = record;
+    item.uid = stored.uid.to_string();
+    item.generation = stored.generation;
+    item.created_at = stored.created_at_ms;
+    item.has_health_check = manifest.spec.check().is_some();
+    item.labels = manifest.labels.clone();
+    if role == Role::Admin {
+        item.manifest = RawValue::from_string(stored.manifest.clone()).ok();
+    }
+    if item.image.is_empty() {
+        item.image = manifest.spec.image.clone();
+    }
+    if item.dependencies.is_empty() {
+        let dependencies = manifest.spec.depends_on.iter().map(|(key, edge)| wire::Dependency {
+            name: key.to_string(),
+            condition: edge.condition.as_str().to_owned(),
+            ..Default::default()
+        });
+        item.dependencies = dependencies.collect();
+    }
+    item.rollout.generation = stored.generation;
+    if summary.status.is_none_or(|status| status.generation != stored.generation) {
+        item.rollout.phase = RolloutPhase::Progressing;
+        item.observed_generation =
+            item.observed_generation.min(stored.generation.saturating_sub(1));
+    }
+}
+
+/// Returns true unless the instance's node has reported the latest generation and requests. Also
+/// true while the leader has yet to act on a placement that excludes the node.
+fn is_pending(summary: &InstanceSummary, record: &ParsedWorkload, view: Option<&NodeView>) -> bool {
+    let Some((node, status)) = summary.node.zip(summary.status) else { return true };
+    summary.reason == Some(InstanceReason::NeedsConfirm)
+        || view.is_some_and(|view| scheduler::excludes(record, node, view))
+        || status.generation != record.stored.generation
+        || status.controls != record.stored.controls_on(node)
+}
+
+fn is_being_removed(summary: &InstanceSummary, node: Option<&NodeView>) -> bool {
+    let is_leaving_node = node.zip(summary.id).is_some_and(|(node, id)| {
+        matches!(node.instances.get(id), Some(Instance::Tombstone(_)))
+            || node.settings.as_ref().is_some_and(|node| node.remove_unassigned.contains(id))
+    });
+    is_leaving_node || summary.record.is_some_and(|record| record.stored.deletion.is_some())
+}
+
+fn set_state(item: &mut wire::Workload, summary: &InstanceSummary) {
+    let text = summary.state();
+    let (state, substate) =
+        text.trim_end_matches(')').split_once('(').unwrap_or((text.as_str(), ""));
+    (item.state, item.substate) = (parse_name(state), parse_name(substate));
+    if item.state == State::AgentDisconnected {
+        (item.runtime_state, item.health) = (RuntimeState::Unknown, None);
+    }
+    let Some(reason) = &summary.reason else { return };
+    item.state_info = untrusted::text(&reason.to_string());
+    item.reason = match reason {
+        InstanceReason::NotScheduled(_) => Reason::NotScheduled,
+        InstanceReason::WaitingForLeader => Reason::Queued,
+        InstanceReason::WaitingForNode | InstanceReason::NeedsConfirm => Reason::WaitingForNode,
+        InstanceReason::AgentDisconnected => Reason::AgentDisconnected,
+        InstanceReason::Unassigned => Reason::Unassigned,
+        InstanceReason::RemovalWaiting(_)
+        | InstanceReason::StopWaiting(_)
+        | InstanceReason::UpdateWaiting(_) => Reason::WaitingForDependents,
+        InstanceReason::Removing => Reason::Terminating,
+        InstanceReason::Rejected(_) => Reason::RejectedByNode,
+    };
+}
+
+/// Returns the value of an API enum that has this name, or else its fallback.
+fn parse_name<T: DeserializeOwned + Default>(name: &str) -> T {
+    serde_json::from_value(name.into()).unwrap_or_default()
+}
+
+fn describe(placement: &Placement) -> String {
+    match placement {
+        Placement::Node(node) => format!("node {node}"),
+        Placement::Selector { labels, pool: None } if labels.is_empty() => "every node".to_owned(),
+        Placement::Selector { labels, pool } => {
+            let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
+            let terms: Vec<_> =
+                pool.iter().map(|pool| format!("pool={pool}")).chain(labels).collect();
+            format!("selector {}", terms.join(","))
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Converts a cluster's nodes, pools and conditions to their JSON form.
+
+use std::collections::BTreeMap;
+
+use super::untrusted;
+use crate::api::wire::{self, ClusterCondition, ClusterResources};
+use crate::domain::cluster::status;
+use crate::domain::cluster::view::{ClusterView, NodeState, NodeView};
+use crate::domain::ids::NodeName;
+
+/// Converts a node to its JSON form, which does not include the node's proxy token.
+pub fn node(name: &NodeName, node: &NodeView) -> wire::ClusterNode {
+    let settings = node.settings.clone().unwrap_or_default();
+    let report = node.report.clone().unwrap_or_default();
+    wire::ClusterNode {
+        name: name.to_string(),
+        state: match node.state() {
+            NodeState::Up => wire::NodeState::Up,
+            NodeState::Down => wire::NodeState::Down,
+            NodeState::NeverConnected => wire::NodeState::NeverConnected,
+        },
+        bypass: settings.bypass,
+        test: settings.test,
+        pool: settings.pool.map(|pool| pool.to_string()).unwrap_or_default(),
+        labels: settings.labels,
+        version: untrusted::text(&report.version),
+        architecture: untrusted::text(&report.architecture),
+        engine: report.engine.map(|engine| engine.as_str().to_owned()).unwrap_or_default(),
+        address: report.api.map(|api| untrusted::text(&api.address)).unwrap_or_default(),
+        resources: resources(node),
+        instances: node.instances.len(),
+        conditions: node_conditions(name, node),
+    }
+}
+
+/// Returns the capacity that a node reports, and the allocation that the leader stored for it.
+pub fn resources(node: &NodeView) -> ClusterResources {
+    let (report, allocation) = (node.report.as_ref(), node.allocation.as_ref());
+    let other = report.map(|report| &report.other_sources);
+    let [(allocated_cpus, allocated_memory), (other_cpus, other_memory)] =
+        [allocation, other].map(|taken| {
+            taken.map_or((0.0, 0), |one| (one.bound_cpus_milli as f64 / 1_000.0, one.memory_bytes))
+        });
+    ClusterResources {
+        cpus: report.map_or(0, |report| report.cpus.into()),
+        memory: report.map_or(0, |report| report.memory_bytes),
+        allocated_cpus,
+        allocated_memory,
+        other_cpus,
+        other_memory,
+    }
+}
+
+/// Returns the pools that have at least one node, sorted by name.
+pub fn pools(view: &ClusterView) -> Vec<wire::Pool> {
+    let mut pools = BTreeMap::new();
+    for node in view.nodes().values() {
+        let Some(name) = node.settings.as_ref().and_then(|node| node.pool.as_ref()) else {
+            continue;
+        };
+        let new_pool = || wire::Pool { name: name.to_string(), ..Default::default() };
+        let pool = pools.entry(name).or_insert_with(new_pool);
+        pool.nodes += 1;
+        pool.nodes_up += usize::from(node.is_up());
+        pool.resources = sum(pool.resources, resources(node));
+    }
+    pools.into_values().collect()
+}
+
+fn sum(a: ClusterResources, b: ClusterResources) -> ClusterResources {
+    ClusterResources {
+        cpus: a.cpus.saturating_add(b.cpus),
+        memory: a.memory.saturating_add(b.memory),
+        allocated_cpus: a.allocated_cpus + b.allocated_cpus,
+        allocated_memory: a.allocated_memory.saturating_add(b.allocated_memory),
+        other_cpus: a.other_cpus + b.other_cpus,
+        other_memory: a.other_memory.saturating_add(b.other_memory),
+    }
+}
+
+/// Returns the conditions of the whole cluster, followed by those of its nodes.
+pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
+    let own = status::conditions(view).into_iter().map(|condition| ClusterCondition {
+        kind: condition.kind().to_owned(),
+        message: condition.to_string(),
+        node: String::new(),
+    });
+    own.chain(view.nodes().iter().flat_map(|(name, node)| node_conditions(name, node))).collect()
+}
+
+fn node_conditions(name: &NodeName, node: &NodeView) -> Vec<ClusterCondition> {
+    let reported = node.report.iter().flat_map(|report| &report.conditions);
+    let conditions = reported.map(|condition| ClusterCondition {
+        kind: untrusted::text(&condition.kind),
+        message: untrusted::text(&condition.message),
+        node: name.to_string(),
+    });
+    conditions.collect()
+}

@@ -1,0 +1,30 @@
+//! Makes the text that a node has sent safe to show in a terminal.
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// Returns `text` on one line and without control characters, which could start an escape sequence.
+pub fn text(text: &str) -> String {
+    let replace = |c: char| match c {
+        '\n' | '\r' | '\t' => ' ',
+        c if c.is_control() => '?',
+        c => c,
+    };
+    text.chars().map(replace).collect()
+}
+
+/// Decodes `value` after passing each of its strings through [`text`]. Returns `None` if the value
+/// has another shape than `T`.
+pub fn decode<T: DeserializeOwned>(value: &Value) -> Option<T> {
+    serde_json::from_value(clean(value)).ok()
+}
+
+// The JSON parser has already limited the depth of the recursion.
+fn clean(value: &Value) -> Value {
+    match value {
+        Value::String(string) => Value::String(text(string)),
+        Value::Array(items) => items.iter().map(clean).collect(),
+        Value::Object(all) => all.iter().map(|(key, value)| (text(key), clean(value))).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
+    }
+}

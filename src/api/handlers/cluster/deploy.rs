@@ -1,0 +1,106 @@
+//! Handlers that apply manifests to a cluster, and list its registries.
+
+use super::select::find_workload;
+use super::workloads::revision;
+use crate::api::backend::{ApplyOptions, Changes, ManifestFile};
+use crate::api::convert::deploy::changes_to_wire;
+use crate::api::error::{ApiError, ApiResult, Code};
+use crate::api::handlers::deploy::{parse_patch, patched_file};
+use crate::api::http::response::Reply;
+use crate::api::wire;
+use crate::cluster::coordinator::Coordinator;
+use crate::domain::cluster::admission::{
+    ClusterApply, ClusterRequest, ClusterResponse, RunRequest,
+};
+use crate::domain::cluster::desired::{ClusterDocuments, OneOff, Placement};
+use crate::domain::ids::{Source, Uid};
+use crate::domain::record::OneOffRun;
+use crate::domain::spec::WorkloadManifest;
+use crate::manifest;
+use crate::os::random;
+
+/// Applies the manifests in `files` atomically. `placement` is for those that have none.
+pub fn apply(
+    coordinator: &Coordinator,
+    files: Vec<ManifestFile>,
+    options: ApplyOptions,
+    placement: Option<Placement>,
+) -> ApiResult<Reply> {
+    let ApplyOptions { dry_run, prune, start, .. } = options;
+    let documents = parse(files, placement.as_ref())?;
+    commit(coordinator, ClusterRequest::Apply(ClusterApply { documents, dry_run, prune, start }))
+}
+
+/// Changes the resource limits of all instances of a workload. See the local `set_resources`.
+pub fn set_resources(coordinator: &Coordinator, name: &str, body: &[u8]) -> ApiResult<Reply> {
+    let patch = parse_patch(body)?;
+    let current = coordinator.read(|view| find_workload(view, name).cloned())??;
+    let file = patched_file(&current.manifest, patch)?;
+    let manifest = Box::new(only_workload(parse(vec![file], None)?)?.0);
+    let generation = current.stored.generation;
+    commit(coordinator, ClusterRequest::SetResources { generation, manifest })
+}
+
+/// Creates a job for `bargee run`. Without a placement it runs on any node that fits.
+pub fn run(
+    coordinator: &Coordinator,
+    files: Vec<ManifestFile>,
+    one_off: OneOffRun,
+    id: Option<u128>,
+    placement: Option<Placement>,
+) -> ApiResult<Reply> {
+    let (manifest, placement) = only_workload(parse(files, placement.as_ref())?)?;
+    let any_node = Placement::Selector { labels: Default::default(), pool: None };
+    let mut bytes = id.unwrap_or_default().to_be_bytes();
+    if id.is_none() {
+        random::fill(&mut bytes).map_err(|error| {
+            ApiError::unavailable(format!("failed to generate a workload UID: {error}"))
+        })?;
+    }
+    let request = RunRequest {
+        manifest,
+        placement: placement.unwrap_or(any_node),
+        uid: Uid::from_random(bytes),
+        one_off: OneOff { timeout: one_off.timeout, auto_remove: one_off.auto_remove },
+    };
+    commit(coordinator, ClusterRequest::Run(Box::new(request)))
+}
+
+pub fn list_registries(coordinator: &Coordinator) -> ApiResult<Reply> {
+    let registries = coordinator.read(|view| view.registries().clone())?;
+    Ok(Reply::list(registries.into_values().map(|registry| wire::Registry {
+        name: registry.name.to_string(),
+        host: registry.host,
+        source: Source::Cluster.as_str().to_owned(),
+        last_pull: String::new(),
+        since: 0,
+    })))
+}
+
+fn parse(files: Vec<ManifestFile>, placement: Option<&Placement>) -> ApiResult<ClusterDocuments> {
+    let files: Vec<_> = files.into_iter().map(|file| (file.name, file.text)).collect();
+    let documents = manifest::parse_for_cluster(&files, placement);
+    documents.map_err(|problems| ApiError::invalid_manifests(&problems))
+}
+
+fn only_workload(documents: ClusterDocuments) -> ApiResult<(WorkloadManifest, Option<Placement>)> {
+    let ClusterDocuments { workloads, registries, nodes } = documents;
+    match <[_; 1]>::try_from(workloads) {
+        Ok([workload]) if registries.is_empty() && nodes.is_empty() => Ok(workload),
+        _ => {
+            let text = "a one-off run takes exactly one workload and no other documents";
+            Err(ApiError::new(Code::InvalidManifest, text))
+        }
+    }
+}
+
+fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply> {
+    let ClusterResponse { workloads, registries, nodes, .. } = coordinator.execute(request)?;
+    let revision = coordinator.read(revision).unwrap_or_default();
+    let nodes = nodes.iter().map(|node| wire::AppliedRegistry {
+        name: node.name.to_string(),
+        change: node.change.into(),
+    });
+    let applied = changes_to_wire(&Changes { workloads, registries, revision });
+    Ok(Reply::ok(&wire::Applied { nodes: nodes.collect(), ..applied }))
+}

@@ -1,0 +1,122 @@
+//! The handlers of the routes that only a coordinator serves. Reads come from the coordinator's
+//! copy of the cluster store, and changes are committed to that store before the response.
+
+mod deploy;
+mod node_client;
+mod nodes;
+mod output;
+mod proxy;
+mod resources;
+mod select;
+mod workloads;
+
+use super::{events, registries};
+use crate::api::backend::role::Role;
+use crate::api::cluster::ClusterOptions;
+use crate::api::context::{POLL_INTERVAL, RequestContext};
+use crate::api::convert::cluster::{event, node};
+use crate::api::error::{ApiError, ApiResult};
+use crate::api::http::body::{BodyReader, TimedReader};
+use crate::api::http::decode;
+use crate::api::http::response::Reply;
+use crate::api::route::coordinator::{ClusterRoute, ClusterStream};
+use crate::api::wire;
+use crate::cluster::coordinator::Coordinator;
+use crate::domain::cluster::admission::{ClusterRequest, NodeEdit};
+use crate::manifest;
+
+/// Handles a request to a coordinator that has a single, buffered response.
+pub fn unary(
+    cluster: Option<&ClusterOptions>,
+    route: ClusterRoute,
+    role: Role,
+    body: Vec<u8>,
+    is_json: bool,
+) -> ApiResult<Reply> {
+    use ClusterRoute::*;
+    let (options, coordinator) = require_coordinator(cluster)?;
+    let files = |body| decode::parse_manifest_files(body, is_json);
+    let submit = |request: ClusterRequest| -> ApiResult<Reply> {
+        Ok(Reply::ok(&wire::MessageResponse { message: coordinator.execute(request)?.message }))
+    };
+    let set_bypass = |name, bypass| {
+        let edit = NodeEdit { bypass: Some(bypass), ..NodeEdit::default() };
+        submit(ClusterRequest::EditNode(name, edit))
+    };
+    match route {
+        Info => nodes::cluster_info(options, coordinator),
+        ListInstances { filter, name, node } => {
+            workloads::list(coordinator, &filter, name, node, role)
+        }
+        ShowInstance(target) => workloads::show(coordinator, &target, role),
+        ChangeWorkload { target, action, cascade } => {
+            workloads::change(coordinator, target, action, cascade)
+        }
+        SetResources(name) => deploy::set_resources(coordinator, &name, &body),
+        Apply(apply, placement) => deploy::apply(coordinator, files(body)?, apply, placement),
+        Run { one_off, id, placement } => {
+            deploy::run(coordinator, files(body)?, one_off, id, placement)
+        }
+        ListRegistries => deploy::list_registries(coordinator),
+        RemoveRegistry(name) => {
+            submit(ClusterRequest::RemoveRegistry(registries::registry_name(&name)?))
+        }
+        ListNodes => nodes::list(coordinator),
+        ShowNode(name) => nodes::show(coordinator, &name),
+        SetNode(name) => submit(ClusterRequest::EditNode(name, nodes::parse_patch(&body)?)),
+        Cordon(name) => set_bypass(name, true),
+        Uncordon(name) => set_bypass(name, false),
+        RemoveNode { node, force } => submit(ClusterRequest::RemoveNode { node, force }),
+        CreateCredentials(name) => nodes::create_credentials(coordinator, &name),
+        ListPools => Ok(Reply::list(coordinator.read(node::pools)?)),
+        Export => {
+            Ok(Reply::ok(&wire::ClusterExport { text: manifest::export(&coordinator.export()?) }))
+        }
+        Confirm => submit(ClusterRequest::Confirm),
+    }
+}
+
+/// Handles a streaming request to a coordinator. On error, nothing has been sent to the client.
+pub fn streaming(
+    context: &RequestContext,
+    route: ClusterStream,
+    body: BodyReader<TimedReader>,
+) -> ApiResult<()> {
+    use ClusterStream::*;
+    let (options, coordinator) = require_coordinator(context.state.cluster.as_ref())?;
+    let client = node_client::NodeClient { context, coordinator, tls: &options.proxy_tls };
+    let reply = match route {
+        Events(query, node) => {
+            let last = coordinator.last_event();
+            return events::stream(context, query, last, node.as_ref(), &|since, wait| {
+                // The API's shutdown does not interrupt this wait.
+                let events = coordinator.events(since, wait.min(POLL_INTERVAL));
+                events.into_iter().map(event::transition).collect()
+            });
+        }
+        Logs(query, node) => return proxy::logs(client, query, node),
+        Output { target, one_off_only } => return output::send(client, target, one_off_only),
+        Exec(target) => return proxy::exec(client, &target, body),
+        ListSessions(target) => proxy::list_sessions(client, &target)?,
+        EndSession(target, id) => proxy::end_session(client, &target, id)?,
+        CheckNode { node, fix } => resources::check_node(client, node, fix)?,
+        CheckPool { pool, fix } => resources::check_pool(client, pool, fix)?,
+    };
+    context.send_reply(reply);
+    Ok(())
+}
+
+fn require_coordinator(
+    cluster: Option<&ClusterOptions>,
+) -> ApiResult<(&ClusterOptions, &Coordinator)> {
+    let problem = match cluster {
+        Some(options @ ClusterOptions { coordinator: Some(coordinator), .. }) => {
+            return Ok((options, coordinator));
+        }
+        Some(_) => "cluster.roles does not include coordinator",
+        None => "cluster.store is not set",
+    };
+    Err(ApiError::conflict(format!(
+        "this agent is not a cluster coordinator: {problem}; use --host to reach a coordinator"
+    )))
+}

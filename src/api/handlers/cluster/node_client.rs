@@ -1,0 +1,232 @@
+//! Sends a request to the API that a node advertises, on behalf of a coordinator's client.
+//!
+//! Neither the address nor the response is trusted. Nothing of the client's request head reaches
+//! the node, and nothing of the node's response head reaches the client.
+
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
+use std::sync::Arc;
+use std::time::Duration;
+
+use httparse::EMPTY_HEADER;
+use serde::de::DeserializeOwned;
+
+use crate::api::context::{BodyWriter, RequestContext};
+use crate::api::convert::cluster::untrusted;
+use crate::api::error::{ApiError, ApiResult, Code};
+use crate::api::http::body::BodyReader;
+use crate::api::http::connection::Connection;
+use crate::api::http::head::BodyLength;
+use crate::api::wire;
+use crate::cluster::coordinator::Coordinator;
+use crate::domain::cluster::report::NodeApi;
+use crate::domain::cluster::view::ClusterView;
+use crate::domain::ids::NodeName;
+use crate::limits;
+use crate::os::clock;
+use crate::os::http::remote::{Remote, RemoteUrl};
+use crate::os::http::unix::Endpoint;
+use crate::os::tls::ClientOptions;
+
+/// Reaches the nodes of a cluster for one request to a coordinator.
+#[derive(Clone, Copy)]
+pub struct NodeClient<'a> {
+    pub context: &'a RequestContext<'a>,
+    pub coordinator: &'a Coordinator,
+    pub tls: &'a ClientOptions,
+}
+
+/// A request to a node.
+#[derive(Clone, Copy, Default)]
+pub struct NodeRequest<'a> {
+    pub method: &'a str,
+    /// The percent-encoded path and query.
+    pub target: &'a str,
+    pub json: &'a [u8],
+    /// Whether to upgrade the connection to a bidirectional stream.
+    pub upgrade: bool,
+}
+
+impl<'a> NodeRequest<'a> {
+    pub fn get(target: &'a str) -> Self {
+        Self { method: "GET", target, ..Self::default() }
+    }
+}
+
+/// A node's response, whose body has yet to be read. Dropping it closes the connection.
+pub struct NodeResponse<'a> {
+    pub connection: Arc<Connection>,
+    body: BodyReader<BufReader<NodeReader<'a>>>,
+}
+
+/// Reads from a node until the client's request is canceled or the node goes down.
+struct NodeReader<'a> {
+    client: NodeClient<'a>,
+    node: NodeName,
+    connection: Arc<Connection>,
+    /// When reading times out, in milliseconds on the boot clock.
+    deadline_ms: u64,
+}
+
+impl<'a> NodeClient<'a> {
+    /// Sends `request` to `node`, and returns the successful response as a stream without a time
+    /// limit.
+    pub fn open(self, node: &NodeName, request: NodeRequest) -> ApiResult<NodeResponse<'a>> {
+        self.send(node, request, limits::PROXY_TIMEOUT_MS, true)
+    }
+
+    /// Sends `request` to `node` and decodes the JSON response.
+    pub fn call<T: DeserializeOwned>(self, node: &NodeName, request: NodeRequest) -> ApiResult<T> {
+        let mut response = self.send(node, request, limits::NODE_CALL_TIMEOUT_MS, false)?;
+        response.read_json().map_err(|error| failed(node, &error))
+    }
+
+    fn send(
+        self,
+        node: &NodeName,
+        request: NodeRequest,
+        timeout_ms: u64,
+        is_stream: bool,
+    ) -> ApiResult<NodeResponse<'a>> {
+        let connection = self.connect_and_write(node, request)?;
+        let mut reader = BufReader::new(NodeReader {
+            client: self,
+            node: node.clone(),
+            connection: Arc::clone(&connection),
+            deadline_ms: clock::boot_ms() + timeout_ms,
+        });
+        let (status, length) = read_head(&mut reader).map_err(|error| failed(node, &error))?;
+        let is_success = status == if request.upgrade { 101 } else { 200 };
+        if is_success && is_stream {
+            reader.get_mut().deadline_ms = u64::MAX;
+        }
+        let mut response = NodeResponse { connection, body: BodyReader::new(reader, length) };
+        if is_success {
+            return Ok(response);
+        }
+        let body = response.read_json::<wire::ErrorBody>();
+        let message =
+            body.map_or_else(|_| format!("HTTP status {status}"), |one| one.error.message);
+        // A rejection of the proxy token must not look like a rejection of the client's token.
+        let codes = [Code::InvalidArgument, Code::NotFound, Code::Conflict, Code::DeadlineExceeded];
+        let code = codes.into_iter().find(|code| code.status() == status);
+        Err(ApiError::new(code.unwrap_or(Code::Unavailable), format!("node {node}: {message}")))
+    }
+
+    fn connect_and_write(
+        self,
+        node: &NodeName,
+        request: NodeRequest,
+    ) -> ApiResult<Arc<Connection>> {
+        let NodeApi { address, token } = self.coordinator.read(|view| node_api(view, node))??;
+        let url = RemoteUrl::parse(&address).map_err(|rule| {
+            ApiError::conflict(format!("node {node} advertises an invalid API address: {rule}"))
+        })?;
+        let remote = Remote::new(url, Some(&token), self.tls).map_err(|e| failed(node, &e))?;
+        let timeout = Duration::from_millis(limits::NODE_CALL_TIMEOUT_MS);
+        let stream = remote.open(timeout).map_err(|error| failed(node, &error))?;
+        let NodeRequest { method, target, json, upgrade } = request;
+        let head = format!(
+            "{method} {target} HTTP/1.1\r\n{}Connection: {}\r\nContent-Length: {}\r\n\r\n",
+            remote.headers(),
+            if upgrade { "Upgrade\r\nUpgrade: tcp" } else { "close" },
+            json.len()
+        );
+        let connection = Connection::new(stream.into());
+        let bytes = [head.as_bytes(), json].concat();
+        let sent = connection.send_with_timeout(&bytes, limits::NODE_CALL_TIMEOUT_MS);
+        sent.map(|()| Arc::new(connection)).map_err(|error| failed(node, &error))
+    }
+}
+
+/// Returns the address and token of a node's API. Fails if the node is down or advertises none.
+fn node_api(view: &ClusterView, name: &NodeName) -> ApiResult<NodeApi> {
+    let Some(node) = view.nodes().get(name).filter(|node| node.is_connected()) else {
+        return Err(ApiError::unavailable(format!("node {name} is down")));
+    };
+    node.report.as_ref().and_then(|report| report.api.clone()).ok_or_else(|| {
+        ApiError::conflict(format!(
+            "node {name} has no API address; set api.listen and cluster.advertise on it, or run \
+             the command on the node"
+        ))
+    })
+}
+
+fn failed(node: &NodeName, cause: &dyn std::fmt::Display) -> ApiError {
+    ApiError::unavailable(untrusted::text(&format!("failed to reach node {node}: {cause}")))
+}
+
+/// Reads a response head, and returns the status and the length of the body.
+fn read_head(reader: &mut impl BufRead) -> io::Result<(u16, BodyLength)> {
+    let invalid = || io::Error::other("the response is not valid HTTP");
+    let (mut bytes, mut limited) = (Vec::new(), reader.take(limits::HEAD_BYTES as u64));
+    while !bytes.ends_with(b"\r\n\r\n") {
+        if limited.read_until(b'\n', &mut bytes)? == 0 {
+            return Err(invalid());
+        }
+    }
+    let mut headers = [EMPTY_HEADER; limits::MAX_HEADERS];
+    let mut head = httparse::Response::new(&mut headers);
+    head.parse(&bytes).map_err(|_| invalid())?;
+    let header = |name: &str| {
+        let header = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+        std::str::from_utf8(header.value).ok()
+    };
+    let length = match (header("Transfer-Encoding"), header("Content-Length")) {
+        (Some(_), _) => BodyLength::Chunked,
+        (None, Some(digits)) => BodyLength::Fixed(digits.parse().map_err(|_| invalid())?),
+        // An upgraded connection carries data until it closes.
+        (None, None) => BodyLength::Fixed(u64::MAX),
+    };
+    Ok((head.code.ok_or_else(invalid)?, length))
+}
+
+impl NodeResponse<'_> {
+    /// Copies the node's response body to the client. Fails if the body is cut short.
+    pub fn copy_to(&mut self, client: &BodyWriter) -> io::Result<()> {
+        let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+        loop {
+            match self.body.read(&mut buffer)? {
+                0 => return Ok(()),
+                count => client.write_chunk(&buffer[..count])?,
+            }
+        }
+    }
+
+    fn read_json<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        let value = serde_json::from_reader((&mut self.body).take(limits::BODY_BYTES as u64))?;
+        untrusted::decode(&value).ok_or_else(|| io::Error::other("the response is malformed"))
+    }
+}
+
+impl Drop for NodeResponse<'_> {
+    fn drop(&mut self) {
+        // The thread that forwards the input of an exec command may still share the connection.
+        self.connection.cancel.cancel();
+        self.connection.shutdown_write();
+    }
+}
+
+impl Read for NodeReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let NodeClient { context, coordinator, .. } = self.client;
+        loop {
+            // A coordinator that has lost the cluster store does not know whether the node is down.
+            let is_down = coordinator
+                .read(|view| view.nodes().get(&self.node).is_none_or(|node| !node.is_connected()));
+            let now_ms = clock::boot_ms();
+            if context.is_canceled() {
+                return Err(ErrorKind::ConnectionAborted.into());
+            } else if is_down == Ok(true) {
+                return Err(io::Error::other("the node went down"));
+            } else if now_ms >= self.deadline_ms {
+                return Err(ErrorKind::TimedOut.into());
+            }
+            match self.connection.receive(buffer, now_ms + limits::CLIENT_POLL_INTERVAL_MS) {
+                // A timeout of TCP itself has an error number, and is final.
+                Err(error)
+                    if error.kind() == ErrorKind::TimedOut && error.raw_os_error().is_none() => {}
+                result => return result,
+            }
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Collects a coordinator's metrics from its copy of the cluster store. The series of a node are
+//! derived on each collection, so they disappear when the node is removed.
+
+use super::family::{Family, NodeSample, Values};
+use crate::api::convert::cluster::node::resources;
+use crate::api::wire::ClusterResources;
+use crate::cluster::coordinator::Coordinator;
+use crate::domain::ids::{DnsLabel, NodeName};
+
+/// The values of one node that the metrics are derived from.
+struct NodeValues {
+    name: NodeName,
+    pool: Option<DnsLabel>,
+    is_schedulable: bool,
+    resources: ClusterResources,
+}
+
+/// Collects the metrics of a coordinator. Those about nodes have no series while it is not serving,
+/// because its copy of the store may then be out of date.
+pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
+    let (status, nodes) = (coordinator.status(), node_values(coordinator));
+    let counters = status.counters;
+    let integer =
+        |name, help, value: u64| Family { name, help, values: Values::Node(Some(value as f64)) };
+    let per_node = |name, help, value_of: fn(&NodeValues) -> f64| {
+        let samples = nodes.iter().map(|node| NodeSample {
+            node: node.name.clone(),
+            pool: node.pool.clone(),
+            value: value_of(node),
+        });
+        Family { name, help, values: Values::ClusterNodes(samples.collect()) }
+    };
+    let (entries, in_flight) = (status.journal_entries as u64, status.objects_in_flight as u64);
+    vec![
+        integer("cluster_up", "1 if the coordinator serves.", status.not_serving.is_none().into()),
+        integer("cluster_leader", "1 if the coordinator is the leader.", status.is_leader.into()),
+        integer("cluster_deploys_total", "Workload generations applied.", counters.deploys),
+        integer("cluster_deploys_in_flight", "Objects that large applies are writing.", in_flight),
+        integer("cluster_lost_leases_total", "Leases that expired.", counters.lost_leases),
+        integer("cluster_takeovers_total", "Journals taken over.", counters.takeovers),
+        integer("cluster_journal_entries", "Entries in all coordinators' journals.", entries),
+        per_node("cluster_node_up", "1 if the node is up and not bypassed.", |node| {
+            u8::from(node.is_schedulable).into()
+        }),
+        per_node("cluster_node_memory_capacity_bytes", "Reservable memory.", |node| {
+            node.resources.memory as f64
+        }),
+        per_node(
+            "cluster_node_memory_allocated_bytes",
+            "Memory that the cluster reserves.",
+            |node| node.resources.allocated_memory as f64,
+        ),
+        per_node("cluster_node_cpu_capacity_cores", "Number of CPUs.", |node| {
+            node.resources.cpus as f64
+        }),
+        per_node("cluster_node_cpu_allocated_cores", "CPUs that the cluster binds.", |node| {
+            node.resources.allocated_cpus
+        }),
+    ]
+}
+
+fn node_values(coordinator: &Coordinator) -> Vec<NodeValues> {
+    let nodes = coordinator.read(|view| {
+        let values = view.nodes().iter().map(|(name, node)| NodeValues {
+            name: name.clone(),
+            pool: node.settings.as_ref().and_then(|settings| settings.pool.clone()),
+            is_schedulable: node.is_up() && !node.is_bypassed(),
+            resources: resources(node),
+        });
+        values.collect::<Vec<_>>()
+    });
+    nodes.unwrap_or_default()
+}

@@ -1,0 +1,140 @@
+//! Maps the URLs under `/v1/cluster` to routes. The workload routes mirror the local ones.
+
+use std::collections::BTreeMap;
+
+use super::Route::{Streaming, Unary};
+use super::coordinator::{ClusterRoute::*, ClusterStream::*, Target};
+use super::{Route, StreamingRoute, UnaryRoute, not_found, number, query as parameters};
+use crate::api::error::{ApiError, ApiResult};
+use crate::api::http::query::Query;
+use crate::domain::cluster::admission::ClusterAction;
+use crate::domain::cluster::desired::{Deletion, Placement, check_label};
+use crate::domain::ids::{DnsLabel, NodeName};
+use crate::domain::protocol::Request;
+
+/// The states that only the instances of cluster workloads have.
+const CLUSTER_STATE_NAMES: [&str; 3] = ["AgentDisconnected", "NotScheduled", "Unassigned"];
+
+/// Returns the allowed methods and the route for the path `segments` that follow `/v1/cluster`.
+pub(super) fn route(
+    method: &str,
+    url: &str,
+    segments: &[&str],
+    query: &mut Query,
+) -> ApiResult<(&'static str, Route)> {
+    let unary = |route| Unary(UnaryRoute::Coordinator(route));
+    let stream = |route| Streaming(StreamingRoute::CoordinatorStream(route));
+    let check_node = |node, fix| node_name(node).map(|node| stream(CheckNode { node, fix }));
+    let check_pool = |pool, fix| pool_name(pool).map(|pool| stream(CheckPool { pool, fix }));
+    Ok(match *segments {
+        [] => ("GET", unary(Info)),
+        ["ms"] => {
+            let states = [&parameters::STATE_NAMES[..], &CLUSTER_STATE_NAMES].concat();
+            let (filter, name) = (parameters::filter(query, &states)?, query.text("name"));
+            ("GET", unary(ListInstances { filter, name, node: node(query)? }))
+        }
+        ["ms", ""] => return Err(not_found(url)),
+        ["ms", name] if method == "DELETE" => {
+            let (cascade, force) = (query.flag("cascade")?, query.flag("force")?);
+            let action = ClusterAction::Remove(Deletion { force, volumes: query.flag("volumes")? });
+            ("DELETE", unary(ChangeWorkload { target: target(name, query)?, action, cascade }))
+        }
+        ["ms", name] => ("GET, DELETE", unary(ShowInstance(target(name, query)?))),
+        ["ms", name, "logs"] => ("GET", stream(Logs(parameters::logs(name, query)?, node(query)?))),
+        ["ms", name, "output"] => {
+            let one_off_only = query.flag("run")?;
+            ("GET", stream(Output { target: target(name, query)?, one_off_only }))
+        }
+        ["ms", name, "exec", "sessions"] => match method {
+            "POST" => ("POST", stream(Exec(target(name, query)?))),
+            _ => ("GET, POST", stream(ListSessions(target(name, query)?))),
+        },
+        ["ms", name, "exec", "sessions", id] => {
+            ("DELETE", stream(EndSession(target(name, query)?, number("session", id)?)))
+        }
+        ["ms", name, "set"] => ("POST", unary(SetResources(name.into()))),
+        ["ms", name, action] => {
+            let action = parse_action(action)?;
+            let cascade = action == ClusterAction::Stop && query.flag("cascade")?;
+            ("POST", unary(ChangeWorkload { target: target(name, query)?, action, cascade }))
+        }
+        ["deploy", "microservices:apply"] => {
+            ("POST", unary(Apply(parameters::apply(query)?, placement(query)?)))
+        }
+        ["deploy", "microservices:run"] => {
+            let (one_off, id) = parameters::run(query)?;
+            ("POST", unary(Run { one_off, id, placement: placement(query)? }))
+        }
+        ["events"] => ("GET", stream(Events(parameters::events(query)?, node(query)?))),
+        ["registries"] => ("GET", unary(ListRegistries)),
+        ["registries", name] => ("DELETE", unary(RemoveRegistry(name.into()))),
+        ["nodes"] => ("GET", unary(ListNodes)),
+        ["nodes", node] if method == "DELETE" => {
+            ("DELETE", unary(RemoveNode { node: node_name(node)?, force: query.flag("force")? }))
+        }
+        ["nodes", node] => ("GET, DELETE", unary(ShowNode(node_name(node)?))),
+        ["nodes", node, "set"] => ("POST", unary(SetNode(node_name(node)?))),
+        ["nodes", node, "cordon"] => ("POST", unary(Cordon(node_name(node)?))),
+        ["nodes", node, "uncordon"] => ("POST", unary(Uncordon(node_name(node)?))),
+        ["nodes", node, "credentials"] => ("POST", unary(CreateCredentials(node_name(node)?))),
+        ["nodes", node, "resources"] => ("GET", check_node(node, false)?),
+        ["nodes", node, "resources:fix"] => ("POST", check_node(node, true)?),
+        ["pools"] => ("GET", unary(ListPools)),
+        ["pools", pool, "resources"] => ("GET", check_pool(pool, false)?),
+        ["pools", pool, "resources:fix"] => ("POST", check_pool(pool, true)?),
+        ["export"] => ("GET", unary(Export)),
+        ["confirm"] => ("POST", unary(Confirm)),
+        ["leave"] => ("POST", Unary(UnaryRoute::Submit(Request::LeaveCluster))),
+        _ => return Err(not_found(url)),
+    })
+}
+
+fn parse_action(action: &str) -> ApiResult<ClusterAction> {
+    match action {
+        "start" => Ok(ClusterAction::Start),
+        "stop" => Ok(ClusterAction::Stop),
+        "restart" => Ok(ClusterAction::Restart),
+        "rebuild" => Ok(ClusterAction::Rebuild),
+        _ => Err(ApiError::not_found(format!("unknown cluster workload action '{action}'"))),
+    }
+}
+
+fn node_name(text: &str) -> ApiResult<NodeName> {
+    NodeName::parse(text).map_err(|rule| ApiError::invalid(format!("node '{text}': {rule}")))
+}
+
+/// Parses the name of a pool in a request.
+pub fn pool_name(text: &str) -> ApiResult<DnsLabel> {
+    DnsLabel::parse(text).map_err(|rule| ApiError::invalid(format!("pool '{text}': {rule}")))
+}
+
+fn node(query: &mut Query) -> ApiResult<Option<NodeName>> {
+    query.text("node").as_deref().map(node_name).transpose()
+}
+
+fn target(name: &str, query: &mut Query) -> ApiResult<Target> {
+    Ok(Target { name: name.into(), node: node(query)? })
+}
+
+/// Returns the placement that `node=NAME` or `selector=KEY=VALUE,...` gives. As in a manifest, the
+/// key `pool` selects a pool.
+fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
+    let (node, selector) = (node(query)?, query.text("selector"));
+    let Some(selector) = selector else { return Ok(node.map(Placement::Node)) };
+    if node.is_some() {
+        return Err(ApiError::invalid("node and selector are mutually exclusive"));
+    }
+    let mut labels = BTreeMap::new();
+    for term in selector.split(',') {
+        let invalid = |rule: &str| ApiError::invalid(format!("selector '{term}': {rule}"));
+        let (key, value) = term.split_once('=').ok_or_else(|| invalid("must be KEY=VALUE"))?;
+        if key != "pool" {
+            check_label(key, value).map_err(invalid)?;
+        }
+        if labels.insert(key.to_owned(), value.to_owned()).is_some() {
+            return Err(invalid("the key is repeated"));
+        }
+    }
+    let pool = labels.remove("pool").as_deref().map(pool_name).transpose()?;
+    Ok(Some(Placement::Selector { labels, pool }))
+}

@@ -1,0 +1,71 @@
+//! The operations that only a coordinator serves.
+
+use super::query::{EventsQuery, Filter, LogsQuery};
+use crate::api::backend::ApplyOptions;
+use crate::domain::cluster::admission::ClusterAction;
+use crate::domain::cluster::desired::Placement;
+use crate::domain::ids::{DnsLabel, NodeName};
+use crate::domain::record::OneOffRun;
+
+/// A route of a coordinator that has a single, buffered response.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ClusterRoute {
+    Info,
+    /// List the instances of all workloads, or of the one called `name`.
+    ListInstances {
+        filter: Filter,
+        name: Option<String>,
+        node: Option<NodeName>,
+    },
+    ShowInstance(Target),
+    ChangeWorkload {
+        target: Target,
+        action: ClusterAction,
+        cascade: bool,
+    },
+    SetResources(String),
+    /// Apply manifests. The placement is the default for manifests that have none.
+    Apply(ApplyOptions, Option<Placement>),
+    Run {
+        one_off: OneOffRun,
+        id: Option<u128>,
+        placement: Option<Placement>,
+    },
+    ListRegistries,
+    RemoveRegistry(String),
+    ListNodes,
+    ShowNode(NodeName),
+    SetNode(NodeName),
+    Cordon(NodeName),
+    Uncordon(NodeName),
+    RemoveNode {
+        node: NodeName,
+        force: bool,
+    },
+    CreateCredentials(NodeName),
+    ListPools,
+    Export,
+    Confirm,
+}
+
+/// A route of a coordinator whose response is unbounded, or waits for a node.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ClusterStream {
+    Events(EventsQuery, Option<NodeName>),
+    Logs(LogsQuery, Option<NodeName>),
+    Output { target: Target, one_off_only: bool },
+    Exec(Target),
+    ListSessions(Target),
+    EndSession(Target, u64),
+    CheckNode { node: NodeName, fix: bool },
+    CheckPool { pool: DnsLabel, fix: bool },
+}
+
+/// A cluster workload as a client names it, or one of its instances.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Target {
+    /// The workload's name, `application/name`, UID or UID prefix.
+    pub name: String,
+    /// The node of the instance, if the client chose one.
+    pub node: Option<NodeName>,
+}

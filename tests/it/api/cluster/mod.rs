@@ -1,0 +1,229 @@
+//! Tests of the cluster API, with a real coordinator on an in-memory store. The tests play the part
+//! of the nodes by writing their reports.
+
+mod nodes;
+mod proxy;
+mod workloads;
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use bargee::api::ClusterOptions;
+use bargee::cluster::Platform;
+use bargee::cluster::coordinator::CoordinatorLoop;
+use bargee::domain::cluster::assignment::{Head, Instance};
+use bargee::domain::cluster::keys::{Key, assignments_prefix};
+use bargee::domain::cluster::report::{
+    Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport,
+};
+use bargee::domain::cluster::timing::ClusterTiming;
+use bargee::domain::cluster::transaction::Entry;
+use bargee::domain::ids::{EngineKind, InstanceId, NodeName, Token, WorkloadKey};
+use bargee::domain::time::{Millis, Now};
+use bargee::testkit::cluster::{FakePlatform, MemoryStore};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use crate::api::http::{Connection, HttpResponse};
+use crate::support::fake_backend::{FakeBackend, READ_ONLY_TOKEN, TestServer, serve_in_cluster};
+
+/// A platform on which the coordinator's loop runs whenever a request waits for it.
+struct TickingPlatform {
+    inner: FakePlatform,
+    role: OnceLock<Weak<Mutex<CoordinatorLoop>>>,
+}
+
+impl Platform for TickingPlatform {
+    fn now(&self) -> Now {
+        self.inner.now()
+    }
+
+    fn random(&self) -> [u8; 16] {
+        self.inner.random()
+    }
+
+    fn sleep(&self, duration: Millis) {
+        self.inner.sleep(duration);
+        let role = self.role.get().and_then(Weak::upgrade);
+        if let Some(mut role) = role.as_ref().and_then(|role| role.try_lock()) {
+            role.tick();
+        }
+    }
+}
+
+/// An agent that has only the coordinator role, and its cluster store.
+struct Cluster {
+    server: TestServer,
+    store: MemoryStore,
+    role: Arc<Mutex<CoordinatorLoop>>,
+}
+
+fn node_name(name: &str) -> NodeName {
+    NodeName::parse(name).unwrap()
+}
+
+fn options() -> ClusterOptions {
+    ClusterOptions {
+        store: "etcd://store:2379".into(),
+        identifier: "1d".into(),
+        is_node: true,
+        coordinator: None,
+        proxy_tls: Default::default(),
+    }
+}
+
+/// Returns the manifest of the workload `shop/NAME`, with `extra` fields in its spec.
+fn manifest(name: &str, extra: &str) -> String {
+    format!(
+        "{{apiVersion: bargee/v1, kind: Workload, metadata: {{application: shop, name: {name}}}, \
+         spec: {{image: 'nginx:1', {extra}}}}}"
+    )
+}
+
+impl Cluster {
+    /// Returns a coordinator that has not connected to the store yet.
+    fn starting() -> Self {
+        let inner = FakePlatform::new(1);
+        let store = MemoryStore::new(&inner);
+        let platform = Arc::new(TickingPlatform { inner, role: OnceLock::new() });
+        let (client, timing) = (Arc::new(store.clone()), ClusterTiming::DEFAULT);
+        let role = CoordinatorLoop::new(client, platform.clone(), "c1:7373".into(), timing);
+        let cluster =
+            ClusterOptions { is_node: false, coordinator: Some(role.handle()), ..options() };
+        let role = Arc::new(Mutex::new(role));
+        platform.role.get_or_init(|| Arc::downgrade(&role));
+        let fake = FakeBackend::new();
+        fake.set(|state| state.status = Default::default());
+        Self { server: serve_in_cluster(fake, cluster), store, role }
+    }
+
+    /// Returns a leader whose `nodes` are up, have the label `site=oslo`, and have no API address.
+    fn with_nodes(nodes: &[&str]) -> Self {
+        let cluster = Self::starting();
+        cluster.settle();
+        for node in nodes {
+            let token = Token::new("heartbeat");
+            let heartbeat = Heartbeat { boot_id: "boot".into(), data_dir_inode: 1, token };
+            cluster.store.put(Entry::json(&Key::Heartbeat(node_name(node)), &heartbeat));
+            cluster.edit_node_report(node, |report| {
+                (report.cpus, report.memory_bytes) = (4, 1 << 30);
+                (report.architecture, report.engine) = ("arm64".into(), Some(EngineKind::Docker));
+            });
+            cluster.change("POST", &format!("/nodes/{node}/set"), r#"{"labels":{"site":"oslo"}}"#);
+        }
+        cluster
+    }
+
+    /// Lets the coordinator see all changes, and the leader act on them.
+    fn settle(&self) {
+        for _ in 0..5 {
+            self.role.lock().tick();
+        }
+    }
+
+    /// Sends a request for a path under `/v1/cluster`, and returns the open connection.
+    fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> Connection {
+        let mut connection = Connection::open(&self.server.socket);
+        connection.request(method, &format!("/v1/cluster{path}"), headers, body.as_bytes());
+        connection
+    }
+
+    fn call(&self, method: &str, path: &str, body: &str) -> HttpResponse {
+        self.send(method, path, "", body).read_response()
+    }
+
+    /// Sends a request that must succeed, lets the leader act on it, and returns the response.
+    #[track_caller]
+    fn change(&self, method: &str, path: &str, body: &str) -> Value {
+        let response = self.call(method, path, body);
+        assert!([200, 202].contains(&response.status), "{response:?}");
+        self.settle();
+        response.json()
+    }
+
+    #[track_caller]
+    fn deploy(&self, name: &str, query: &str) -> Value {
+        self.change("POST", &format!("/deploy/microservices:apply?{query}"), &manifest(name, ""))
+    }
+
+    #[track_caller]
+    fn get(&self, path: &str) -> Value {
+        let response = self.call("GET", path, "");
+        assert_eq!(response.status, 200, "{response:?}");
+        response.json()
+    }
+
+    /// Returns the whole response, streamed or not, that a read-only token gets.
+    fn get_read_only(&self, path: &str) -> String {
+        let headers = format!("Connection: close\r\nAuthorization: Bearer {READ_ONLY_TOKEN}\r\n");
+        self.send("GET", path, &headers, "").read_to_end()
+    }
+
+    /// Returns, for each item of a list, the values at the JSON `pointers`.
+    #[track_caller]
+    fn list(&self, path: &str, pointers: &[&str]) -> Value {
+        let row = |item: &Value| -> Value {
+            pointers.iter().map(|at| item.pointer(at).cloned().unwrap_or_default()).collect()
+        };
+        self.get(path)["items"].as_array().unwrap().iter().map(row).collect()
+    }
+
+    fn edit_node_report(&self, node: &str, edit: impl FnOnce(&mut NodeReport)) {
+        let key = Key::NodeReport(node_name(node));
+        let mut report: NodeReport = self.store.json(&key).unwrap_or_default();
+        edit(&mut report);
+        self.store.put(Entry::json(&key, &report));
+        self.settle();
+    }
+
+    fn advertise(&self, node: &str, address: &str, token: &str) {
+        let api = NodeApi { address: address.into(), token: token.into() };
+        self.edit_node_report(node, |report| report.api = Some(api));
+    }
+
+    fn expire_heartbeat(&self, node: &str) {
+        self.store.put(Entry::absent(&Key::Heartbeat(node_name(node))));
+        self.settle();
+    }
+
+    /// Reports that `node` has applied its assignments and runs them, and has carried out its
+    /// tombstones. `edit` changes each report.
+    fn report(&self, node: &str, edit: impl Fn(&mut InstanceReport)) {
+        let name = node_name(node);
+        for key in self.store.keys(&assignments_prefix(&name)) {
+            let Some(key) = Key::parse(&key) else { continue };
+            let Key::Instance(_, id) = &key else { continue };
+            let instance: Instance = self.store.json(&key).unwrap();
+            let status = instance.assignment().map(|assignment| InstanceStatus {
+                generation: assignment.generation,
+                controls: assignment.controls,
+                ..running(assignment.generation)
+            });
+            let (workload, removed) = (instance.workload().clone(), status.is_none());
+            let mut report = InstanceReport { workload, status, rejection: None, removed };
+            edit(&mut report);
+            self.store.put(Entry::json(&Key::InstanceReport(name.clone(), id.clone()), &report));
+        }
+        let head: Head = self.store.json(&Key::Head(name)).unwrap();
+        self.edit_node_report(node, |report| report.applied_change = head.changes.last().cloned());
+    }
+
+    /// Reports an instance that `node` has no assignment for.
+    fn report_unassigned(&self, node: &str, id: &str, workload: &str) {
+        let (workload, status) = (WorkloadKey::parse(workload).unwrap(), Some(running(1)));
+        let report = InstanceReport { workload, status, rejection: None, removed: false };
+        let key = Key::InstanceReport(node_name(node), InstanceId::new(id));
+        self.store.put(Entry::json(&key, &report));
+        self.settle();
+    }
+}
+
+fn running(generation: u64) -> InstanceStatus {
+    let details = json!({
+        "containerId": "c-web",
+        "desiredState": "running",
+        "reason": "Running",
+        "observedGeneration": generation,
+        "rollout": {"phase": "Complete", "generation": generation},
+    });
+    InstanceStatus { generation, state: "Running(Ok)".into(), details, ..Default::default() }
+}
