@@ -15,8 +15,8 @@ const FOLLOWER_LOG_INTERVAL: Millis = Millis::seconds(60);
 
 /// The leases that a coordinator holds, and its attempts to get them.
 pub(super) struct Leases {
-    /// The same in each registration of this process, so that it recognizes one whose
-    /// acknowledgment it missed.
+    /// The token of all registrations of this process, by which the process recognizes a
+    /// registration whose acknowledgment it missed.
     process: Token,
     registration: Option<HeldLease>,
     /// When another process was first found to hold this coordinator's address.

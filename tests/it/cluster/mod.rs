@@ -1,3 +1,4 @@
 //! Tests of cluster mode.
 
+mod coordinator;
 mod store;
