@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use context::AgentContext;
+use crossbeam_channel::{Receiver, never};
 use engine::detect::configured_engine;
 use engine::migration::commit_migration;
 use reload::ConfigLoader;
@@ -18,12 +19,14 @@ use crate::config::Config;
 use crate::domain::engine::migration_planner::EngineSwitch;
 use crate::domain::time::{BootInstant, Now};
 use crate::os::service_manager::ServiceManager;
+use crate::os::signal::{SIGINT, SIGQUIT, SIGTERM};
 use crate::os::{clock, descriptors, signal};
 use crate::{limits, store};
 
 pub use engine::migration::{MIGRATION_FAILURES_VAR, migration_failures};
 pub use shutdown::signals::ExitReason;
 
+mod cluster;
 mod context;
 mod credentials;
 mod engine;
@@ -75,6 +78,9 @@ pub enum AgentError {
     /// The monitor thread, which owns the agent's state, exited unexpectedly. This is a bug.
     #[error("the monitor thread exited unexpectedly; see the log above and report this as a bug")]
     MonitorExited,
+    /// The thread of the coordinator role exited unexpectedly. This is a bug.
+    #[error("the coordinator exited unexpectedly; see the log above and report this as a bug")]
+    CoordinatorExited,
 }
 
 /// Returns the current time on both the boot clock and the wall clock.
@@ -91,8 +97,13 @@ pub fn run(
     service_manager: &ServiceManager,
 ) -> Result<ExitReason, AgentError> {
     descriptors::raise_limit(limits::OPEN_FILES);
-    let (stops, reloads) = signal::stop_and_reload_signals()?;
+    let mut stop_signals = vec![SIGTERM, SIGINT];
+    stop_signals.extend(config.cluster.is_coordinator().then_some(SIGQUIT));
+    let (stops, reloads) = signal::stop_and_reload_signals(&stop_signals)?;
     let _lock = startup::lock_data_dir(&config.data_dir.value)?;
+    if !config.cluster.runs_workloads() {
+        return run_coordinator_only(config, load_config, service_manager, &stops, &reloads);
+    }
     let mut opened = startup::open_store(config)?;
     let (configured, has_workloads) = (configured_engine(config), !opened.records.is_empty());
     let (active, target) =
@@ -110,9 +121,11 @@ pub fn run(
             reloads: &reloads,
             drained: &agent.drained,
             engine_switch: &agent.engine_switch,
-            inbox: &agent.backend.context.inbox,
+            coordinator_exited: &agent.services.roles.coordinator_exited(),
+            inbox: &agent.services.backend.context.inbox,
         };
-        let reload = || reload::run(load_config, &agent.backend, &mut agent.manifests);
+        let reload =
+            || reload::run(load_config, &agent.services.backend, Some(&mut agent.manifests));
         let outcome = signals.wait(config, reload);
         let is_everything_written = stop(agent);
         match outcome? {
@@ -134,12 +147,44 @@ pub fn run(
     Ok(signals::override_if_signaled(exit_reason, &stops))
 }
 
-/// Stops the API server and then all other threads. Returns true if all state was written.
+/// Runs an agent that has only the coordinator role, and therefore no engine, store or monitor.
+fn run_coordinator_only(
+    config: &Config,
+    load_config: ConfigLoader,
+    service_manager: &ServiceManager,
+    stops: &Receiver<i32>,
+    reloads: &Receiver<i32>,
+) -> Result<ExitReason, AgentError> {
+    let (api, tokens) = server::listeners::listen(config)?;
+    let outcome = startup::start_coordinator_only(config, api, tokens).and_then(|services| {
+        service_manager.notify_ready();
+        let signals = ShutdownSignals {
+            service_manager,
+            stops,
+            reloads,
+            drained: &never(),
+            engine_switch: &never(),
+            coordinator_exited: &services.roles.coordinator_exited(),
+            inbox: &services.backend.context.inbox,
+        };
+        let outcome = signals.wait(config, || reload::run(load_config, &services.backend, None));
+        services.roles.stop();
+        services.backend.context.status_cache.begin_shutdown();
+        services.server.stop();
+        outcome
+    });
+    let _ = fs::remove_file(&config.api_socket.value);
+    outcome
+}
+
+/// Stops the cluster roles, the API server and then all other threads. Returns true if all state
+/// was written.
 fn stop(agent: Agent) -> bool {
+    agent.services.roles.stop();
     let deadline_ms = clock::boot_ms() + limits::SHUTDOWN_TIMEOUT_MS;
-    let context = &agent.backend.context;
+    let context = &agent.services.backend.context;
     context.status_cache.begin_shutdown();
-    agent.server.stop();
+    agent.services.server.stop();
     drop(agent.manifests);
     agent.threads.stop(&context.engine, &context.inbox, deadline_ms)
 }

@@ -8,8 +8,9 @@ use crate::config::{Config, Origin};
 /// A function that loads the configuration. Returns it with any warnings, or returns all errors.
 pub type ConfigLoader<'a> = &'a dyn Fn() -> Result<(Config, Vec<String>), Vec<String>>;
 
-/// Reloads the configuration and the API tokens, and logs the result.
-pub fn run(load_config: ConfigLoader, backend: &AgentBackend, manifests: &mut Watcher) {
+/// Reloads the configuration and the API tokens, and logs the result. `manifests` is `None` if the
+/// agent runs no workloads.
+pub fn run(load_config: ConfigLoader, backend: &AgentBackend, manifests: Option<&mut Watcher>) {
     match apply(load_config, backend, manifests) {
         Ok(()) => log::info!("SIGHUP: the configuration and tokens were reloaded"),
         Err(reason) => {
@@ -21,7 +22,7 @@ pub fn run(load_config: ConfigLoader, backend: &AgentBackend, manifests: &mut Wa
 fn apply(
     load_config: ConfigLoader,
     backend: &AgentBackend,
-    manifests: &mut Watcher,
+    manifests: Option<&mut Watcher>,
 ) -> Result<(), String> {
     let (new, warnings) = load_config().map_err(|errors| errors.join("; "))?;
     let before = backend.config.lock().clone();
@@ -45,7 +46,9 @@ fn apply(
     if next.access.listen.value.is_some() {
         backend.tokens.load(&next.access)?;
     }
-    new_watch.into_iter().for_each(|new_watch| manifests.switch_to(new_watch));
+    if let Some((manifests, new_watch)) = manifests.zip(new_watch) {
+        manifests.switch_to(new_watch);
+    }
     log::set_max_level(next.log_level.value);
     warnings.iter().for_each(|warning| log::warn!("{warning}"));
     let both = next.entries().into_iter().zip(new.entries());

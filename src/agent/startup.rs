@@ -8,6 +8,7 @@ use std::{fs, io};
 
 use crossbeam_channel::{Receiver, Sender, bounded, never};
 
+use super::cluster::{RoleThreads, Roles};
 use super::credentials::registry_auth::RegistryCredentials;
 use super::credentials::secret_files::Secrets;
 use super::engine::detect::{EngineDetector, EngineHandle};
@@ -16,6 +17,7 @@ use super::engine::migration::PendingMigration;
 use super::engine::previous::{self, PreviousEngine};
 use super::engine::recovery::RecoveryCommand;
 use super::images::journaled_pull::PullJournals;
+use super::monitor::message::Message;
 use super::monitor::{self, EffectSenders};
 use super::server::backend::AgentBackend;
 use super::server::tokens::Tokens;
@@ -23,6 +25,7 @@ use super::shutdown::threads::Threads;
 use super::sources::directory;
 use super::stats::{statsd, usage};
 use super::status_cache::StatusCache;
+use super::workers::store_writer::RowCheck;
 use super::workers::{operation, prober, puller, store_writer};
 use super::{AgentContext, AgentError, now};
 use crate::config::Config;
@@ -54,13 +57,19 @@ pub struct EnginePlan {
 /// The parts of a running agent that the main thread needs for reloads and for the shutdown.
 pub struct Agent {
     pub threads: Threads,
-    pub server: api::Server,
-    pub backend: Arc<AgentBackend>,
+    pub services: Services,
     pub manifests: directory::Watcher,
     pub drained: Receiver<DrainOutcome>,
     pub engine_switch: Receiver<MigrationDecision>,
-    _statsd: Option<Sender<()>>,
     _liveness: Option<LivenessSocket>,
+}
+
+/// The parts of a running agent that exist even if it runs no workloads.
+pub struct Services {
+    pub server: api::Server,
+    pub backend: Arc<AgentBackend>,
+    pub roles: RoleThreads,
+    _statsd: Option<Sender<()>>,
 }
 
 /// Starts all of the agent's threads, the API server last.
@@ -68,29 +77,19 @@ pub fn start(
     config: &Config,
     mut opened: OpenedStore,
     plan: EnginePlan,
-    server_options: api::ServerOptions,
+    mut server_options: api::ServerOptions,
     tokens: Tokens,
 ) -> Result<Agent, AgentError> {
     let engine = EngineHandle::from_config(config, plan.active).map_err(AgentError::Config)?;
+    let roles = Roles::prepare(config, &mut server_options)?;
     for notice in &opened.notices {
         log::warn!("{notice}");
     }
     let (transitions, last_transition) = opened.store.load_events();
-    let (inbox, messages) = bounded(limits::INBOX_CAPACITY);
-    let (row_checks, checks) = bounded(0);
-    let timing = timing().map_err(AgentError::Config)?;
-    let context = AgentContext {
-        engine: Arc::new(engine),
-        status_cache: Arc::new(StatusCache::new(transitions, last_transition)),
-        inbox,
-        store: opened.store_id.clone(),
-        secrets: Arc::new(Secrets::new(&config.data_dir.value)),
-        credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
-        pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
-        removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
-        row_checks,
-        timing,
-    };
+    let status_cache = StatusCache::new(transitions, last_transition);
+    let (context, messages, checks) =
+        create_context(config, engine, status_cache, opened.store_id.clone())?;
+    let timing = context.timing;
     context.status_cache.set_revision(opened.store.revision());
     context.credentials.set_registries(opened.registries.clone());
     let _liveness = announce_store_in_use(&context.store);
@@ -100,7 +99,9 @@ pub fn start(
     let detector = EngineDetector::new(config, &opened, plan.active);
     let migration =
         plan.switch.map(|switch| PendingMigration::new(config, &opened, switch, timing));
-    let (reconciler, effects) = create_reconciler(config, timing, plan.active, &mut opened)?;
+    let cluster_store = server_options.cluster.as_ref().map(|cluster| cluster.identifier.clone());
+    let (reconciler, effects) =
+        create_reconciler(config, timing, plan.active, cluster_store, &mut opened)?;
     // Fill the status cache before the API serves any request. Clients then see the stored
     // workloads, and how far the agent is in replaying unfinished container operations.
     let effects =
@@ -129,29 +130,85 @@ pub fn start(
     previous::start(&context, plan.previous)?;
     let engine_switch = migration.map_or(Ok(never()), |migration| migration.start(&context))?;
 
+    let backend = create_backend(config, context, opened.token, tokens, usage_samples);
+    let services = start_services(config, backend, roles, server_options)?;
+    Ok(Agent { threads, services, manifests, drained, engine_switch, _liveness })
+}
+
+/// Starts an agent that has only the coordinator role. The API rejects all routes of a node, so its
+/// backend needs neither an engine nor a store nor a monitor thread.
+pub fn start_coordinator_only(
+    config: &Config,
+    mut server_options: api::ServerOptions,
+    tokens: Tokens,
+) -> Result<Services, AgentError> {
+    let roles = Roles::prepare(config, &mut server_options)?;
+    let status_cache = StatusCache::new(Vec::new(), 0);
+    let (context, ..) =
+        create_context(config, EngineHandle::default(), status_cache, StoreId::new(""))?;
+    let backend = create_backend(config, context, String::new(), tokens, Default::default());
+    start_services(config, backend, roles, server_options)
+}
+
+/// Creates the handles that the agent's threads share. Also returns the receivers for the monitor
+/// thread and for the store writer.
+fn create_context(
+    config: &Config,
+    engine: EngineHandle,
+    status_cache: StatusCache,
+    store: StoreId,
+) -> Result<(AgentContext, Receiver<Message>, Receiver<RowCheck>), AgentError> {
+    let (inbox, messages) = bounded(limits::INBOX_CAPACITY);
+    let (row_checks, checks) = bounded(0);
+    let context = AgentContext {
+        engine: Arc::new(engine),
+        status_cache: Arc::new(status_cache),
+        inbox,
+        store,
+        secrets: Arc::new(Secrets::new(&config.data_dir.value)),
+        credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
+        pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
+        removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
+        row_checks,
+        timing: timing().map_err(AgentError::Config)?,
+    };
+    Ok((context, messages, checks))
+}
+
+fn create_backend(
+    config: &Config,
+    context: AgentContext,
+    process_token: String,
+    tokens: Tokens,
+    usage_samples: usage::UsageSamples,
+) -> Arc<AgentBackend> {
     let identity = api::backend::Identity {
         node: config.node.value.clone(),
         store_id: context.store.to_string(),
         version: env!("CARGO_PKG_VERSION"),
-        token: opened.token,
+        token: process_token,
         capacity: capacity(config),
     };
-    let backend = Arc::new(AgentBackend {
-        identity,
-        config: config.clone().into(),
-        tokens,
-        context: context.clone(),
-        usage_samples,
-        removal_lock: Default::default(),
-    });
-    let cluster = server_options.cluster.clone();
+    let (config, removal_lock) = (config.clone().into(), Default::default());
+    Arc::new(AgentBackend { identity, config, tokens, context, usage_samples, removal_lock })
+}
+
+/// Starts the cluster roles, the statsd sender and the API server.
+fn start_services(
+    config: &Config,
+    backend: Arc<AgentBackend>,
+    roles: Roles,
+    server_options: api::ServerOptions,
+) -> Result<Services, AgentError> {
+    let roles = roles.start(&backend.context)?;
+    let interval = backend.context.timing.statsd.into();
     let start_statsd =
-        |to| statsd::start(to, timing.statsd.into(), Arc::downgrade(&backend), cluster);
+        |to| statsd::start(to, interval, Arc::downgrade(&backend), server_options.cluster.clone());
     let _statsd = config.telemetry.statsd.value.clone().map(start_statsd).transpose()?;
     let server = api::serve(server_options, backend.clone())?;
     let socket = config.api_socket.value.display();
     log::info!("bargee {} listens on {socket}", env!("CARGO_PKG_VERSION"));
-    Ok(Agent { threads, server, backend, manifests, drained, engine_switch, _statsd, _liveness })
+    Ok(Services { server, backend, roles, _statsd })
 }
 
 /// Creates the data directory with owner-only access, and locks it against other agents.
@@ -211,6 +268,7 @@ fn create_reconciler(
     config: &Config,
     timing: Timing,
     active_engine: Option<EngineKind>,
+    cluster_store: Option<String>,
     opened: &mut OpenedStore,
 ) -> Result<(Reconciler, Vec<Effect>), AgentError> {
     pid_check::clear_stale_pids(&mut opened.records, |id, pid| {
@@ -232,7 +290,7 @@ fn create_reconciler(
         records: take(&mut opened.records),
         notices: take(&mut opened.notices),
         manifests: directory::configured_path(config),
-        cluster_store: None,
+        cluster_store,
         applied_change: opened.applied_change.take(),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),

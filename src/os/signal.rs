@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use crossbeam_channel::{Receiver, bounded};
-pub use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGWINCH};
+pub use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGWINCH};
 use signal_hook::flag;
 use signal_hook::iterator::Signals;
 
 use super::thread;
 
-/// Installs signal handlers and returns two channels: one for SIGTERM and SIGINT, and one for
-/// SIGHUP. Each holds at most one unread signal.
-pub fn stop_and_reload_signals() -> io::Result<(Receiver<i32>, Receiver<i32>)> {
+/// Installs signal handlers and returns two channels: one for `stop_signals`, and one for SIGHUP.
+/// Each holds at most one unread signal.
+pub fn stop_and_reload_signals(stop_signals: &[i32]) -> io::Result<(Receiver<i32>, Receiver<i32>)> {
     let ((stop, stops), (reload, reloads)) = (bounded(1), bounded(1));
-    on(&[SIGTERM, SIGINT, SIGHUP], move |signal| {
+    on(&[stop_signals, &[SIGHUP]].concat(), move |signal| {
         let _ = if signal == SIGHUP { &reload } else { &stop }.try_send(signal);
     })?;
     Ok((stops, reloads))

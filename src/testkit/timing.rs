@@ -1,5 +1,5 @@
-//! Passes a [`Timing`] (the agent's intervals and timeouts) or a [`ClusterTiming`] from a test to the
-//! agent process that the test starts.
+//! Passes a [`Timing`] (the agent's intervals and timeouts) or a [`ClusterTiming`] from a test to
+//! the agent process that the test starts.
 
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::time::Millis;

@@ -42,25 +42,28 @@ impl Secrets {
     ) -> Result<Documents, Vec<ValidationError>> {
         let mut documents = manifest::parse(files, engine)?;
         for manifest in &mut documents.workloads {
-            self.add_digests(manifest).map_err(|error| {
+            self.add_digests(manifest).map_err(|message| {
                 let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
-                let message = format!(
-                    "{}: failed to load the key for detecting changed secret files, {}: {error}",
-                    manifest.key,
-                    self.file.display()
-                );
                 vec![ValidationError { file, line: 0, field: String::new(), message }]
             })?;
         }
         Ok(documents)
     }
 
-    fn add_digests(&self, manifest: &mut WorkloadManifest) -> io::Result<()> {
+    /// Adds a digest of the current contents of each of the manifest's secret files. Fails if the
+    /// digest key can be neither read nor created.
+    pub fn add_digests(&self, manifest: &mut WorkloadManifest) -> Result<(), String> {
         for (name, file) in &mut manifest.spec.env_files {
             // If a secret file is unreadable, the manifest is still applied, but without a hash of
             // that file. The agent creates the container once the file can be read.
             let Ok(value) = read(&file.path) else { continue };
-            let key = self.key()?;
+            let key = self.key().map_err(|error| {
+                format!(
+                    "{}: failed to load the key for detecting changed secret files, {}: {error}",
+                    manifest.key,
+                    self.file.display()
+                )
+            })?;
             // Include the workload key and variable name in the secret's digest, so that the same
             // value has a different digest in another workload or variable.
             let owner = manifest.key.to_string();

@@ -18,7 +18,8 @@ use crate::os::{group, tcp, tls};
 /// certificate, and binds the TCP port. No requests are served yet.
 pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     let settings = &config.access;
-    let hosts = [&settings.hosts.value[..], std::slice::from_ref(&config.node.value)].concat();
+    let mut hosts = [&settings.hosts.value[..], std::slice::from_ref(&config.node.value)].concat();
+    hosts.extend(config.cluster.advertised_host().map(str::to_owned));
     let access = Arc::new(AccessControl::new(hosts, settings.public.value.clone()));
     let tokens = Tokens::new(Arc::clone(&access));
     let group = settings.group.value.as_deref().map(|name| {

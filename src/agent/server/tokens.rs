@@ -74,10 +74,15 @@ impl Tokens {
     }
 }
 
-fn generate_token_file(path: &Path) -> io::Result<String> {
+/// Generates an API token.
+pub fn random_token() -> io::Result<String> {
     let mut bytes = [0; TOKEN_BYTES];
     random::fill(&mut bytes)?;
-    let token: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+fn generate_token_file(path: &Path) -> io::Result<String> {
+    let token = random_token()?;
     atomic_file::replace(path, 0o600, &mut |out| writeln!(out, "{token}"))?;
     log::info!("wrote a new token to {}", path.display());
     Ok(token)

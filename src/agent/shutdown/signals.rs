@@ -33,7 +33,7 @@ pub fn override_if_signaled(exit_reason: ExitReason, signals: &Receiver<i32>) ->
 
 /// The channels on which the main thread waits for a reason to shut down.
 pub struct ShutdownSignals<'a> {
-    /// Receives SIGTERM and SIGINT, which stop the agent.
+    /// Receives the signals that stop the agent: SIGTERM, SIGINT and, on a coordinator, SIGQUIT.
     pub stops: &'a Receiver<i32>,
     /// Receives SIGHUP, which reloads the configuration.
     pub reloads: &'a Receiver<i32>,
@@ -43,14 +43,16 @@ pub struct ShutdownSignals<'a> {
     /// Receives the decision to switch container engines, with or without stopping all workloads
     /// first.
     pub engine_switch: &'a Receiver<MigrationDecision>,
+    /// Disconnects when the coordinator's thread exits.
+    pub coordinator_exited: &'a Receiver<()>,
     pub inbox: &'a Sender<Message>,
     pub service_manager: &'a ServiceManager,
 }
 
 impl ShutdownSignals<'_> {
     /// Blocks until the agent should exit, and stops all workloads first if the shutdown policy
-    /// requires it. Meanwhile, calls `reload` for each SIGHUP. Fails if the monitor thread exits
-    /// unexpectedly.
+    /// requires it. Meanwhile, calls `reload` for each SIGHUP. Fails if the monitor thread or the
+    /// coordinator's thread exits unexpectedly.
     pub fn wait(
         &self,
         config: &Config,
@@ -64,6 +66,7 @@ impl ShutdownSignals<'_> {
                 // such stop was requested. The monitor thread must therefore have exited and
                 // dropped the sender.
                 recv(self.drained) -> _ => return Err(AgentError::MonitorExited),
+                recv(self.coordinator_exited) -> _ => return Err(AgentError::CoordinatorExited),
                 recv(self.engine_switch) -> decision => return match decision {
                     Ok(MigrationDecision::SwitchWithoutDrain) => Ok(ExitReason::EngineMigrated),
                     Ok(_) => self.drain_for_migration(config),
@@ -72,7 +75,9 @@ impl ShutdownSignals<'_> {
             }
         };
         self.service_manager.notify_stopping();
-        if config.shutdown_policy.value == ShutdownPolicy::Drain {
+        if !config.cluster.runs_workloads() {
+            log::info!("received signal {signal}; shutting down");
+        } else if config.shutdown_policy.value == ShutdownPolicy::Drain {
             log::info!("received signal {signal}; stopping workloads, then shutting down");
             self.drain(config)?;
         } else {
