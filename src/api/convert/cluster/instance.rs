@@ -45,7 +45,9 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
     if is_being_removed(summary, node) {
         cluster.pending = item.desired_state != DesiredState::Deleted;
         item.desired_state = DesiredState::Deleted;
-    } else if let Some(record) = summary.record.filter(|_| cluster.pending) {
+    } else if let Some(record) = summary.record
+        && (cluster.pending || item.desired_state == DesiredState::Unknown)
+    {
         // Otherwise the reported value stays, because a user may have stopped the workload locally.
         let stored = &record.stored;
         let controls = summary.node.map_or(stored.controls, |node| stored.controls_on(node));

@@ -4,6 +4,7 @@ use bargee::domain::cluster::report::AssignmentRejection;
 use serde_json::{Value, json};
 
 use super::{Cluster, manifest};
+use crate::cli::terminal::Terminal;
 
 const PROGRESS: [&str; 3] = ["/node", "/state", "/cluster/pending"];
 
@@ -128,7 +129,7 @@ fn export_can_be_deployed_into_an_empty_cluster() {
     let cluster = Cluster::with_nodes(&["n1"]);
     cluster.deploy("web", "selector=pool%3Dedge");
     let registry = "{apiVersion: bargee/v1, kind: Registry, metadata: {name: hub}, \
-                    spec: {host: hub.example}}";
+                    spec: {url: hub.example}}";
     cluster.change("POST", "/deploy/microservices:apply", registry);
     let (export, copy) = (cluster.get("/export"), Cluster::with_nodes(&[]));
     let applied =
@@ -223,4 +224,39 @@ fn events_name_their_node_and_can_be_limited_to_one() {
     ]);
     assert_eq!(stream.chunk().lines().map(summarize).collect::<Value>(), expected);
     assert_eq!(cluster.call("GET", "/events?since=999", "").status, 409);
+}
+
+#[test]
+fn cli_commands_work_against_a_real_coordinator() {
+    let (cluster, web) = (Cluster::with_nodes(&["n1"]), manifest("web", ""));
+    let mut terminal = Terminal::of(&cluster.server).on_sleep(|_| {
+        cluster.settle();
+        cluster.report("n1", |_| {});
+    });
+    terminal.stdin = &web;
+    for command in [
+        "node update n1 --pool edge",
+        "node label n1 a=b",
+        "deploy --cluster -f - --selector pool=edge,a=b --wait",
+        "ps --cluster -a",
+        "inspect --cluster web",
+        "graph --cluster",
+        "start --cluster web --node n1",
+        "set --cluster web --memory 64Mi",
+        "events --cluster",
+        "registry ls --cluster",
+        "node ls",
+        "node resources n1 --fix",
+        "pool ls",
+        "pool resources edge",
+        "cluster info",
+        "cluster export",
+        "cluster credentials n1",
+        "status",
+        "rm --cluster web",
+    ] {
+        let output = terminal.run(command);
+        assert_eq!(output.exit, 0, "{command}: {output:?}");
+    }
+    assert_eq!(cluster.get("/ms"), json!({"items": []}));
 }
