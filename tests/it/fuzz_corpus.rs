@@ -13,6 +13,7 @@ fn replay(directory: &str, target: impl Fn(&[u8]) + RefUnwindSafe) {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(directory))
         .unwrap_or_else(|error| panic!("failed to read {directory}: {error}"));
     let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    files.retain(|path| path.is_file());
     assert!(!files.is_empty(), "corpus directory {directory} is empty");
     files.sort();
     for file in files {
@@ -26,6 +27,7 @@ fn replay(directory: &str, target: impl Fn(&[u8]) + RefUnwindSafe) {
 fn manifest() {
     replay("tests/fuzz/corpus/manifest", targets::manifest);
     replay("examples", targets::manifest);
+    replay("examples/cluster", targets::manifest);
 }
 
 #[test]

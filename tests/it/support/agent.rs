@@ -47,7 +47,7 @@ pub struct Agent {
     url: String,
     http: ureq::Agent,
     /// Extra environment variables for the agent.
-    variables: Vec<(&'static str, &'static str)>,
+    variables: Vec<(&'static str, String)>,
     /// A file with the boot ID that the agent sees, or `None` to use the host's boot ID.
     boot_id_file: Option<PathBuf>,
     /// The intervals and timeouts that the agent runs with.
@@ -212,8 +212,8 @@ impl Agent {
     }
 
     /// Sets an environment variable for the agent's next start.
-    pub fn set_env(&mut self, variable: &'static str, value: &'static str) {
-        self.variables.push((variable, value));
+    pub fn set_env(&mut self, variable: &'static str, value: impl Into<String>) {
+        self.variables.push((variable, value.into()));
     }
 
     /// Sets the agent's intervals and timeouts, from its next start on.
@@ -279,7 +279,7 @@ impl Agent {
             ("BARGEE_LOG_LEVEL", "debug".to_owned()),
             (testkit::timing::VARIABLE, testkit::timing::encode(self.timing)),
         ];
-        super::clear_settings(&mut command).envs(settings).envs(self.variables.iter().copied());
+        super::clear_settings(&mut command).envs(settings).envs(self.variables.clone());
         if self.manifests_dir().exists() {
             command.env("BARGEE_MANIFESTS_DIR", self.manifests_dir());
         }

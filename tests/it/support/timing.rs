@@ -18,7 +18,8 @@ pub const SHORT: Millis = Millis(500);
 /// A value for an agent interval or timeout that is too long to elapse during a test.
 pub const NEVER: Millis = Millis::seconds(3_600);
 
-fn is_real_time() -> bool {
+/// Returns true if the tests run with the production periods.
+pub fn is_real_time() -> bool {
     env::var_os("BARGEE_TEST_REAL_TIME").is_some()
 }
 

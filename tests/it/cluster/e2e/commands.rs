@@ -1,0 +1,67 @@
+//! The `--cluster` commands, sent to a coordinator over TCP.
+
+use std::fs;
+
+use bargee::api::wire::{List, NodeState, Workload};
+
+use super::harness::{RUNNING, STEADY, TestCluster};
+use crate::support::agent::Agent;
+use crate::support::engine::IMAGE;
+use crate::support::{free_port, until};
+use crate::support::manifest::Manifest;
+
+/// Starts an agent that listens on TCP, and returns it with its URL.
+fn listening(cluster: &TestCluster, role: &str) -> (Agent, String) {
+    let (mut agent, address) = (cluster.agent(role), format!("127.0.0.1:{}", free_port()));
+    agent.set_env("BARGEE_API_LISTEN", address.clone());
+    agent.start();
+    (agent, format!("http://{address}"))
+}
+
+#[test]
+#[ignore = "test.sh cluster-e2e"]
+fn workload_with_a_selector_is_managed_through_a_remote_coordinator() {
+    let cluster = TestCluster::start(STEADY);
+    let (coordinator, url) = listening(&cluster, "coordinator");
+    let [a, b] = [(); 2].map(|()| listening(&cluster, "node").0);
+    let mut client = cluster.agent("node");
+    client.set_env("BARGEE_HOST", url);
+    let token = fs::read_to_string(coordinator.data_dir().join("token")).unwrap();
+    client.set_env("BARGEE_TOKEN", token.trim());
+
+    let web = Manifest::shell("web", "echo on $BARGEE_NODE; trap exit TERM; sleep 100000 & wait");
+    client.deploy_with(&["--cluster", "--selector", "site=oslo"], &[web]).expect(0, &["deploy"]);
+    coordinator.until_instance("web", "NotScheduled");
+    for node in [&a, &b] {
+        coordinator.until_node(node, NodeState::Up);
+        client.ok(&["node", "label", node.node(), "site=oslo"]);
+    }
+    let instances = until("both instances to run", || {
+        let all = client.json::<List<Workload>>(&["ps", "--cluster"]).items;
+        (all.iter().filter(|item| item.full_state() == RUNNING).count() == 2).then_some(all)
+    });
+    assert_ne!(instances[0].container_id, instances[1].container_id);
+
+    let on_b = |command: &str, rest: &[&str]| {
+        client.ok(&[&[command, "--cluster", "--node", b.node()], rest].concat())
+    };
+    assert_eq!(on_b("exec", &["web", "--", "sh", "-c", "echo $BARGEE_NODE"]).trim(), b.node());
+    assert_eq!(on_b("logs", &["web"]).trim(), format!("on {}", b.node()));
+    let job = ["--rm", "--network", "host", IMAGE, "--", "sh", "-c", "echo done; exit 3"];
+    let output = client.run(&[&["run", "--cluster", "--node", a.node()], &job[..]].concat());
+    assert_eq!(output.expect(3, &["run"]), "done\n");
+
+    on_b("stop", &["web"]);
+    assert_eq!([&a, &b].map(|node| node.container("web").is_running()), [true, false]);
+    client.ok(&["start", "--cluster", "web"]);
+    client.ok(&["set", "--cluster", "web", "--memory", "64Mi"]);
+    for node in [&a, &b] {
+        assert!(node.container("web").is_running());
+        assert_eq!(node.workload("web").observed_generation, 2);
+    }
+
+    assert_ne!(a.run(&["rm", "web"]).code, 0);
+    client.ok(&["node", "label", b.node(), "site-"]);
+    assert_eq!(coordinator.until_instance("web", RUNNING).node, a.node());
+    assert_eq!(b.containers(), []);
+}
