@@ -51,6 +51,11 @@ impl AgentLauncher {
 
     /// Starts an agent and waits until it is ready.
     pub fn start(&self) -> Result<Agent> {
+        self.start_with(&[])
+    }
+
+    /// Starts an agent with extra environment variables and waits until it is ready.
+    pub fn start_with(&self, variables: &[(&str, &str)]) -> Result<Agent> {
         let path = self.directory.path();
         let socket = path.join("api.sock");
         let log = File::create(path.join("log"))?;
@@ -63,6 +68,7 @@ impl AgentLauncher {
             .env("BARGEE_IMAGE_GC_HIGH_THRESHOLD_PERCENT", "100")
             .env("BARGEE_ENGINE_URL", format!("unix://{}", self.engine.socket.display()))
             .env("BARGEE_NODE", "bench")
+            .envs(variables.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
@@ -106,7 +112,12 @@ impl Agent {
 
     /// Sends the workload manifests in the YAML text `manifests` to the agent's apply endpoint.
     pub fn apply(&self, manifests: &str) -> Result<Value> {
-        let url = "http://agent/v1/deploy/microservices:apply";
+        self.post("/v1/deploy/microservices:apply", manifests)
+    }
+
+    /// Sends the YAML text `manifests` to `path` and returns the JSON response.
+    pub fn post(&self, path: &str, manifests: &str) -> Result<Value> {
+        let url = format!("http://agent{path}");
         parse_response(self.http.post(url).content_type("application/yaml").send(manifests)?)
     }
 

@@ -13,6 +13,7 @@ use clap::Parser;
 use engine::TargetEngine;
 
 mod agent;
+mod cluster;
 mod deploy;
 mod engine;
 mod http;
@@ -39,7 +40,7 @@ struct Options {
     /// Run fewer benchmark rounds
     #[arg(long)]
     quick: bool,
-    /// Run one benchmark: size, step, scripted, engine or deploy
+    /// Run one benchmark: size, step, scripted, engine, deploy or cluster
     #[arg(long)]
     only: Option<String>,
     /// A flag that `cargo bench` passes and the benchmark runner ignores
@@ -62,6 +63,9 @@ fn main() -> Result<()> {
         }
         if is_selected("scripted") {
             simulated::measure(&mut report, program)?;
+        }
+        if is_selected("cluster") {
+            cluster::measure(&mut report, program, options.quick)?;
         }
         for engine in &options.engines {
             report.prefix = format!("{}: ", engine.name.as_str());
