@@ -2,10 +2,12 @@
 # Goes from a fresh Debian to running workloads in one command.
 #
 #   scripts/quickstart.sh          build bargee, start the agent and deploy examples/
+#   scripts/quickstart.sh cluster  start etcd, two coordinators and three nodes, and deploy
+#                                  examples/cluster/
 #   scripts/quickstart.sh stop     stop and remove everything that the quick start created
 #
 # Uses the host's Docker engine if it is running, and otherwise starts a private one. All state is
-# kept in target/quickstart. The script is safe to run repeatedly.
+# kept in target/quickstart or target/quickstart-cluster. The script is safe to run repeatedly.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -16,11 +18,18 @@ BARGEE=$TOP/target/dist/bargee-$(uname -m | sed 's/arm64/aarch64/;s/amd64/x86_64
 HOST_SOCKET=/var/run/docker.sock
 EXAMPLE_VOLUME=bargee-demo.pages
 
-# Read by both the agent and the CLI.
-export BARGEE_DATA_DIR=$STATE_DIR/data BARGEE_API_SOCKET=$STATE_DIR/bargee.sock
+# shellcheck source=scripts/quickstart/cluster.sh
+. scripts/quickstart/cluster.sh
+
+# select_agent DIR : makes the functions below and the CLI use the agent whose state is in DIR.
+select_agent() {
+    AGENT_DIR=$1
+    export BARGEE_DATA_DIR=$1/data BARGEE_API_SOCKET=$1/bargee.sock
+}
 
 # Sets SOCKET. Later runs reuse the first run's engine, because the workloads are on it.
 choose_engine() {
+    select_agent "$STATE_DIR"
     if [ -f "$STATE_DIR/socket" ]; then
         SOCKET=$(cat "$STATE_DIR/socket")
     elif engine_answers "$HOST_SOCKET"; then
@@ -52,7 +61,7 @@ start_engine() {
 # Prints the agent's PID, or nothing if it is not running.
 agent_pid() {
     local pid
-    pid=$(cat "$STATE_DIR/agent.pid" 2>/dev/null) || return 0
+    pid=$(cat "$AGENT_DIR/agent.pid" 2>/dev/null) || return 0
     if runs_with "$pid" "$BARGEE"; then echo "$pid"; fi
 }
 
@@ -74,18 +83,18 @@ start_agent() {
     # Restart the agent if its binary was rebuilt. The workloads keep running.
     case $(readlink "/proc/${pid:-none}/exe") in *' (deleted)') stop_agent && pid= ;; esac
     if [ -z "$pid" ]; then
-        say "starting the agent"
-        setsid "$BARGEE" agent </dev/null >>"$STATE_DIR/agent.log" 2>&1 &
+        say "starting the agent in ${AGENT_DIR#"$TOP/"}"
+        setsid "$BARGEE" agent </dev/null >>"$AGENT_DIR/agent.log" 2>&1 &
         pid=$!
-        echo "$pid" >"$STATE_DIR/agent.pid"
+        echo "$pid" >"$AGENT_DIR/agent.pid"
     fi
     for ((n = 0; n < 600; n++)); do
         agent_is_ready && return
         alive "$pid" || break
         sleep 0.1
     done
-    tail -n 20 "$STATE_DIR/agent.log" >&2
-    die "the agent did not become ready: see target/quickstart/agent.log"
+    tail -n 20 "$AGENT_DIR/agent.log" >&2
+    die "the agent did not become ready: see ${AGENT_DIR#"$TOP/"}/agent.log"
 }
 
 # Prints the application/name of each example.
@@ -157,10 +166,9 @@ clean_host_engine() {
 
 stop() {
     local workload
-    if [ ! -f "$STATE_DIR/socket" ]; then
-        echo "Nothing to stop."
-        return
-    fi
+    [ -d "$CLUSTER_DIR" ] || [ -f "$STATE_DIR/socket" ] || echo "Nothing to stop."
+    stop_cluster
+    [ -f "$STATE_DIR/socket" ] || return 0
     choose_engine
     # The host's engine is not removed, so the agent must be running to remove its containers.
     if engine_is_private || ! engine_answers "$SOCKET"; then
@@ -185,6 +193,7 @@ stop() {
 
 case ${1:-start} in
     start) start ;;
+    cluster) start_cluster ;;
     stop) stop ;;
-    *) die "usage: scripts/quickstart.sh [stop]" ;;
+    *) die "usage: scripts/quickstart.sh [cluster|stop]" ;;
 esac

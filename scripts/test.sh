@@ -12,12 +12,16 @@
 #   crash         the crash matrix
 #   conformance   the engine contract on Docker, Podman and containerd
 #   smoke         the main end-to-end tests on each of these engines
+#   cluster       the cluster store contract on etcd and Redis
+#   cluster-e2e   coordinators and nodes on Docker, with each of these stores
 #
 # Parts of the full tier, which uses the real delays and checks upper bounds on wall time:
 #   soak          an agent that is idle for ten minutes
 #   docker, podman, containerd
 #                 all end-to-end tests on that engine, including repeated kill -9 of the agent
 #   real-time     the agent on the fake engine, and its API under connection floods
+#   cluster-full  cluster-e2e with the real periods, a coordinator killed at each store write, and
+#                 the loss of an etcd member
 #   crash-pairs   the crash matrix with two crashes, or two requests, in each run
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
@@ -34,14 +38,15 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 cd "$TOP"
 
-DEFAULT_PARTS=(lint unit system crash conformance smoke)
+DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts
-    crash-pairs systemd vm)
+    cluster-full crash-pairs systemd vm)
 ENGINES=(docker podman containerd)
+STORES=(etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    crash-pairs systemd vm)
+    cluster cluster-e2e cluster-full crash-pairs systemd vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -222,6 +227,10 @@ set_up() {
         # Some tests on one engine migrate to another one.
         conformance | smoke | docker | podman | containerd) need_engines "${ENGINES[@]}" ;;
         soak) need_engines docker ;;
+        cluster | cluster-e2e | cluster-full)
+            need_engines docker
+            need_commands etcd=etcd-server etcdctl=etcd-client redis-server=redis-server
+            ;;
         fuzz) need_commands c++=g++ ;;
         schemathesis)
             need_engines docker
@@ -258,6 +267,20 @@ run_part() {
             for kind in "${ENGINES[@]}"; do
                 BARGEE_TEST_ENGINE=$kind run_marked "smoke $kind" 6 smoke
             done
+            ;;
+        cluster) run_marked cluster 4 cluster ;;
+        cluster-e2e)
+            for kind in "${STORES[@]}"; do
+                BARGEE_TEST_STORE=$kind run_marked "cluster-e2e $kind" 5 cluster-e2e
+            done
+            ;;
+        cluster-full)
+            # The two runs mostly wait, each for an outage of ten minutes.
+            for kind in "${STORES[@]}"; do
+                BARGEE_TEST_STORE=$kind start_marked "cluster real-time $kind" 4 cluster-e2e
+            done
+            for kind in "${STORES[@]}"; do finish_step "cluster real-time $kind"; done
+            run_marked cluster-full 3 cluster-full
             ;;
         docker | podman | containerd)
             BARGEE_TEST_ENGINE=$1 BARGEE_STORM_SEED=$SEED run_marked "$1" 6 smoke "$1"
