@@ -1,4 +1,5 @@
 //! Tests of cluster mode.
 
 mod coordinator;
+mod e2e;
 mod store;

@@ -163,8 +163,14 @@ impl StoreServer {
         credentials
     }
 
-    /// Discards etcd's history up to the current revision.
+    /// Discards the store's history of changes, except for the latest one.
     pub fn compact(&self) {
+        if self.kind == StoreKind::Redis {
+            for log in self.run("keys *:log:*").split_whitespace() {
+                self.run(&format!("xtrim {log} maxlen 1"));
+            }
+            return;
+        }
         let response: serde_json::Value = serde_json::from_str(&self.run("get x -w json")).unwrap();
         self.run(&format!("compact --physical {}", response["header"]["revision"]));
     }

@@ -114,5 +114,6 @@ fn stolen_node_credentials_affect_no_other_node() {
 
     coordinator.deploy_to_cluster(&[service("db", &node)]);
     coordinator.until_instance("db", RUNNING);
-    assert_eq!(until("the cluster", || coordinator.cluster_info()).nodes, 1);
+    assert_eq!(until("the cluster", || coordinator.cluster_info()).nodes_up, 1);
+    assert_eq!(coordinator.until_node(&stolen, NodeState::Down).version, "");
 }
