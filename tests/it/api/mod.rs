@@ -1,7 +1,7 @@
 //! Tests of the HTTP API over a real socket, with a fake backend in place of the agent.
 
 mod access;
-mod cluster;
+pub mod cluster;
 pub mod http;
 mod metrics;
 mod openapi;

@@ -51,9 +51,9 @@ impl Platform for TickingPlatform {
 }
 
 /// An agent that has only the coordinator role, and its cluster store.
-struct Cluster {
-    server: TestServer,
-    store: MemoryStore,
+pub struct Cluster {
+    pub server: TestServer,
+    pub store: MemoryStore,
     role: Arc<Mutex<CoordinatorLoop>>,
 }
 
@@ -72,7 +72,7 @@ fn options() -> ClusterOptions {
 }
 
 /// Returns the manifest of the workload `shop/NAME`, with `extra` fields in its spec.
-fn manifest(name: &str, extra: &str) -> String {
+pub fn manifest(name: &str, extra: &str) -> String {
     format!(
         "{{apiVersion: bargee/v1, kind: Workload, metadata: {{application: shop, name: {name}}}, \
          spec: {{image: 'nginx:1', {extra}}}}}"
@@ -81,7 +81,7 @@ fn manifest(name: &str, extra: &str) -> String {
 
 impl Cluster {
     /// Returns a coordinator that has not connected to the store yet.
-    fn starting() -> Self {
+    pub fn starting() -> Self {
         let inner = FakePlatform::new(1);
         let store = MemoryStore::new(&inner);
         let platform = Arc::new(TickingPlatform { inner, role: OnceLock::new() });
@@ -97,7 +97,7 @@ impl Cluster {
     }
 
     /// Returns a leader whose `nodes` are up, have the label `site=oslo`, and have no API address.
-    fn with_nodes(nodes: &[&str]) -> Self {
+    pub fn with_nodes(nodes: &[&str]) -> Self {
         let cluster = Self::starting();
         cluster.settle();
         for node in nodes {
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// Lets the coordinator see all changes, and the leader act on them.
-    fn settle(&self) {
+    pub fn settle(&self) {
         for _ in 0..5 {
             self.role.lock().tick();
         }
@@ -133,7 +133,7 @@ impl Cluster {
 
     /// Sends a request that must succeed, lets the leader act on it, and returns the response.
     #[track_caller]
-    fn change(&self, method: &str, path: &str, body: &str) -> Value {
+    pub fn change(&self, method: &str, path: &str, body: &str) -> Value {
         let response = self.call(method, path, body);
         assert!([200, 202].contains(&response.status), "{response:?}");
         self.settle();
@@ -141,12 +141,12 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn deploy(&self, name: &str, query: &str) -> Value {
+    pub fn deploy(&self, name: &str, query: &str) -> Value {
         self.change("POST", &format!("/deploy/microservices:apply?{query}"), &manifest(name, ""))
     }
 
     #[track_caller]
-    fn get(&self, path: &str) -> Value {
+    pub fn get(&self, path: &str) -> Value {
         let response = self.call("GET", path, "");
         assert_eq!(response.status, 200, "{response:?}");
         response.json()
@@ -167,7 +167,7 @@ impl Cluster {
         self.get(path)["items"].as_array().unwrap().iter().map(row).collect()
     }
 
-    fn edit_node_report(&self, node: &str, edit: impl FnOnce(&mut NodeReport)) {
+    pub fn edit_node_report(&self, node: &str, edit: impl FnOnce(&mut NodeReport)) {
         let key = Key::NodeReport(node_name(node));
         let mut report: NodeReport = self.store.json(&key).unwrap_or_default();
         edit(&mut report);
@@ -180,14 +180,14 @@ impl Cluster {
         self.edit_node_report(node, |report| report.api = Some(api));
     }
 
-    fn expire_heartbeat(&self, node: &str) {
+    pub fn expire_heartbeat(&self, node: &str) {
         self.store.put(Entry::absent(&Key::Heartbeat(node_name(node))));
         self.settle();
     }
 
     /// Reports that `node` has applied its assignments and runs them, and has carried out its
     /// tombstones. `edit` changes each report.
-    fn report(&self, node: &str, edit: impl Fn(&mut InstanceReport)) {
+    pub fn report(&self, node: &str, edit: impl Fn(&mut InstanceReport)) {
         let name = node_name(node);
         for key in self.store.keys(&assignments_prefix(&name)) {
             let Some(key) = Key::parse(&key) else { continue };
@@ -203,7 +203,7 @@ impl Cluster {
             edit(&mut report);
             self.store.put(Entry::json(&Key::InstanceReport(name.clone(), id.clone()), &report));
         }
-        let head: Head = self.store.json(&Key::Head(name)).unwrap();
+        let Some(head) = self.store.json::<Head>(&Key::Head(name)) else { return };
         self.edit_node_report(node, |report| report.applied_change = head.changes.last().cloned());
     }
 

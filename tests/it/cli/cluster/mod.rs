@@ -1,0 +1,60 @@
+//! Tests of the cluster commands, against a real coordinator on an in-memory store. The tests play
+//! the part of the nodes by writing their reports while a command sleeps.
+
+mod nodes;
+mod workloads;
+
+use bargee::domain::cluster::report::InstanceReport;
+use serde_json::{Value, json};
+
+use crate::api::cluster::Cluster;
+use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::NOW;
+
+/// Returns a terminal whose commands reach `cluster`. Whenever a command sleeps, the leader acts
+/// and `nodes` carry out their assignments. `edit` then changes their reports.
+fn terminal<'a>(
+    cluster: &'a Cluster,
+    nodes: &'a [&str],
+    edit: impl Fn(&mut InstanceReport) + 'a,
+) -> Terminal<'a> {
+    Terminal::of(&cluster.server).on_sleep(move |_| {
+        cluster.settle();
+        for node in nodes {
+            cluster.report(node, |report| {
+                obey(report);
+                edit(report);
+            });
+        }
+    })
+}
+
+/// Makes a report show the result of the instance's lifecycle requests.
+fn obey(report: &mut InstanceReport) {
+    let Some(controls) = report.status.as_ref().map(|status| status.controls) else { return };
+    let (state, desired) =
+        if controls.stopped { ("Stopped(Ok)", "stopped") } else { ("Running(Ok)", "running") };
+    let details = json!({
+        "desiredState": desired,
+        "containerId": format!("c{}", controls.rebuilds),
+        "startedAt": NOW.wall_ms - 7_000 + controls.restarts,
+    });
+    set_status(report, state, details);
+}
+
+/// Sets the state in a report, and overwrites the given fields of its details.
+fn set_status(report: &mut InstanceReport, state: &str, details: Value) {
+    let Some(status) = &mut report.status else { return };
+    status.state = state.to_owned();
+    status.details.as_object_mut().unwrap().extend(details.as_object().unwrap().clone());
+}
+
+/// Returns a cluster in which `shop/web` runs on the nodes `n1` and `n2`.
+fn web_on_two_nodes() -> Cluster {
+    let cluster = Cluster::with_nodes(&["n1", "n2"]);
+    cluster.deploy("web", "selector=site%3Doslo");
+    for node in ["n1", "n2"] {
+        cluster.report(node, obey);
+    }
+    cluster
+}

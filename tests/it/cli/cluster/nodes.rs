@@ -1,0 +1,106 @@
+//! Tests of `bargee node`, `pool` and `cluster`, and of `status` and `registry` in a cluster.
+
+use bargee::domain::cluster::assignment::Allocation;
+use bargee::domain::cluster::keys::Key;
+use bargee::domain::cluster::report::ReportedCondition;
+use bargee::domain::cluster::transaction::Entry;
+use bargee::domain::ids::NodeName;
+use insta::assert_snapshot;
+use serde_json::json;
+
+use super::{set_status, web_on_two_nodes};
+use crate::api::cluster::Cluster;
+use crate::cli::terminal::Terminal;
+
+#[test]
+fn node_settings_can_be_changed_and_listed() {
+    let cluster = web_on_two_nodes();
+    cluster.expire_heartbeat("n2");
+    assert_snapshot!(Terminal::of(&cluster.server).transcript(&[
+        "node label n1 tier=edge site-",
+        "node update n1 --pool edge",
+        "node update n3 --pool lab --test",
+        "node cordon n1 n3",
+        "node ls",
+        "pool ls",
+        "node inspect n1 n4",
+        "node uncordon n3",
+        "node update n3 --no-pool --test=false",
+        "node rm n2",
+        "node rm --force n2",
+        "node ls",
+    ]));
+}
+
+#[test]
+fn resources_show_differences_until_they_are_fixed() {
+    let cluster = web_on_two_nodes();
+    cluster.change("POST", "/nodes/n1/set", r#"{"pool":"edge"}"#);
+    let wrong = Allocation { memory_bytes: 64 << 20, ..Allocation::default() };
+    let key = Key::Allocation(NodeName::parse("n1").unwrap());
+    cluster.store.put(Entry::json(&key, &wrong));
+    cluster.settle();
+    assert_snapshot!(Terminal::of(&cluster.server).transcript(&[
+        "node resources n1",
+        "pool resources edge --fix",
+        "node resources n1",
+        "pool resources lab",
+    ]));
+}
+
+#[test]
+fn status_and_info_of_a_coordinator() {
+    let (starting, leader) = (Cluster::starting(), web_on_two_nodes());
+    let transcripts = [
+        Terminal::of(&starting.server).transcript(&["status", "ps --cluster"]),
+        Terminal::of(&leader.server).transcript(&[
+            "status",
+            "cluster info",
+            "cluster confirm",
+            "ps",
+        ]),
+    ];
+    assert_snapshot!(transcripts.join("\n"));
+}
+
+#[test]
+fn credentials_have_the_format_of_the_credentials_file() {
+    let output = Terminal::of(&Cluster::with_nodes(&[]).server).run("cluster credentials n1");
+    let (user, password) = output.out.strip_suffix('\n').unwrap().split_once(':').unwrap();
+    assert!(user.contains("n1") && password.len() >= 16, "{output:?}");
+}
+
+#[test]
+fn export_can_be_deployed_to_an_empty_cluster() {
+    let (old, new) = (web_on_two_nodes(), Cluster::with_nodes(&[]));
+    let registry = "{apiVersion: bargee/v1, kind: Registry, metadata: {name: hub}, \
+                    spec: {url: hub.example.com, insecure: true}}";
+    old.change("POST", "/deploy/microservices:apply", registry);
+    let export = Terminal::of(&old.server).run("cluster export").out;
+    assert_snapshot!(Terminal { stdin: &export, ..Terminal::of(&new.server) }.transcript(&[
+        "deploy --cluster -f -",
+        "registry ls --cluster",
+        "registry rm --cluster hub",
+        "registry rm --cluster hub",
+    ]));
+}
+
+#[test]
+fn control_characters_in_reports_do_not_reach_the_terminal() {
+    const TEXT: &str = "evil\u{1b}[2J\u{9b}\u{7f}\r";
+    let cluster = web_on_two_nodes();
+    let details = json!({"stateInfo": TEXT, "image": TEXT, "dependencies": [{"name": TEXT}]});
+    cluster.report("n1", |report| set_status(report, TEXT, details.clone()));
+    cluster.edit_node_report("n1", |report| {
+        report.version = TEXT.into();
+        report.conditions = vec![ReportedCondition { kind: TEXT.into(), message: TEXT.into() }];
+    });
+    let commands = ["ps", "inspect web", "graph", "events"].map(|it| format!("{it} --cluster"));
+    for command in commands.iter().map(String::as_str).chain(["node ls", "cluster info"]) {
+        for format in ["", "-o json", "-o yaml"] {
+            let out = Terminal::of(&cluster.server).run(&format!("{command} {format}")).out;
+            let is_clean = !out.replace('\n', "").contains(char::is_control);
+            assert!(is_clean && out.contains("evil"), "{command} {format}: {out:?}");
+        }
+    }
+}

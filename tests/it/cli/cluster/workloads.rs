@@ -1,0 +1,201 @@
+//! Tests of the workload commands with `--cluster`.
+
+use std::thread;
+
+use bargee::domain::cluster::report::{AssignmentRejection, InstanceReport};
+use insta::assert_snapshot;
+use serde_json::json;
+
+use super::{obey, set_status, terminal, web_on_two_nodes};
+use crate::api::cluster::{Cluster, manifest};
+use crate::cli::terminal::{CommandOutput, Terminal};
+
+const BOTH: &[&str] = &["n1", "n2"];
+
+/// Deploys `shop/web` with `extra` fields in its spec, and returns the transcript.
+fn deploy(terminal: Terminal, extra: &str, options: &str) -> String {
+    let (manifest, command) = (manifest("web", extra), format!("deploy --cluster -f - {options}"));
+    Terminal { stdin: manifest.leak(), ..terminal }.transcript(&[&command])
+}
+
+fn reject(report: &mut InstanceReport) {
+    let status = report.status.as_mut().unwrap();
+    let message = "not enough memory".to_owned();
+    report.rejection = Some(AssignmentRejection { generation: status.generation, message });
+    status.generation -= 1;
+}
+
+#[test]
+fn deploy_waits_for_every_instance() {
+    let cluster = Cluster::with_nodes(BOTH);
+    assert_snapshot!(deploy(terminal(&cluster, BOTH, |_| {}), "", "--selector site=oslo --wait"));
+}
+
+#[test]
+fn deploy_follows_a_workload_that_moves() {
+    let cluster = Cluster::with_nodes(BOTH);
+    cluster.deploy("web", "node=n1");
+    cluster.report("n1", obey);
+    assert_snapshot!(deploy(terminal(&cluster, &["n2"], |_| {}), "", "--node n2 --wait"));
+}
+
+#[test]
+fn deploy_says_why_it_stops_waiting() {
+    let update = |nodes, edit: fn(&mut InstanceReport)| {
+        deploy(terminal(&web_on_two_nodes(), nodes, edit), "user: '1'", "--wait=9s")
+    };
+    let roll_back = |report: &mut InstanceReport| {
+        let failed = json!({"generation": 2, "message": "exit code 1", "output": ["boom"]});
+        let rollout = json!({"phase": "RolledBack", "generation": 2});
+        set_status(report, "Running(Ok)", json!({"failedUpdate": failed, "rollout": rollout}));
+    };
+    let (empty, degraded) = (Cluster::with_nodes(&["n1"]), web_on_two_nodes());
+    degraded.expire_heartbeat("n2");
+    let transcripts = [
+        deploy(terminal(&empty, &[], |_| {}), "", "--selector site=rome,pool=edge --wait"),
+        deploy(terminal(&empty, &[], |_| {}), "", "--node unknown --wait"),
+        update(BOTH, reject),
+        update(BOTH, roll_back),
+        update(&["n1"], |_| {}),
+        deploy(terminal(&degraded, &["n1"], |_| {}), "user: '1'", "--wait"),
+    ];
+    assert_snapshot!(transcripts.join("\n"));
+}
+
+#[test]
+fn read_commands_show_each_instance() {
+    let cluster = web_on_two_nodes();
+    let api = manifest("api", "dependsOn: {db: running, web: running}");
+    cluster.deploy("db", "node=n2");
+    cluster.change("POST", "/deploy/microservices:apply?node=n1", &api);
+    cluster.deploy("idle", "");
+    cluster.expire_heartbeat("n2");
+    let terminal = Terminal::of(&cluster.server);
+    assert_snapshot!(terminal.transcript(&[
+        "ps --cluster",
+        "ps --cluster --node n2",
+        "graph --cluster",
+        "events --cluster --node n2 --since 1",
+        "logs --cluster web",
+        "logs --cluster --node n2 web",
+        "exec --cluster --node n1 web ls",
+        "inspect --cluster cache",
+    ]));
+    assert_eq!(terminal.run("ps --cluster -o json").json()["items"][4]["node"], "n2");
+    assert_eq!(terminal.run("inspect --cluster web -o json").json()[1]["node"], "n2");
+    assert_eq!(terminal.run("inspect --cluster --node n1 web -o json").json()["node"], "n1");
+}
+
+#[test]
+fn actions_wait_for_each_instance() {
+    let cluster = web_on_two_nodes();
+    assert_snapshot!(terminal(&cluster, BOTH, |_| {}).transcript(&[
+        "stop --cluster --node n2 web",
+        "ps --cluster",
+        "start --cluster web cache",
+        "restart --cluster web",
+        "rebuild --cluster web",
+        "set --cluster web --memory 64Mi",
+        "stop --cluster --no-wait web",
+        "rm --cluster --node n1 web",
+        "rm --cluster web",
+        "ps --cluster -a",
+    ]));
+}
+
+#[test]
+fn actions_do_not_wait_for_a_node_that_is_down() {
+    let cluster = web_on_two_nodes();
+    cluster.expire_heartbeat("n2");
+    assert_snapshot!(terminal(&cluster, &["n1"], |_| {}).transcript(&[
+        "restart --cluster web",
+        "set --cluster web --pids 9",
+        "rm --cluster web",
+    ]));
+}
+
+#[test]
+fn actions_report_what_the_node_could_not_do() {
+    let run = |command, edit: &dyn Fn(&mut InstanceReport)| {
+        terminal(&web_on_two_nodes(), BOTH, edit).transcript(&[command])
+    };
+    let with = |command, state, details: serde_json::Value| {
+        run(command, &|report| set_status(report, state, details.clone()))
+    };
+    let failed_start = json!({"lastError": "port in use", "lastErrorAt": 1, "failureCount": 1});
+    let failed_pull = json!({"lastError": "no image", "lastErrorAt": 1, "containerId": "c0"});
+    let too_small = json!({"rejectedResize": {"generation": 2, "message": "too small"}});
+    let transcripts = [
+        with("start --cluster --node n1 web", "Pending(Starting)", failed_start),
+        with("rebuild --cluster --node n1 web", "Running(Ok)", failed_pull),
+        with("rebuild --cluster --node n1 web", "Running(Ok)", json!({"containerId": "c0"})),
+        with("stop --cluster --node n1 web", "Running(Ok)", json!({"quiesced": true})),
+        with("stop --cluster --node n1 web", "Running(Ok)", json!({"desiredState": "running"})),
+        with("set --cluster web --memory 8Mi", "Running(Ok)", too_small),
+        run("set --cluster web --memory 8Mi", &reject),
+    ];
+    assert_snapshot!(transcripts.join("\n"));
+}
+
+#[test]
+fn rm_waits_only_for_dependents_that_are_going_away() {
+    let cluster = || {
+        let cluster = Cluster::with_nodes(BOTH);
+        let web = manifest("web", "dependsOn: {db: running}");
+        cluster.deploy("db", "node=n1");
+        cluster.change("POST", "/deploy/microservices:apply?node=n2", &web);
+        for node in BOTH {
+            cluster.report(node, |report| report.status.as_mut().unwrap().active = true);
+        }
+        cluster
+    };
+    let degraded = cluster();
+    degraded.expire_heartbeat("n2");
+    let transcripts = [
+        terminal(&cluster(), &[], |_| {}).transcript(&["rm --cluster db"]),
+        terminal(&cluster(), BOTH, |_| {}).transcript(&["rm --cluster --cascade db"]),
+        terminal(&degraded, &["n1"], |_| {})
+            .transcript(&["rm --cluster --cascade db", "rm --cluster --force db"]),
+    ];
+    assert_snapshot!(transcripts.join("\n"));
+}
+
+#[test]
+fn run_removes_a_job_that_no_node_fits() {
+    let cluster = Cluster::with_nodes(&["n1"]);
+    let output = Terminal::of(&cluster.server).run("run --cluster --selector site=rome busybox");
+    assert_eq!(output.exit, 125, "{output:?}");
+    cluster.settle();
+    assert_eq!(cluster.get("/ms")["items"], json!([]));
+}
+
+/// Runs a job on `n1`, while the leader acts and the node reports that the job exited with code 3.
+fn run_job(cluster: &Cluster) -> CommandOutput {
+    let socket = &cluster.server.socket;
+    thread::scope(|scope| {
+        let command = "run --cluster --node n1 --name job busybox";
+        let client = scope.spawn(|| Terminal::at(socket).run(command));
+        crate::support::until("the run to end", || {
+            cluster.settle();
+            cluster.report("n1", |it| set_status(it, "Failed(ExecFailed)", json!({"exitCode": 3})));
+            client.is_finished().then_some(())
+        });
+        client.join().unwrap()
+    })
+}
+
+#[test]
+fn run_gets_the_exit_code_from_a_node_without_an_address() {
+    let output = run_job(&web_on_two_nodes());
+    assert_eq!(output.exit, 3, "{output:?}");
+    assert!(output.err.contains("without showing output"), "{output:?}");
+}
+
+#[test]
+fn run_does_not_wait_for_a_node_that_is_down() {
+    let cluster = web_on_two_nodes();
+    cluster.expire_heartbeat("n1");
+    let output = run_job(&cluster);
+    assert_eq!(output.exit, 125, "{output:?}");
+    assert!(output.err.contains("run is queued: node n1 is down"), "{output:?}");
+}
