@@ -27,6 +27,9 @@ pub(crate) struct Args {
     /// Include stopped and succeeded workloads
     #[arg(short, long)]
     all: bool,
+    /// List only the workloads from this source
+    #[arg(long, conflicts_with = "cluster", value_parser = ["local", "directory", "cluster"])]
+    source: Option<String>,
     #[command(flatten)]
     scope: Scope,
 }
@@ -34,6 +37,9 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let mut list = List { items: self.scope.list(cx)? };
+        if let Some(source) = &self.source {
+            list.items.retain(|workload| workload.source == *source);
+        }
         let total = list.items.len();
         if !self.all {
             list.items

@@ -1,6 +1,7 @@
 //! Tests of the `bargee ps` and `bargee inspect` commands.
 
 use crate::support::fake_backend::{downloading, modified, restarting};
+use bargee::domain::ids::Source;
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::Health;
 use bargee::domain::status::{PullProgress, RuntimeState, State, StatusReason, WorkloadStatus};
@@ -29,6 +30,14 @@ fn agent() -> TestServer {
 #[test]
 fn hides_stopped_workloads_unless_all_is_given() {
     assert_snapshot!(Terminal::of(&agent()).transcript(&["ps", "ms ps -a"]));
+}
+
+#[test]
+fn source_selects_the_workloads_of_one_source() {
+    let assigned = modified(view("shop", "db", DB), |status| status.source = Source::Cluster);
+    let server = serve(FakeBackend::new().with([view("shop", "web", WEB), assigned]));
+    let table = Terminal::of(&server).run("ps --source cluster").out;
+    assert!(table.contains("shop/db") && !table.contains("shop/web"), "{table}");
 }
 
 #[test]
