@@ -120,8 +120,8 @@ impl World {
             records: durable.records.values().map(|row| (**row).clone()).collect(),
             notices: Vec::new(),
             manifests: ManifestDirPath { path: "/m".into(), is_default: true },
-            cluster_store: None,
-            applied_change: None,
+            cluster_store: self.cluster_store.clone(),
+            applied_change: durable.applied_change.clone(),
         };
         let (reconciler, effects) = Reconciler::new(start, self.clocks());
         let agent_id = self.agents_started;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bargee::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
 use bargee::domain::protocol::{Commit, Write};
 use bargee::domain::record::{
-    EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
+    AppliedChange, EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
 use bargee::domain::spec::Registries;
 
@@ -29,6 +29,8 @@ pub struct DurableState {
     pub engine_id: Option<EngineId>,
     /// The kind of the engine that responded last.
     pub engine_kind: Option<EngineKind>,
+    /// The last change that the node applied for its cluster.
+    pub applied_change: Option<AppliedChange>,
 }
 
 /// The simulated store and the faults injected into it.
@@ -163,7 +165,7 @@ impl Store {
             Write::Registries(all) => durable.registries = all.clone(),
             Write::PulledImages(all) => durable.managed_images = all.clone(),
             Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
-            Write::SetAppliedChange(_) => return Err("the simulated node is in no cluster"),
+            Write::SetAppliedChange(applied) => durable.applied_change.clone_from(applied),
             Write::JournalAppend(entry) => {
                 if entry.seq.0 <= durable.last_seq {
                     return Err("the journal sequence number was already used");

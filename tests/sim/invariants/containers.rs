@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use bargee::domain::ids::{ContainerId, OperationId};
+use bargee::domain::ids::{ContainerId, OperationId, Uid};
 use bargee::domain::protocol::{Effect, Operation, OperationKind, Signal};
 use bargee::domain::record::{ContainerRecord, Desired, Entry, WorkloadRecord};
 use bargee::domain::runtime::{ContainerState, Health};
@@ -76,11 +76,21 @@ impl World {
         !recorded && self.engine.omitted_from_list.contains(&container.id)
     }
 
+    /// Returns the workload's desired state, or `None` if it is uncertain. A cluster workload has
+    /// no client, so its state counts as acknowledged once it is both stored and published.
+    fn acknowledged_desired(&self, uid: &Uid) -> Option<Desired> {
+        self.checkers.durability.desired(uid).or_else(|| {
+            let status = self.agent.as_ref()?.statuses.get(uid)?;
+            let stored = self.store.durable.records.get(uid)?.desired;
+            (status.instance.is_some() && status.desired == stored).then_some(stored)
+        })
+    }
+
     /// Reports a violation if the agent starts a container although the acknowledged desired state
     /// of its workload is not `Running`.
     pub fn check_start_is_desired(&self, id: &ContainerId) -> CheckResult {
         let container = self.engine.model.find(id.as_str())?;
-        let desired = self.checkers.durability.desired(container.owner()?)?;
+        let desired = self.acknowledged_desired(container.owner()?)?;
         (desired != Desired::Running).then(|| {
             (
                 "desired",
@@ -150,7 +160,7 @@ impl World {
     fn find_premature_removal(&self, target: &str) -> CheckResult {
         let container = self.engine.model.find(target).filter(|container| is_ours(container))?;
         let uid = container.owner()?;
-        if self.checkers.durability.desired(uid)? != Desired::Running {
+        if self.acknowledged_desired(uid)? != Desired::Running {
             return None;
         }
         let run = self.engine.runs.get(&container.id)?;

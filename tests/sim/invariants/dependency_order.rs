@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use bargee::domain::ids::{ContainerId, Uid, WorkloadKey};
+use bargee::domain::cluster::assignment::AssignmentSnapshot;
+use bargee::domain::ids::{ContainerId, InstanceId, Uid, WorkloadKey};
 use bargee::domain::protocol::{Effect, OperationKind, Request, Response, WorkloadAction};
 use bargee::domain::record::Desired;
 use bargee::domain::spec::hash::spec_hash;
@@ -40,6 +41,8 @@ pub struct OrderChecker {
     /// Workloads for which a request to remove them without waiting for dependents may or may not
     /// have been stored, because the request failed or the agent died.
     maybe_forced: BTreeSet<Uid>,
+    /// The cluster instances for which the node has received a tombstone with `force`.
+    forced_instances: BTreeSet<InstanceId>,
     /// The containers that the current reconciler step starts. The `stops` field lists the running
     /// containers that the step signals.
     starts: Vec<ContainerId>,
@@ -66,11 +69,18 @@ impl OrderChecker {
         }
     }
 
+    pub fn on_assignments(&mut self, snapshot: &AssignmentSnapshot) {
+        let forced = snapshot.tombstones.iter().filter(|(_, tombstone)| tombstone.deletion.force);
+        self.forced_instances.extend(forced.map(|(id, _)| id.clone()));
+    }
+
     pub fn on_agent_exit(&mut self) {
         let mut maybe_forced = mem::take(&mut self.maybe_forced);
         maybe_forced.append(&mut self.forced);
-        let Self { enabled: matters, lag_ms, is_strict, .. } = *self;
-        *self = Self { enabled: matters, lag_ms, is_strict, maybe_forced, ..Self::default() };
+        let forced_instances = mem::take(&mut self.forced_instances);
+        let Self { enabled, lag_ms, is_strict, .. } = *self;
+        *self =
+            Self { enabled, lag_ms, is_strict, maybe_forced, forced_instances, ..Self::default() };
     }
 
     /// Makes the workload wait for its dependencies again before its next start.
@@ -141,7 +151,7 @@ impl World {
                 let before = order.generations.insert(uid.clone(), generation);
                 order.generation_changed |= before != Some(generation);
                 match status {
-                    Some(status) if status.desired == Desired::Running => {
+                    Some(status) if status.desired == Desired::Running && !is_held(status) => {
                         let runs = status.state == State::RunningOk;
                         if runs && status.observed_generation == status.generation {
                             order.admitted.insert(uid.clone(), status.generation);
@@ -214,15 +224,34 @@ impl World {
 
     fn may_start(&self, status: &WorkloadStatus) -> bool {
         let order = &self.checkers.order;
-        if order.is_strict
-            && order.stopped_for_update.contains_key(&status.uid)
-            && self.must_stop_for_update(status)
+        if is_held(status)
+            || order.is_strict
+                && order.stopped_for_update.contains_key(&status.uid)
+                && self.must_stop_for_update(status)
         {
             return false;
         }
         let since = self.now.saturating_sub(self.checkers.order.lag_ms);
         let mut dependencies = status.manifest.spec.depends_on.iter();
-        dependencies.all(|(key, dependency)| self.condition_holds(key, dependency.condition, since))
+        dependencies.all(|(key, dependency)| {
+            self.condition_holds(key, dependency.condition, since)
+                || self.holds_remotely(status, key, dependency.condition)
+        })
+    }
+
+    /// Returns true if a cluster workload's dependency `key` is not on this node, and the cluster
+    /// reports that it meets `condition`. A workload that has run does not need the cluster.
+    fn holds_remotely(
+        &self,
+        status: &WorkloadStatus,
+        key: &WorkloadKey,
+        condition: Condition,
+    ) -> bool {
+        let instance = status.instance.as_ref().filter(|_| self.status_by_key(key).is_none());
+        instance.is_some_and(|instance| match &instance.remote {
+            Some(remote) => remote.get(key).is_some_and(|state| state.met.contains(&condition)),
+            None => status.observed_generation > 0,
+        })
     }
 
     /// Returns true if the agent's published status shows that the workload `key` meets
@@ -328,8 +357,11 @@ impl World {
             // only on the container shown in the workload's status.
             return None;
         }
-        let may_stop =
-            self.checkers.order.may_be_forced(&status.uid) || self.status_by_key(key).is_some();
+        let order = &self.checkers.order;
+        let mut instance = status.instance.iter().map(|instance| &instance.assignment.instance);
+        let may_stop = order.may_be_forced(&status.uid)
+            || instance.any(|id| order.forced_instances.contains(id))
+            || self.status_by_key(key).is_some();
         if !agent.draining && (status.desired != Desired::Deleted || may_stop) {
             return None;
         }
@@ -393,6 +425,11 @@ pub fn is_up_to_date(status: &WorkloadStatus) -> bool {
 /// Returns true if the workload has an update that has neither completed nor failed.
 pub fn has_pending_update(status: &WorkloadStatus) -> bool {
     status.observed_generation < status.generation && status.rollout.failed_update.is_none()
+}
+
+/// Returns true if the cluster's leader keeps the workload stopped for a dependency's update.
+fn is_held(status: &WorkloadStatus) -> bool {
+    status.instance.as_ref().is_some_and(|instance| !instance.assignment.stopped_for.is_empty())
 }
 
 fn is_task_finished(state: bargee::domain::status::task::TaskState) -> bool {

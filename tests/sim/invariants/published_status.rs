@@ -10,7 +10,9 @@ use bargee::domain::status::{State, Task, TaskState, Transition, WorkloadStatus}
 /// Tracks the generations, workload states and task states that the agent has published.
 #[derive(Debug, Default)]
 pub struct StatusChecker {
-    generations: BTreeMap<Uid, u64>,
+    /// Keyed by UID and creation time, because a restored cluster store can assign a removed
+    /// instance again, which then has its old UID.
+    generations: BTreeMap<(Uid, u64), u64>,
     states: BTreeMap<Uid, State>,
     tasks: BTreeMap<TaskId, TaskState>,
 }
@@ -24,7 +26,8 @@ impl StatusChecker {
             return None;
         };
         self.states.insert(uid.clone(), status.state);
-        let before = self.generations.insert(uid.clone(), status.generation).unwrap_or(0);
+        let workload = (uid.clone(), status.created_at_ms);
+        let before = self.generations.insert(workload, status.generation).unwrap_or(0);
         if status.generation < before {
             let text =
                 format!("the generation of {uid} decreased from {before} to {}", status.generation);
