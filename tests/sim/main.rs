@@ -6,6 +6,7 @@
 
 mod agent;
 mod apply_order;
+mod cluster;
 mod digest;
 mod driver;
 mod engine;
