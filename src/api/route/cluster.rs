@@ -116,8 +116,8 @@ fn target(name: &str, query: &mut Query) -> ApiResult<Target> {
     Ok(Target { name: name.into(), node: node(query)? })
 }
 
-/// Returns the placement that `node=NAME` or `selector=KEY=VALUE,...` gives. As in a manifest, the
-/// key `pool` selects a pool.
+/// Returns the placement that `node=NAME` or `selector=KEY=VALUE,...` gives. The key `pool`
+/// selects a pool.
 fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
     let (node, selector) = (node(query)?, query.text("selector"));
     let Some(selector) = selector else { return Ok(node.map(Placement::Node)) };

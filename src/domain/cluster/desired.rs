@@ -164,6 +164,9 @@ pub fn check_label(key: &str, value: &str) -> Result<(), &'static str> {
         Err("a label's key must have 1 to 128 characters, and its value at most 128")
     } else if !key.bytes().chain(value.bytes()).all(is_plain) {
         Err("a label may only contain letters, digits, '.', '_', '-' and '/'")
+    } else if key == "pool" {
+        // `--selector pool=NAME` selects a pool, so it could never match such a label.
+        Err("the label 'pool' is reserved; a pool is a setting of its own")
     } else {
         Ok(())
     }
