@@ -63,6 +63,10 @@ impl Scope {
             // The message says to choose one of the instances with --node.
             return CliError { hint: None, ..error.into() };
         }
+        if self.cluster && matches!(error, ApiError::Rejected(503, _)) {
+            let hint = "run `bargee status` and `bargee node ls` for details";
+            return CliError::from(error).with_hint(hint);
+        }
         let flag = self.flag();
         error.with_not_found_hint(&format!("run `bargee ps{flag} -a` to list all workloads"))
     }

@@ -14,7 +14,7 @@ use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::scope::Scope;
 use crate::cli::wait::Blocker;
 use crate::cli::wait::action::check_action;
-use crate::cli::wait::instance::StoredChange;
+use crate::cli::wait::instance::{StoredChange, name_of};
 use crate::cli::wait::task::wait_for_action;
 use crate::limits;
 
@@ -195,11 +195,13 @@ impl Command {
             let change = StoredChange { scope, uid, action: &action.to_string(), accepted_ms };
             let mut results =
                 change.wait(cx, |cx, instance| check_action(cx, action, before, instance))?;
-            if results.is_empty() {
+            if action == Action::Remove {
+                for instance in before {
+                    results.entry(name_of(instance)).or_insert(Ok(()));
+                }
+            } else if results.is_empty() {
                 let message = format!("{key}: {action} was superseded by the workload's removal");
-                let superseded = CliError::new(Exit::Conflict, message);
-                let result = if action == Action::Remove { Ok(()) } else { Err(superseded) };
-                results.insert(key.clone(), result);
+                errors.report(&CliError::new(Exit::Conflict, message), cx.io.stderr);
             }
             for (name, result) in results {
                 match result {

@@ -39,7 +39,7 @@ impl Command {
         if cx.format.is_structured() {
             return cx.print_data(&checks);
         }
-        print_checks(cx.io, &checks.items, &format!("bargee pool resources {pool}"))
+        print_checks(cx.io, &checks.items)
     }
 }
 

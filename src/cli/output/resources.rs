@@ -7,9 +7,8 @@ use crate::cli::error::Result;
 use crate::cli::io::Io;
 use crate::cli::text::bytes;
 
-/// Prints the nodes' resources as a table, and their differences to stderr. `command` is the
-/// command line that was run, without `--fix`.
-pub(crate) fn print_checks(io: &mut Io, checks: &[ResourceCheck], command: &str) -> Result {
+/// Prints the nodes' resources as a table, and their differences to stderr.
+pub(crate) fn print_checks(io: &mut Io, checks: &[ResourceCheck]) -> Result {
     let rows = checks.iter().flat_map(|ResourceCheck { node, resources, .. }| {
         let row = |name: &str, [capacity, cluster, other]: [String; 3]| {
             [node.clone(), name.to_owned(), capacity, cluster, other]
@@ -22,10 +21,8 @@ pub(crate) fn print_checks(io: &mut Io, checks: &[ResourceCheck], command: &str)
     for check in checks {
         print_differences(io, check);
     }
-    match checks.iter().find(|check| !check.differences.is_empty()) {
-        Some(check) if check.fixed => io.note("the leader has derived the allocation again"),
-        Some(_) => io.note(&format!("hint: run `{command} --fix` to derive the allocation again")),
-        None => {}
+    if checks.iter().any(|check| check.fixed) {
+        io.note("the leader has derived the allocation from the assignments again");
     }
     Ok(())
 }

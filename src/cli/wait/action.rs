@@ -30,9 +30,7 @@ pub(crate) fn check_action(
         Delivery::Refused(_) if action == Action::Stop => return Ok(Progress::Done),
         Delivery::Refused(reason) => return Err(failure(instance, action, &reason)),
         Delivery::Applied if (action == Action::Stop) != is_stop_requested(instance) => {
-            let name = name_of(instance);
-            let message = format!("{name}: {action} was superseded by a later request");
-            return Err(CliError::new(Exit::Conflict, message));
+            return Err(overridden_error(instance, action));
         }
         Delivery::Applied => {}
     }
@@ -51,6 +49,18 @@ pub(crate) fn check_action(
 
 fn is_stop_requested(instance: &Workload) -> bool {
     instance.desired_state == DesiredState::Stopped
+}
+
+/// Returns the error for an action after which the instance has the opposite desired state.
+fn overridden_error(instance: &Workload, action: Action) -> CliError {
+    let conflict = |text| CliError::new(Exit::Conflict, format!("{}: {text}", name_of(instance)));
+    match action {
+        Action::Restart | Action::Rebuild => {
+            conflict(format!("{action} was overridden by a stop on the node, or by a later stop"))
+                .with_hint(format!("run `bargee start --cluster {}` to start it", instance.key()))
+        }
+        _ => conflict(format!("{action} was superseded by a later request")),
+    }
 }
 
 /// Returns the progress of a start, restart or rebuild that the instance's node has received.

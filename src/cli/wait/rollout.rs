@@ -284,7 +284,8 @@ pub(crate) fn blocked_by(
 fn describe_pending(instance: &Workload) -> WaitState {
     WaitState::waiting(match instance.reason {
         Reason::WaitingForDependents | Reason::WaitingForNode => instance.state_info.clone(),
-        _ => "accepted".to_owned(),
+        _ if instance.node.is_empty() => "accepted".to_owned(),
+        _ => "not applied by the node yet".to_owned(),
     })
 }
 

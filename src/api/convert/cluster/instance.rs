@@ -37,7 +37,13 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
         Some(record) => {
             set_desired_state(&mut item, summary, record, role);
             cluster.placement = record.stored.placement.as_ref().map(describe).unwrap_or_default();
-            cluster.pending |= is_pending(summary, record, node);
+            // Clients wait for the leader to act on a placement that excludes the node, even if
+            // that node is down.
+            let is_misplaced = !is_being_removed(summary, node)
+                && (summary.node.zip(node))
+                    .is_some_and(|(name, node)| scheduler::excludes(record, name, node));
+            cluster.pending |= is_misplaced || is_pending(summary, record);
+            cluster.node_offline &= !is_misplaced;
         }
         // The node chooses the ID of an unassigned instance, so it could equal a workload's UID.
         None => item.uid = format!("{}:{}", item.node, cluster.id),
@@ -107,12 +113,10 @@ fn set_desired_state(
     }
 }
 
-/// Returns true unless the instance's node has reported the latest generation and requests. Also
-/// true while the leader has yet to act on a placement that excludes the node.
-fn is_pending(summary: &InstanceSummary, record: &ParsedWorkload, view: Option<&NodeView>) -> bool {
+/// Returns true unless the instance's node has reported the latest generation and requests.
+fn is_pending(summary: &InstanceSummary, record: &ParsedWorkload) -> bool {
     let Some((node, status)) = summary.node.zip(summary.status) else { return true };
     summary.reason == Some(InstanceReason::NeedsConfirm)
-        || view.is_some_and(|view| scheduler::excludes(record, node, view))
         || status.generation != record.stored.generation
         || status.controls != record.stored.controls_on(node)
 }

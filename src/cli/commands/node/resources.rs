@@ -2,8 +2,9 @@
 //! limits of this device or of a cluster's node.
 
 use crate::api::wire::{NodeResources, NodeWorkload, ResourceCheck};
+use crate::cli::client::ApiError;
 use crate::cli::context::Context;
-use crate::cli::error::Result;
+use crate::cli::error::{CliError, Result};
 use crate::cli::output::resources::print_checks;
 use crate::cli::text::bytes;
 use crate::cli::wait::Blocker;
@@ -15,11 +16,17 @@ pub(super) fn show_node(cx: &mut Context, node: &NodeName, fix: bool) -> Result 
     if cx.format.is_structured() {
         return cx.print_data(&check);
     }
-    print_checks(cx.io, &[check], &format!("bargee node resources {node}"))
+    print_checks(cx.io, &[check])
 }
 
 pub(super) fn show_local(cx: &mut Context, fix: bool) -> Result {
-    let node: NodeResources = cx.check_or_fix("/v1/node/resources", fix)?;
+    let node: NodeResources =
+        cx.check_or_fix("/v1/node/resources", fix).map_err(|error| match error {
+            // An agent that has only the coordinator role has no resources of its own.
+            ApiError::Rejected(409, _) => CliError::from(error)
+                .with_hint("run `bargee node resources NODE` for a cluster's node"),
+            error => error.into(),
+        })?;
     if cx.format.is_structured() {
         return cx.print_data(&node);
     }

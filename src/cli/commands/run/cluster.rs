@@ -3,7 +3,7 @@
 
 use crate::api::wire::{ClusterNode, OutputEvent, State, Workload};
 use crate::cli::context::Context;
-use crate::cli::error::Result;
+use crate::cli::error::{CliError, Result};
 use crate::cli::scope::Scope;
 use crate::cli::wait::instance::{Delivery, offline_error};
 use crate::limits;
@@ -28,6 +28,13 @@ pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobE
         };
         match Delivery::of(&job) {
             Delivery::Refused(_) => return Ok(JobEnd::Refused),
+            Delivery::NodeOffline if job.started_at != 0 => {
+                let message = format!("the exit code is unknown: node {} is down", job.node);
+                return Err(CliError::failed(message).with_hint(format!(
+                    "run `bargee inspect --cluster {}` when the node returns",
+                    job.key()
+                )));
+            }
             Delivery::NodeOffline => return Err(offline_error(&job, "run")),
             Delivery::Pending | Delivery::Applied => {}
         }
@@ -39,7 +46,12 @@ pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobE
             has_warned = true;
         }
         if matches!(job.state, State::Succeeded | State::Failed | State::Stopped) {
-            let error = if job.exit_code.is_none() { job.state_info } else { String::new() };
+            let error = match job.exit_code {
+                None => job.state_info,
+                // The container could not be started.
+                Some(_) if job.started_at == 0 => job.last_error,
+                Some(_) => String::new(),
+            };
             let exit_code = job.exit_code;
             return Ok(JobEnd::Exited(OutputEvent { exit_code, error, ..OutputEvent::default() }));
         }

@@ -1,15 +1,11 @@
 //! Tests of `bargee node`, `pool` and `cluster`, and of `status` and `registry` in a cluster.
 
-use bargee::domain::cluster::assignment::Allocation;
-use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::report::ReportedCondition;
-use bargee::domain::cluster::transaction::Entry;
-use bargee::domain::ids::NodeName;
 use insta::assert_snapshot;
 use serde_json::json;
 
 use super::{set_status, web_on_two_nodes};
-use crate::api::cluster::Cluster;
+use crate::api::cluster::{Cluster, manifest};
 use crate::cli::terminal::Terminal;
 
 #[test]
@@ -18,6 +14,7 @@ fn node_settings_can_be_changed_and_listed() {
     cluster.expire_heartbeat("n2");
     assert_snapshot!(Terminal::of(&cluster.server).transcript(&[
         "node label n1 tier=edge site-",
+        "node label n1 pool=edge",
         "node update n1 --pool edge",
         "node update n3 --pool lab --test",
         "node cordon n1 n3",
@@ -33,17 +30,15 @@ fn node_settings_can_be_changed_and_listed() {
 }
 
 #[test]
-fn resources_show_differences_until_they_are_fixed() {
+fn resources_show_the_allocation_and_differences() {
     let cluster = web_on_two_nodes();
     cluster.change("POST", "/nodes/n1/set", r#"{"pool":"edge"}"#);
-    let wrong = Allocation { memory_bytes: 64 << 20, ..Allocation::default() };
-    let key = Key::Allocation(NodeName::parse("n1").unwrap());
-    cluster.store.put(Entry::json(&key, &wrong));
-    cluster.settle();
+    let db = manifest("db", "resources: {memoryReservation: 64Mi}");
+    cluster.change("POST", "/deploy/microservices:apply?node=n1", &db);
     assert_snapshot!(Terminal::of(&cluster.server).transcript(&[
+        "node resources",
         "node resources n1",
         "pool resources edge --fix",
-        "node resources n1",
         "pool resources lab",
     ]));
 }

@@ -36,6 +36,7 @@ fn deploy_follows_a_workload_that_moves() {
     let cluster = Cluster::with_nodes(BOTH);
     cluster.deploy("web", "node=n1");
     cluster.report("n1", obey);
+    cluster.expire_heartbeat("n1");
     assert_snapshot!(deploy(terminal(&cluster, &["n2"], |_| {}), "", "--node n2 --wait"));
 }
 
@@ -131,6 +132,7 @@ fn actions_report_what_the_node_could_not_do() {
         with("rebuild --cluster --node n1 web", "Running(Ok)", json!({"containerId": "c0"})),
         with("stop --cluster --node n1 web", "Running(Ok)", json!({"quiesced": true})),
         with("stop --cluster --node n1 web", "Running(Ok)", json!({"desiredState": "running"})),
+        with("restart --cluster --node n1 web", "Stopped(Ok)", json!({"desiredState": "stopped"})),
         with("set --cluster web --memory 8Mi", "Running(Ok)", too_small),
         run("set --cluster web --memory 8Mi", &reject),
     ];

@@ -7,8 +7,8 @@ use bargee::api::wire::{List, NodeState, Workload};
 use super::harness::{RUNNING, STEADY, TestCluster};
 use crate::support::agent::Agent;
 use crate::support::engine::IMAGE;
-use crate::support::{free_port, until};
 use crate::support::manifest::Manifest;
+use crate::support::{free_port, until};
 
 /// Starts an agent that listens on TCP, and returns it with its URL.
 fn listening(cluster: &TestCluster, role: &str) -> (Agent, String) {

@@ -82,11 +82,7 @@ fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
 #[test]
 #[ignore = "test.sh cluster-e2e"]
 fn leader_resigns_and_unregisters_on_sigterm() {
-    let timing = ClusterTiming {
-        leader_ttl: NEVER,
-        service_ttl: NEVER,
-        ..STEADY
-    };
+    let timing = ClusterTiming { leader_ttl: NEVER, service_ttl: NEVER, ..STEADY };
     let cluster = TestCluster::start(timing);
     let (mut leader, follower) = two_coordinators(&cluster);
     leader.sigterm();

@@ -19,11 +19,8 @@ pub const RUNNING: &str = "Running(Ok)";
 pub const DISCONNECTED: &str = "AgentDisconnected";
 
 /// Periods under which no lease expires on a loaded machine, but agents reconnect quickly.
-pub const STEADY: ClusterTiming = ClusterTiming {
-    resync: Millis::seconds(2),
-    max_retry: Millis(300),
-    ..ClusterTiming::DEFAULT
-};
+pub const STEADY: ClusterTiming =
+    ClusterTiming { resync: Millis::seconds(2), max_retry: Millis(300), ..ClusterTiming::DEFAULT };
 
 /// Periods for a test that waits for a node's heartbeat to expire.
 pub const SHORT_HEARTBEAT: ClusterTiming =

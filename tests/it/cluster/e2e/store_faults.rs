@@ -74,7 +74,9 @@ fn wiped_store_removes_nothing_and_an_export_restores_it() {
     let node = cluster.node(&coordinator);
     coordinator.ok(&["node", "label", node.node(), "site=oslo"]);
     let everywhere = Manifest::service("web");
-    coordinator.deploy_with(&["--cluster", "--selector", "site=oslo"], &[everywhere]).expect(0, &[]);
+    coordinator
+        .deploy_with(&["--cluster", "--selector", "site=oslo"], &[everywhere])
+        .expect(0, &[]);
     coordinator.until_instance("web", RUNNING);
     let (export, before) = (coordinator.ok(&["cluster", "export"]), fingerprint(&node));
 
