@@ -20,8 +20,8 @@
 #   docker, podman, containerd
 #                 all end-to-end tests on that engine, including repeated kill -9 of the agent
 #   real-time     the agent on the fake engine, and its API under connection floods
-#   cluster-full  cluster-e2e with the real periods, a coordinator killed at each store write, and
-#                 the loss of an etcd member
+#   cluster-full  cluster-e2e with the production lease TTLs, a coordinator killed at each store
+#                 write, and the loss of an etcd member
 #   crash-pairs   the crash matrix with two crashes, or two requests, in each run
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
@@ -275,7 +275,7 @@ run_part() {
             done
             ;;
         cluster-full)
-            # The two runs mostly wait, each for an outage of ten minutes.
+            # Run etcd and Redis in parallel: each run mostly waits out a ten-minute store outage.
             for kind in "${STORES[@]}"; do
                 BARGEE_TEST_STORE=$kind start_marked "cluster real-time $kind" 4 cluster-e2e
             done

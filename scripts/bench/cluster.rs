@@ -41,7 +41,7 @@ pub fn measure(report: &mut Report, program: &Path, quick: bool) -> Result<()> {
         let node = launchers[1].start_with(&[store_setting])?;
         measure_apply(report, &coordinator, &node, &proxy)?;
         if !quick {
-            // Without the coordinator, every request to the store is the node's.
+            // Once the coordinator is stopped, every request to the cluster store is the node's.
             drop(coordinator);
             measure_idle(report, &node, (kind == "etcd").then_some(&store))?;
         }
@@ -50,7 +50,8 @@ pub fn measure(report: &mut Report, program: &Path, quick: bool) -> Result<()> {
     Ok(())
 }
 
-/// Deploys single workloads to `node`, alternately through its own API and through `coordinator`.
+/// Measures the time from a deploy to the engine's container create request. Deploys to `node`
+/// alternately through its own API and through `coordinator`.
 fn measure_apply(
     report: &mut Report,
     coordinator: &Agent,
@@ -89,9 +90,11 @@ fn measure_apply(
     Ok(())
 }
 
-/// Measures an idle node. Its requests are counted only on `etcd`, whose metrics name each one.
+/// Measures an idle node's CPU, disk and memory use. Its requests to the cluster store are counted
+/// only if `etcd` is given, because etcd's metrics count each type of request.
 fn measure_idle(report: &mut Report, node: &Agent, etcd: Option<&StoreServer>) -> Result<()> {
-    // The agent writes the observed state of new containers after a few seconds.
+    // The agent saves the observed state of new containers to disk after a few seconds. Wait for
+    // that, so that it does not count as an idle write.
     pause(Duration::from_secs(15));
     let requests = || etcd.map(StoreServer::etcd_requests).transpose();
     let (usage, before) = (process::usage(node.pid())?, requests()?);
@@ -146,7 +149,7 @@ impl StoreServer {
         Ok(Self { process, address: client.to_string(), _directory: directory })
     }
 
-    /// Returns how many keep-alives, and how many other requests, etcd has received.
+    /// Returns how many lease keep-alives, and how many other requests, etcd has received.
     fn etcd_requests(&self) -> Result<[f64; 2]> {
         let http = ureq::Agent::new_with_config(ureq::Agent::config_builder().proxy(None).build());
         let response = http.get(format!("http://{}/metrics", self.address)).call()?;

@@ -14,7 +14,7 @@ etcd_pid() {
     if runs_with "$pid" "$CLUSTER_DIR/etcd"; then echo "$pid"; fi
 }
 
-# The coordinators wait for etcd, so this function does not.
+# Starts etcd without waiting until it is ready, because the coordinators retry until it is.
 start_etcd() {
     local peer=http://127.0.0.1:18380
     [ -z "$(etcd_pid)" ] || return 0

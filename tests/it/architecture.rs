@@ -208,8 +208,9 @@ fn tests_named_in_documents_exist() {
 fn import_cycles(root: &str, depth: usize) -> Vec<String> {
     let node = |path: &str| {
         let module = IMPORTS.keys().filter(|module| is_within(path, module)).max()?;
-        // The reconciler imports the cluster's stored values, and the cluster's decisions import
-        // the reconciler's types, so each part of `domain::cluster` counts separately.
+        // The reconciler imports the stored values in `domain::cluster`, whose scheduling and
+        // planning code imports the reconciler's types. Each submodule of `domain::cluster`
+        // therefore counts as its own module in the search for import cycles.
         let depth = depth + usize::from(is_within(module, "domain::cluster"));
         let segments: Vec<&str> = module.split("::").take(depth + 1).collect();
         is_within(module, root).then(|| segments.join("::"))

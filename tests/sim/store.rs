@@ -29,7 +29,7 @@ pub struct DurableState {
     pub engine_id: Option<EngineId>,
     /// The kind of the engine that responded last.
     pub engine_kind: Option<EngineKind>,
-    /// The last change that the node applied for its cluster.
+    /// The ID of the last change to its cluster assignments that the node has applied.
     pub applied_change: Option<AppliedChange>,
 }
 

@@ -116,7 +116,7 @@ fn each_route_is_documented() {
     }
     assert!(arms.len() > 55, "{arms:?}");
     for arm in arms {
-        // In the match arms, a path segment that is not a string literal matches any value.
+        // In the router's match arms, a path segment that is not a string literal is a wildcard.
         let segments: Vec<_> = arm.split(", ").collect();
         let fits = |path: &String| {
             let is =

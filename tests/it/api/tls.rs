@@ -1,4 +1,5 @@
-//! Tests of TLS: certificate files, the relay to plain sockets, and HTTPS on the API listener.
+//! Tests of TLS: loading certificate files, the relay thread that turns a TLS connection into a
+//! plaintext Unix socket, and HTTPS on the API listener.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -30,7 +31,7 @@ fn admin() -> String {
     format!("Authorization: Bearer {ADMIN_TOKEN}\r\n")
 }
 
-/// Returns the plain sockets of the client and of the server of one relayed TLS connection.
+/// Opens a TLS connection, and returns the client's and the server's plaintext Unix sockets.
 fn relayed_pair() -> (UnixStream, UnixStream) {
     let (certificates, listener) = (Certificates::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     let remote = remote(listener.local_addr().unwrap(), &certificates.client_options());

@@ -145,7 +145,7 @@ const WORKLOAD_ROW: &str = r#"{"manifest":MANIFEST,"source":"local","desired":"r
     "lastExit":{"container":"c1","startedAtNs":7,"oomKilled":true,"inDoubt":true},
     "refusals":8,"elsewhere":{"boot":"b","tickMs":9}}"#;
 
-/// The keys that a cluster workload has, both in its row and in `workloads.json`.
+/// The JSON fields of a cluster workload, both in its SQLite row and in `workloads.json`.
 const CLUSTER_KEYS: &str = r#""source":"cluster","assignment":{"instance":"i","generation":7,
     "stopped":true,"starts":1,"restarts":2,"rebuilds":3,"stoppedFor":["shop/db"],
     "stoppedLocally":true}"#;

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::agent::write_file;
 
 /// The PEM files of a new CA, and of a server and a client certificate that it has signed. Both
-/// certificates are valid for `localhost` and `127.0.0.1`, in either role.
+/// certificates are valid for `localhost` and `127.0.0.1`, and for server and client use.
 pub struct Certificates {
     pub ca: PathBuf,
     pub server_cert: PathBuf,

@@ -20,7 +20,7 @@ pub struct StoreServer {
     kind: StoreKind,
     members: Vec<Member>,
     certificates: Option<Certificates>,
-    /// The administrator, once authentication is enabled.
+    /// The credentials of the store's administrator account, once authentication is enabled.
     credentials: Option<Credentials>,
     directory: TempDir,
 }
@@ -61,14 +61,15 @@ impl StoreServer {
         server
     }
 
-    /// Returns the value for `cluster.store`.
+    /// Returns the store's URL, as used in the `cluster.store` setting.
     pub fn url(&self) -> String {
         let tls = if self.certificates.is_some() { "s" } else { "" };
         let endpoints: Vec<_> = self.members.iter().map(Member::endpoint).collect();
         format!("{}{tls}://{}", self.kind, endpoints.join(","))
     }
 
-    /// Returns the options of the administrator, with the default prefix.
+    /// Returns the options for connecting as the store's administrator, with the default key
+    /// prefix.
     pub fn options(&self) -> StoreOptions {
         StoreOptions {
             url: StoreUrl::parse(&self.url()).unwrap(),
@@ -78,17 +79,16 @@ impl StoreServer {
         }
     }
 
-    /// Returns a new client for the administrator.
+    /// Returns a new store client that connects as the store's administrator.
     pub fn client(&self) -> Arc<dyn ClusterStore> {
         connect(&self.options()).unwrap()
     }
 
-    /// Kills all members.
+    /// Kills all etcd or Redis server processes, and keeps their data.
     pub fn stop(&mut self) {
         (0..self.members.len()).for_each(|index| self.kill_member(index));
     }
 
-    /// Kills one member.
     pub fn kill_member(&mut self, index: usize) {
         if let Some(mut process) = self.members[index].process.take() {
             process.kill().unwrap();
@@ -96,7 +96,8 @@ impl StoreServer {
         }
     }
 
-    /// Kills any running members, starts all with their data, and waits until the store responds.
+    /// Kills any running server processes, starts all of them with their existing data, and waits
+    /// until the store responds.
     pub fn restart(&mut self) {
         self.stop();
         fs::create_dir_all(self.data()).unwrap();
@@ -129,7 +130,8 @@ impl StoreServer {
         self.restart();
     }
 
-    /// Copies the data while the members are paused. Connections stay open.
+    /// Copies the store's data directory while its processes are paused with SIGSTOP. Client
+    /// connections stay open.
     pub fn backup(&mut self) -> Backup {
         let directory = tempfile::tempdir().unwrap();
         self.signal(Signal::SIGSTOP);

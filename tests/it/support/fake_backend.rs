@@ -525,7 +525,7 @@ pub fn serve_tls(fake: Arc<FakeBackend>, certificates: &Certificates) -> TestSer
     start(fake, Vec::new(), Some(certificates.server_config()), None)
 }
 
-/// Serves the API for the fake backend `fake`, as an agent that has a part in a cluster.
+/// Serves the API for the fake backend `fake`, as a cluster node or coordinator.
 pub fn serve_in_cluster(fake: Arc<FakeBackend>, cluster: ClusterOptions) -> TestServer {
     start(fake, Vec::new(), None, Some(cluster))
 }

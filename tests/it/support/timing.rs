@@ -18,7 +18,7 @@ pub const SHORT: Millis = Millis(500);
 /// A value for an agent interval or timeout that is too long to elapse during a test.
 pub const NEVER: Millis = Millis::seconds(3_600);
 
-/// Returns true if the tests run with the production periods.
+/// Returns true if agents run with the production intervals and timeouts instead of shortened ones.
 pub fn is_real_time() -> bool {
     env::var_os("BARGEE_TEST_REAL_TIME").is_some()
 }

@@ -1,4 +1,5 @@
-//! Runs the real node link and coordinator, and restarts them after they are killed.
+//! The simulated nodes and coordinators (the actors). Runs the real `NodeLink` and
+//! `CoordinatorLoop`, and restarts them after they are killed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -22,11 +23,12 @@ use crate::world::{ExitCause, World};
 
 const ENGINES: [EngineProfile; 3] =
     [EngineProfile::Docker, EngineProfile::Podman, EngineProfile::Cri];
-/// How many ticks in a row may return a deadline that has already passed.
+/// How many ticks in a row may return a deadline that has already passed before the simulator
+/// reports a busy loop.
 const MAX_OVERDUE_TICKS: u32 = 20;
 
-/// The thread of a role. Like the agent's threads, it ticks only when its wait would end, so a
-/// missing deadline or wake-up stalls the cluster.
+/// The simulated thread of a node or coordinator role. Like the agent's real threads, it ticks only
+/// at its deadline or when it is woken, so a missing deadline or wake-up stalls the cluster.
 struct Thread<R> {
     process: Arc<Process>,
     role: R,
@@ -48,7 +50,7 @@ impl<R> Thread<R> {
         connection.deliver_changes(cluster);
         if connection.take_wakeup() || cluster.now_ms() >= self.deadline_ms {
             self.deadline_ms = tick(&mut self.role, &self.process).0;
-            // A deadline of now is valid while the watch has changes left.
+            // Asking to tick again at once is not a busy loop while the watch has unread changes.
             let is_overdue = self.deadline_ms <= cluster.now_ms() && !connection.has_changes();
             self.overdue_ticks = if is_overdue { self.overdue_ticks + 1 } else { 0 };
             let name = connection.name();
@@ -64,7 +66,7 @@ pub struct SimNode {
     pub world: Mutex<World>,
     pub history: Mutex<NodeHistory>,
     link: Mutex<Option<Thread<NodeLink>>>,
-    /// The number of reconciler steps when the link was last woken for them.
+    /// The reconciler's step count when the `NodeLink` was last woken to report status changes.
     seen_steps: AtomicU64,
 }
 
@@ -76,7 +78,8 @@ impl SimNode {
         let mut world = World::new(&script, None, scenario.is_traced);
         world.kill_agent(false);
         world.cluster_store = Some("sim".to_owned());
-        // The order checker takes cubic time in the number of workloads that are waiting.
+        // The dependency order checker takes cubic time in the number of waiting workloads, which
+        // is too slow for the large applies.
         world.checkers.order.enabled = !scenario.has_batch;
         world.checkers.order.lag_ms = 5_000;
         let name = format!("n{index}");
@@ -90,7 +93,8 @@ impl SimNode {
         }
     }
 
-    /// Advances the device to the cluster's time, and runs its node link.
+    /// Advances the device to the cluster's time, restarts its agent if needed, and ticks its
+    /// `NodeLink` if that is due.
     pub fn run(&self, cluster: &Arc<Cluster>) {
         let mut world = self.world.lock();
         let behind_ms = cluster.now_ms().saturating_sub(world.now);
@@ -127,7 +131,7 @@ impl SimNode {
         format!("{} loses power for {off_ms} ms", self.name)
     }
 
-    /// Makes one of the next commits to the device's own store fail.
+    /// Makes one of the next commits to the device's local database fail.
     pub fn fail_commit(&self, cluster: &Cluster) -> String {
         let fault = *cluster.pick(&[CommitFault::NotWritten, CommitFault::WrittenButFailed]);
         self.world.lock().store.commit_fault = Some((*cluster.pick(&[0, 0, 1, 2]), fault));
@@ -153,7 +157,7 @@ impl SimNode {
     }
 }
 
-/// The reconciler of the agent process that a node link belongs to.
+/// Connects a `NodeLink` to the simulated reconciler of the same agent process.
 struct LocalAgent<'a> {
     world: &'a Mutex<World>,
     process: &'a Process,
@@ -222,7 +226,8 @@ impl SimCoordinator {
         }
         let Some(thread) = &mut *thread else { return };
         thread.tick_if_due(cluster, &self.connection, |role, _| {
-            // That the coordinator serves again is checked once the faults have ended.
+            // Ignore a coordinator that is not serving. `check_coordinators` verifies that it
+            // serves again after the faults have ended.
             let _ = role.handle().read(|view| cluster.check_batch_is_whole(view));
             role.tick()
         });

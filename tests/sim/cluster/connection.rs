@@ -1,4 +1,5 @@
-//! One actor's connection to the cluster store, where most faults are injected.
+//! The connection of one actor (a simulated node or coordinator) to the cluster store. Most faults
+//! are injected here.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -15,7 +16,8 @@ use parking_lot::Mutex;
 
 use super::Cluster;
 
-/// The network and process state of one node or coordinator. It outlives the actor's processes.
+/// The network and process state of one simulated node or coordinator (an actor). It survives the
+/// restarts of the actor's process.
 #[derive(Clone)]
 pub struct Connection(Arc<State>);
 
@@ -27,7 +29,7 @@ struct State {
     /// The number of times that the actor was killed, which identifies its current process.
     kills: AtomicU64,
     is_paused: AtomicBool,
-    /// True if something other than a change in a watch's channel asks for a tick.
+    /// True if the node or coordinator must tick for a reason other than an unread watch change.
     is_woken: AtomicBool,
     calls: AtomicU64,
     watches: Mutex<Vec<RelayedWatch>>,
@@ -37,13 +39,14 @@ struct State {
 struct RelayedWatch {
     source: Watch,
     sink: Sender<Vec<Entry>>,
-    /// The batches of changes that are on their way to the actor.
+    /// The batches of key changes that the store has sent and the watcher has not received yet.
     in_transit: VecDeque<Vec<Entry>>,
     is_silent: bool,
 }
 
 impl RelayedWatch {
-    /// Passes changes on to the actor. Returns false if the watch has ended.
+    /// Passes the store's changes on to the watcher, possibly late. Returns false if the watch has
+    /// ended.
     fn deliver(&mut self, cluster: &Cluster) -> bool {
         let has_ended = loop {
             match self.source.changes.try_recv() {
@@ -88,22 +91,23 @@ impl Connection {
         Self(Arc::new(State { name, ..State::default() }))
     }
 
-    /// Returns the number of calls that the actor has made to the store.
+    /// Returns the number of calls that this node or coordinator has made to the cluster store.
     pub fn calls(&self) -> u64 {
         self.0.calls.load(Relaxed)
     }
 
-    /// Makes the actor tick in the next round.
+    /// Makes this node or coordinator tick in the next simulation round.
     pub fn wake(&self) {
         self.0.is_woken.store(true, Relaxed);
     }
 
-    /// Returns true if the actor's thread would stop waiting before its deadline.
+    /// Returns true if this node or coordinator was woken or has unread watch changes, so that it
+    /// ticks before its deadline. Clears the wake-up.
     pub fn take_wakeup(&self) -> bool {
         self.0.is_woken.swap(false, Relaxed) || self.has_changes()
     }
 
-    /// Returns true if changes are waiting in the channel of one of the actor's watches.
+    /// Returns true if one of this connection's watches has unread changes.
     pub fn has_changes(&self) -> bool {
         self.0.watches.lock().iter().any(|watch| !watch.sink.is_empty())
     }
@@ -112,13 +116,15 @@ impl Connection {
         &self.0.name
     }
 
-    /// Makes calls fail and delays watches. Returns a line for the trace, like the other faults.
+    /// Simulates a network partition until the time `ms`: store calls fail and watch changes are
+    /// delayed. Returns a line for the simulation trace, like the other fault methods.
     pub fn partition_until(&self, ms: u64) -> String {
         self.0.partitioned_until_ms.fetch_max(ms, Relaxed);
         format!("{} is partitioned until {ms} ms", self.name())
     }
 
-    /// Kills the actor's process. Its remaining calls fail, and a new process starts at `ms`.
+    /// Kills the node's or coordinator's process. Its remaining store calls fail, and a new process
+    /// starts at the time `ms`.
     pub fn kill_until(&self, ms: u64) -> String {
         self.0.kills.fetch_add(1, Relaxed);
         self.0.restart_at_ms.fetch_max(ms, Relaxed);
@@ -126,19 +132,21 @@ impl Connection {
         format!("{} is killed until {ms} ms", self.name())
     }
 
-    /// Makes the actor's open watches deliver nothing more, without ending them.
+    /// Makes this connection's open watches stop delivering changes, without closing them.
     pub fn silence_watches(&self) -> String {
         self.0.watches.lock().iter_mut().for_each(|watch| watch.is_silent = true);
         format!("the watches of {} go silent", self.name())
     }
 
-    /// Ends the actor's silent watches. A node notices one only once it has missed a change.
+    /// Closes the watches that [`Self::silence_watches`] has silenced. A node notices a silent
+    /// watch on its own only after it has missed a change.
     pub fn end_silent_watches(&self) {
         self.0.watches.lock().retain(|watch| !watch.is_silent);
         self.wake();
     }
 
-    /// Returns a new process for the actor, unless the actor must stay down.
+    /// Starts a new process for this node or coordinator, or returns `None` before its restart
+    /// time.
     pub fn start_process(
         &self,
         cluster: &Arc<Cluster>,
@@ -159,7 +167,7 @@ impl Connection {
         cluster.now_ms() < self.0.partitioned_until_ms.load(Relaxed)
     }
 
-    /// Passes the store's changes on to the actor. During faults they may arrive late.
+    /// Passes the store's changes on to this connection's watches. During faults they may be late.
     pub fn deliver_changes(&self, cluster: &Cluster) {
         if self.is_partitioned(cluster) {
             return;
@@ -173,7 +181,8 @@ impl Connection {
     }
 }
 
-/// The cluster store and the platform as one process of an actor sees them.
+/// One process of a node or coordinator. Provides its clock and its cluster store client, and
+/// injects faults into the store calls.
 pub struct Process {
     cluster: Weak<Cluster>,
     connection: Connection,
@@ -229,7 +238,8 @@ impl Process {
         if self.is_alive() && !connection.is_partitioned(cluster) { Ok(()) } else { timeout() }
     }
 
-    /// Runs the rest of the cluster for `ms`, and perhaps another fault or request halfway.
+    /// Pauses this process for `ms` while the rest of the cluster runs. May inject another fault or
+    /// operator request halfway.
     fn pause(&self, cluster: &Arc<Cluster>, ms: u64) {
         if !self.connection.0.is_paused.swap(true, Relaxed) {
             cluster.log(format!("{} pauses for {ms} ms", self.connection.name()));
@@ -258,7 +268,8 @@ impl ClusterStore for Process {
     }
 
     fn commit(&self, transaction: &Transaction) -> StoreResult<bool> {
-        // A large transaction is rare, and usually one of a sequence.
+        // Large transactions get faults more often, because they are rare and usually one step of a
+        // change that needs several transactions.
         let odds = if transaction.writes.len() > 32 { 50 } else { 150 };
         self.call_with_odds(odds, |cluster| {
             let writer = self.connection.name().to_owned();
@@ -317,7 +328,7 @@ impl Platform for Process {
     }
 
     fn sleep(&self, duration: Millis) {
-        // A request wakes its coordinator's loop when it takes changes from the watch.
+        // A real coordinator's loop is woken when an API request consumes changes from its watch.
         self.connection.wake();
         self.cluster().run_for(duration.0);
     }

@@ -15,9 +15,10 @@ use super::actors::SimNode;
 use super::invariants::{running_containers, statuses};
 use super::operator::version;
 
-/// How long the simulator watches a converged cluster.
+/// How long the simulator runs a converged cluster to check that it stays idle.
 const IDLE_MS: u64 = 120_000;
-/// The calls that a node may make in that time: a keep-alive every 10 s and a read every minute.
+/// The number of cluster store calls that a node may make in [`IDLE_MS`]: a heartbeat keep-alive
+/// every 10 s, and a read every minute that checks its watch.
 const MAX_IDLE_CALLS: u64 = 12 + 2;
 
 impl Cluster {
@@ -54,7 +55,8 @@ impl Cluster {
         assert_eq!(leaders, 1, "the number of leaders");
     }
 
-    /// Checks that the store holds what was acknowledged, and that the devices run what it holds.
+    /// Checks that the cluster store has every deploy that a coordinator acknowledged, and that the
+    /// devices run the stored workloads.
     pub(super) fn check_convergence(&self) {
         self.check_coordinators();
         let view = self.view();
@@ -100,7 +102,8 @@ impl Cluster {
         assert_eq!(stored.allocation.clone().unwrap_or_default(), allocation, "on {name}");
     }
 
-    /// Checks that the nodes of a converged cluster only renew their heartbeats and resync.
+    /// Checks that the nodes of a converged cluster write nothing, and only renew their heartbeats
+    /// and check their watches.
     pub(super) fn check_idle(self: &Arc<Self>) {
         let writes = || {
             let disks = self.nodes.iter().map(|node| node.world.lock().checkers.commits);
@@ -149,7 +152,8 @@ fn is_placed_on(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> 
     }
 }
 
-/// Returns true if the workload's direct and indirect dependencies are all wanted on some node.
+/// Returns true if each direct and indirect dependency of the workload is placed on some node, and
+/// is neither stopped there nor being removed.
 fn dependencies_must_run(view: &ClusterView, workload: &ParsedWorkload) -> bool {
     workload.manifest.spec.depends_on.keys().all(|key| {
         view.workloads().get(key).is_some_and(|dependency| {

@@ -19,20 +19,21 @@ use super::operator::{ANCHOR, BATCH, BATCH_SIZE, CHAIN, FLEET, JOBS, Operator, k
 use crate::agent::Agent;
 use crate::world::World;
 
-/// What a device has done so far.
+/// The past state of one simulated device, against which the invariants compare its current state.
 #[derive(Default)]
 pub struct NodeHistory {
     /// The number of reconciler steps at the last check.
     checked_steps: u64,
     /// The device's instances of the workloads that the operator never removes.
     permanent: BTreeSet<Uid>,
-    /// The anchor's container and the number of its start, once it is stable in the current boot.
+    /// The container ID and run number of the [`ANCHOR`] workload, which must never restart. Set
+    /// once the container has run stably in the current boot.
     anchor_run: Option<(ContainerId, u32)>,
     /// The highest generation that the device has applied to each instance.
     generations: BTreeMap<InstanceId, u64>,
     /// The workloads that have ever had a running container on the device.
     has_run: BTreeSet<WorkloadKey>,
-    /// The last description of the device's workloads in the trace.
+    /// The summary of the device's workloads that was last written to the simulation trace.
     summary: String,
 }
 
@@ -58,8 +59,9 @@ impl NodeHistory {
         self.anchor_run = run;
     }
 
-    /// Checks that the device distrusts the store or rejects an assignment only after a loss of
-    /// data, and goes back to an older generation only after an operator has confirmed that loss.
+    /// Checks that the node reports `ClusterStoreChanged` or rejects an assignment only after the
+    /// cluster store has lost data, and goes back to an older generation of a workload only after
+    /// `bargee cluster confirm`.
     fn check_trust(&mut self, node: &NodeName, agent: &Agent, operator: &Operator) {
         let distrusts = agent.status.conditions.contains(ConditionType::ClusterStoreChanged);
         assert!(!distrusts || operator.may_need_confirm(), "{node} distrusts an intact store");
@@ -96,7 +98,8 @@ fn summarize(agent: &Agent) -> String {
     workloads.chain(conditions).collect::<Vec<_>>().join(" ")
 }
 
-/// Checks that `manifests` contain all workloads of the batch in one version, or none of them.
+/// Checks that `manifests` contain either all workloads of the [`BATCH`] application, in the same
+/// version, or none of them.
 fn check_batch<'a>(observer: &str, manifests: impl Iterator<Item = &'a WorkloadManifest>) {
     let mut counts: BTreeMap<u64, usize> = BTreeMap::new();
     for manifest in manifests.filter(|manifest| manifest.key.application.as_str() == BATCH) {
@@ -180,7 +183,8 @@ impl Cluster {
         all.map(|(key, _)| key).collect()
     }
 
-    /// Checks that no workload starts before its dependency has ever run, and no job on two nodes.
+    /// Checks that no workload starts before its dependency has ever run, and that no `bargee run`
+    /// job runs on two nodes.
     fn check_starts(&self, operator: &Operator) {
         let mut has_run = BTreeSet::new();
         for key in self.nodes.iter().flat_map(|node| node.history.lock().has_run.clone()) {

@@ -1,9 +1,9 @@
-//! Simulates a cluster: three devices of the single-node simulator with their node links, and two
-//! coordinators, on one in-memory cluster store.
+//! Simulates a cluster on one in-memory cluster store: two coordinators, and three devices of the
+//! single-node simulator that each run the node role.
 //!
-//! Everything runs on one thread. The roles make blocking calls to the cluster store, so they are
-//! interleaved by running the rest of the cluster from inside such a call. A long interleaving is a
-//! paused process.
+//! Everything runs on one thread. Nodes and coordinators make blocking calls to the cluster store,
+//! so they are interleaved by running the rest of the cluster from inside such a call. Doing that
+//! for a long time simulates a paused process.
 
 mod actors;
 mod connection;
@@ -31,13 +31,14 @@ const COORDINATORS: usize = 2;
 /// The number of steps to simulate when `BARGEE_SIM_STEPS` is not set.
 const DEFAULT_STEPS: u64 = 14_000;
 
-/// The kind of run that a seed stands for.
+/// The options of one simulation run, most of which are derived from its seed.
 #[derive(Clone, Copy)]
 struct Scenario {
     seed: u64,
     /// True if the store may be wiped or restored, and nodes may be removed by force.
     may_lose_data: bool,
-    /// True if the operator makes applies that need several transactions. They are slow to simulate.
+    /// True if the simulated operator makes applies that need several store transactions. They are
+    /// slow to simulate.
     has_batch: bool,
     /// True if the devices record their own traces.
     is_traced: bool,
@@ -49,8 +50,8 @@ impl Scenario {
     }
 }
 
-/// One simulated cluster. An actor's lock is held while it runs, which keeps a nested round from
-/// running it again.
+/// One simulated cluster. Each node and coordinator holds a lock while it runs, so that a nested
+/// [`Cluster::run_for`] inside one of its store calls does not run it again.
 struct Cluster {
     scenario: Scenario,
     clock: FakePlatform,
@@ -107,7 +108,8 @@ impl Cluster {
         self.trace.lock().push(format!("{:>6}.{:03}  {line}", now / 1_000, now % 1_000));
     }
 
-    /// Advances the time by `ms`, and runs every actor that is not already running.
+    /// Advances the simulated time by `ms`, and runs every node and coordinator that is not already
+    /// running further up the call stack.
     fn run_for(self: &Arc<Self>, ms: u64) {
         let end = self.now_ms() + ms;
         let mut step_ms = 5;
@@ -126,7 +128,8 @@ impl Cluster {
         }
     }
 
-    /// Returns a duration that is shorter or longer than the cluster's TTLs.
+    /// Returns a random duration of up to 100 s, so that some faults outlast the lease TTLs and
+    /// others do not.
     fn random_duration_ms(&self) -> u64 {
         self.below(*self.pick(&[100, 3_000, 20_000, 100_000]))
     }
@@ -186,7 +189,7 @@ impl Cluster {
         self.has_faults.store(false, Relaxed);
         self.nodes.iter().for_each(|node| node.world.lock().store.commit_fault = None);
         self.log("=== the faults have ended".to_owned());
-        // A fault lasts up to 100 s, and a silent watch is noticed after a minute.
+        // A fault lasts up to 100 s, and a watch that has died silently is noticed after a minute.
         self.run_for(180_000);
         self.check_coordinators();
         self.clean_up();
@@ -228,7 +231,8 @@ fn run(scenario: Scenario) -> (Arc<Cluster>, bool) {
     (cluster, is_ok)
 }
 
-/// Runs consecutive seeds, selected by the same variables as in the single-node simulator.
+/// Simulates consecutive seeds, selected by the same `BARGEE_SIM_*` environment variables as in the
+/// single-node simulator.
 #[test]
 fn clusters_converge() {
     let first_seed = env_number("BARGEE_SIM_SEED");

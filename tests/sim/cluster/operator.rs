@@ -1,4 +1,5 @@
-//! The requests of a simulated operator, and what the cluster has acknowledged.
+//! A simulated human operator, who sends requests to the coordinators and records which deploys
+//! they have acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +15,17 @@ use bargee::manifest::parse_for_cluster;
 
 use super::{Cluster, NODES};
 
-/// A workload on the first node that the operator never changes.
+/// The name of a workload on the first node that the operator never changes, so it must never
+/// restart.
 pub const ANCHOR: &str = "anchor";
 /// A workload on every node that the operator updates, but never removes.
 pub const FLEET: &str = "fleet";
-/// Workloads on any one node. Each depends on the one before it.
+/// The names of three workloads, each placed on a single node. Each depends on the one before it.
 pub const CHAIN: [&str; 3] = ["db", "api", "web"];
 /// A workload on the nodes whose `site` label the operator keeps changing.
 const SITE: &str = "site";
-/// The application whose workloads are always applied together, in a staged apply.
+/// The application whose workloads are always applied together, in an apply that is too large for
+/// one store transaction.
 pub const BATCH: &str = "batch";
 /// The number of workloads in [`BATCH`], which the leader cannot assign in one transaction. All are
 /// on the first node. They wait for a missing dependency, so they need no containers.
@@ -30,22 +33,26 @@ pub const BATCH_SIZE: usize = 115;
 /// The application of the jobs of `bargee run`.
 pub const JOBS: &str = "jobs";
 
-/// The operator's record of what the cluster has acknowledged.
+/// The simulated operator's record of the acknowledged deploys, and of the events that change which
+/// invariants apply.
 #[derive(Default)]
 pub struct Operator {
-    /// Counts requests and losses of data. An apply uses it as the version of its manifests.
+    /// The number of operator requests and cluster store data losses so far. An apply uses it as
+    /// the `VERSION` environment variable of its manifests.
     events: u64,
     /// The version that each workload must have, if the outcome of its last change is known.
     pub acknowledged: BTreeMap<WorkloadKey, u64>,
     /// True if the store was wiped or restored.
     pub has_lost_data: bool,
-    /// True if a node was removed by force, which deletes its labels and may delete its head.
+    /// True if a node was removed by force, which deletes its labels and may delete its `head` key.
     pub has_removed_node: bool,
-    /// True if the operator may have confirmed a store that had lost data.
+    /// True if a `bargee cluster confirm` may have taken effect after the store lost data.
     pub has_confirmed: bool,
-    /// True once the operator removes the workloads that it otherwise keeps.
+    /// True once the operator has begun to remove workloads that must otherwise never disappear,
+    /// such as [`ANCHOR`] and [`FLEET`].
     pub is_removing: bool,
-    /// True once no fault or forced change can keep the cluster from following [`CHAIN`]'s order.
+    /// True once faults and forced changes have ended, so that updates and removals must follow the
+    /// dependency order of [`CHAIN`].
     pub expects_order: bool,
 }
 
@@ -66,7 +73,7 @@ pub fn key(name: &str) -> WorkloadKey {
     WorkloadKey::parse(&format!("sim/{name}")).unwrap()
 }
 
-/// Returns the number of the apply that a manifest came from.
+/// Returns the manifest's `VERSION` environment variable, which identifies the apply it came from.
 pub fn version(manifest: &WorkloadManifest) -> u64 {
     manifest.spec.env["VERSION"].parse().unwrap()
 }
@@ -112,7 +119,8 @@ impl Cluster {
         result
     }
 
-    /// Applies new versions of the workloads. With the anchor, it also labels all nodes.
+    /// Applies new versions of the workloads in `names`. If they include [`ANCHOR`], also gives all
+    /// nodes the label that [`FLEET`] selects.
     fn apply(self: &Arc<Self>, names: &[&str]) {
         let event = self.operator.lock().events + 1;
         let mut documents =
@@ -224,7 +232,8 @@ impl Cluster {
                 let (fleet, all) = fleet_label();
                 edit(NodeEdit { labels: [site, (fleet, Some(all))].into(), ..Default::default() });
             }
-            // Cordoning the node could rightly stop the placement of the batch halfway.
+            // Cordoning a node could legitimately leave the `BATCH` workloads partly assigned,
+            // which the atomicity check would report.
             39 if !self.scenario.has_batch => {
                 edit(NodeEdit { bypass: Some(self.below(2) == 0), ..NodeEdit::default() });
             }
@@ -260,7 +269,7 @@ impl Cluster {
         }
     }
 
-    /// Deploys and starts all workloads of the chain, on random nodes.
+    /// Deploys and starts all [`CHAIN`] workloads, on random nodes.
     pub(super) fn start_chain(self: &Arc<Self>) {
         self.apply(&CHAIN);
         for workload in CHAIN.map(key) {
@@ -269,7 +278,7 @@ impl Cluster {
         }
     }
 
-    /// Updates a random subset of the chain in one apply.
+    /// Updates a random subset of the [`CHAIN`] workloads in one apply.
     pub(super) fn update_chain_in_place(self: &Arc<Self>) {
         let [db, api, web] = CHAIN;
         let subsets: [&[&str]; 5] = [&[db], &[api], &[db, api], &[db, web], &CHAIN];

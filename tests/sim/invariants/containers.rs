@@ -76,8 +76,9 @@ impl World {
         !recorded && self.engine.omitted_from_list.contains(&container.id)
     }
 
-    /// Returns the workload's desired state, or `None` if it is uncertain. A cluster workload has
-    /// no client, so its state counts as acknowledged once it is both stored and published.
+    /// Returns the workload's acknowledged desired state, or `None` if it is uncertain. No API
+    /// client gets a response for a cluster workload, so its desired state counts as acknowledged
+    /// once it is both in the local database and in the published status.
     fn acknowledged_desired(&self, uid: &Uid) -> Option<Desired> {
         self.checkers.durability.desired(uid).or_else(|| {
             let status = self.agent.as_ref()?.statuses.get(uid)?;

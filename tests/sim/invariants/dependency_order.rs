@@ -41,7 +41,7 @@ pub struct OrderChecker {
     /// Workloads for which a request to remove them without waiting for dependents may or may not
     /// have been stored, because the request failed or the agent died.
     maybe_forced: BTreeSet<Uid>,
-    /// The cluster instances for which the node has received a tombstone with `force`.
+    /// The cluster workload instances for which the node has received a forced removal.
     forced_instances: BTreeSet<InstanceId>,
     /// The containers that the current reconciler step starts. The `stops` field lists the running
     /// containers that the step signals.
@@ -240,7 +240,8 @@ impl World {
     }
 
     /// Returns true if a cluster workload's dependency `key` is not on this node, and the cluster
-    /// reports that it meets `condition`. A workload that has run does not need the cluster.
+    /// reports that it meets `condition`. While the node has no dependency states from the cluster,
+    /// returns true if the workload has run before.
     fn holds_remotely(
         &self,
         status: &WorkloadStatus,

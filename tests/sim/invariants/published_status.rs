@@ -10,8 +10,8 @@ use bargee::domain::status::{State, Task, TaskState, Transition, WorkloadStatus}
 /// Tracks the generations, workload states and task states that the agent has published.
 #[derive(Debug, Default)]
 pub struct StatusChecker {
-    /// Keyed by UID and creation time, because a restored cluster store can assign a removed
-    /// instance again, which then has its old UID.
+    /// The last published generation of each workload. Keyed by UID and creation time, because a
+    /// cluster store restored from a backup can assign a removed instance again, with its old UID.
     generations: BTreeMap<(Uid, u64), u64>,
     states: BTreeMap<Uid, State>,
     tasks: BTreeMap<TaskId, TaskState>,

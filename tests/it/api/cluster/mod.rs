@@ -1,5 +1,5 @@
-//! Tests of the cluster API, with a real coordinator on an in-memory store. The tests play the part
-//! of the nodes by writing their reports.
+//! Tests of the cluster API, with a real coordinator on an in-memory cluster store. No nodes run:
+//! the tests write the nodes' status reports to the store themselves.
 
 mod nodes;
 mod proxy;
@@ -26,7 +26,8 @@ use serde_json::{Value, json};
 use crate::api::http::{Connection, HttpResponse};
 use crate::support::fake_backend::{FakeBackend, READ_ONLY_TOKEN, TestServer, serve_in_cluster};
 
-/// A platform on which the coordinator's loop runs whenever a request waits for it.
+/// A fake clock that ticks the coordinator's loop whenever an API request sleeps, so that a request
+/// that waits for the loop needs no background thread.
 struct TickingPlatform {
     inner: FakePlatform,
     role: OnceLock<Weak<Mutex<CoordinatorLoop>>>,
@@ -96,7 +97,8 @@ impl Cluster {
         Self { server: serve_in_cluster(fake, cluster), store, role }
     }
 
-    /// Returns a leader whose `nodes` are up, have the label `site=oslo`, and have no API address.
+    /// Returns a cluster whose coordinator is the leader, and whose `nodes` are up, have the label
+    /// `site=oslo`, and advertise no API address.
     pub fn with_nodes(nodes: &[&str]) -> Self {
         let cluster = Self::starting();
         cluster.settle();
@@ -113,7 +115,8 @@ impl Cluster {
         cluster
     }
 
-    /// Lets the coordinator see all changes, and the leader act on them.
+    /// Ticks the coordinator, so that it reads all changes to the cluster store and, as the leader,
+    /// updates the nodes' assignments.
     pub fn settle(&self) {
         for _ in 0..5 {
             self.role.lock().tick();
@@ -131,7 +134,8 @@ impl Cluster {
         self.send(method, path, "", body).read_response()
     }
 
-    /// Sends a request that must succeed, lets the leader act on it, and returns the response.
+    /// Sends an API request that must succeed, lets the leader update the nodes' assignments, and
+    /// returns the response body.
     #[track_caller]
     pub fn change(&self, method: &str, path: &str, body: &str) -> Value {
         let response = self.call(method, path, body);
@@ -152,13 +156,13 @@ impl Cluster {
         response.json()
     }
 
-    /// Returns the whole response, streamed or not, that a read-only token gets.
+    /// Sends a GET request with a read-only token, and returns the raw response, streamed or not.
     fn get_read_only(&self, path: &str) -> String {
         let headers = format!("Connection: close\r\nAuthorization: Bearer {READ_ONLY_TOKEN}\r\n");
         self.send("GET", path, &headers, "").read_to_end()
     }
 
-    /// Returns, for each item of a list, the values at the JSON `pointers`.
+    /// Fetches the list at `path`, and returns the values at the JSON `pointers` for each item.
     #[track_caller]
     fn list(&self, path: &str, pointers: &[&str]) -> Value {
         let row = |item: &Value| -> Value {
@@ -185,8 +189,8 @@ impl Cluster {
         self.settle();
     }
 
-    /// Reports that `node` has applied its assignments and runs them, and has carried out its
-    /// tombstones. `edit` changes each report.
+    /// Writes the reports that `node` would write once it runs all its assigned instances and has
+    /// removed those with a tombstone. `edit` changes each instance's report before it is written.
     pub fn report(&self, node: &str, edit: impl Fn(&mut InstanceReport)) {
         let name = node_name(node);
         for key in self.store.keys(&assignments_prefix(&name)) {
@@ -207,7 +211,7 @@ impl Cluster {
         self.edit_node_report(node, |report| report.applied_change = head.changes.last().cloned());
     }
 
-    /// Reports an instance that `node` has no assignment for.
+    /// Writes a report in which `node` runs a workload instance that is not assigned to it.
     fn report_unassigned(&self, node: &str, id: &str, workload: &str) {
         let (workload, status) = (WorkloadKey::parse(workload).unwrap(), Some(running(1)));
         let report = InstanceReport { workload, status, rejection: None, removed: false };

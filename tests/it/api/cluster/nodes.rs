@@ -1,5 +1,5 @@
-//! Tests the routes for nodes, pools and the cluster itself, and the API of each combination of
-//! roles.
+//! Tests the API routes for nodes, node pools and the cluster itself, and which routes an agent
+//! serves as a coordinator, as a node, and outside a cluster.
 
 use bargee::domain::cluster::assignment::Allocation;
 use bargee::domain::cluster::keys::Key;
@@ -52,7 +52,8 @@ fn resource_check_finds_and_fixes_a_wrong_allocation() {
     cluster.report("n1", |_| {});
     let wrong = Allocation { memory_bytes: 1, ..Default::default() };
     cluster.store.put(Entry::json(&Key::Allocation(node_name("n1")), &wrong));
-    // Any request that is validated brings the view up to date, but does not run the leader.
+    // Validating a request refreshes the coordinator's in-memory copy of the cluster store. It does
+    // not run the leader, so the wrong allocation is still there for the next request.
     assert_eq!(cluster.call("POST", "/confirm", "").status, 200);
 
     let fixed = cluster.change("POST", "/nodes/n1/resources:fix", "");

@@ -1,4 +1,5 @@
-//! Tests the requests that a coordinator forwards to a node, and the node's limits on its token.
+//! Tests the logs, exec and output requests that a coordinator forwards to a node, and what the
+//! node allows the coordinator's proxy token to do.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,5 +1,5 @@
-//! Tests of the cluster commands, against a real coordinator on an in-memory store. The tests play
-//! the part of the nodes by writing their reports while a command sleeps.
+//! Tests of the CLI's cluster commands, against a real coordinator on an in-memory cluster store.
+//! No nodes run: the tests write the nodes' status reports while a command sleeps between polls.
 
 mod nodes;
 mod workloads;
@@ -11,8 +11,8 @@ use crate::api::cluster::Cluster;
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::NOW;
 
-/// Returns a terminal whose commands reach `cluster`. Whenever a command sleeps, the leader acts
-/// and `nodes` carry out their assignments. `edit` then changes their reports.
+/// Returns a terminal whose commands reach `cluster`. Whenever a command sleeps between polls, the
+/// leader updates the assignments and `nodes` report them as applied. `edit` changes each report.
 fn terminal<'a>(
     cluster: &'a Cluster,
     nodes: &'a [&str],
@@ -29,7 +29,8 @@ fn terminal<'a>(
     })
 }
 
-/// Makes a report show the result of the instance's lifecycle requests.
+/// Edits an instance's report as if its node had carried out the requested stop, start, restart or
+/// rebuild.
 fn obey(report: &mut InstanceReport) {
     let Some(controls) = report.status.as_ref().map(|status| status.controls) else { return };
     let (state, desired) =
@@ -42,7 +43,7 @@ fn obey(report: &mut InstanceReport) {
     set_status(report, state, details);
 }
 
-/// Sets the state in a report, and overwrites the given fields of its details.
+/// Sets the workload state in an instance's report, and overwrites the status fields in `details`.
 fn set_status(report: &mut InstanceReport, state: &str, details: Value) {
     let Some(status) = &mut report.status else { return };
     status.state = state.to_owned();

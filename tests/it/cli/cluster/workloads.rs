@@ -12,7 +12,7 @@ use crate::cli::terminal::{CommandOutput, Terminal};
 
 const BOTH: &[&str] = &["n1", "n2"];
 
-/// Deploys `shop/web` with `extra` fields in its spec, and returns the transcript.
+/// Deploys `shop/web` with `extra` fields in its spec, and returns the command and its output.
 fn deploy(terminal: Terminal, extra: &str, options: &str) -> String {
     let (manifest, command) = (manifest("web", extra), format!("deploy --cluster -f - {options}"));
     Terminal { stdin: manifest.leak(), ..terminal }.transcript(&[&command])
@@ -171,7 +171,8 @@ fn run_removes_a_job_that_no_node_fits() {
     assert_eq!(cluster.get("/ms")["items"], json!([]));
 }
 
-/// Runs a job on `n1`, while the leader acts and the node reports that the job exited with code 3.
+/// Runs `bargee run --cluster` for node `n1`, while ticking the leader and reporting for the node
+/// that the job exited with code 3.
 fn run_job(cluster: &Cluster) -> CommandOutput {
     let socket = &cluster.server.socket;
     thread::scope(|scope| {

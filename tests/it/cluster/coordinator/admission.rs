@@ -1,4 +1,4 @@
-//! Tests of the validation of single requests.
+//! Tests of how a coordinator validates and applies cluster requests, one at a time.
 
 use bargee::cluster::coordinator::ClusterError;
 use bargee::domain::cluster::admission::{
@@ -171,7 +171,7 @@ fn removal_from_one_node_is_only_for_unassigned_instances() {
     let report = InstanceReport { workload: key("web"), status, rejection: None, removed: false };
     memory.put(Entry::json(&Key::InstanceReport(node("n1"), id.clone()), &report));
     accept(&a, act(REMOVE, "web", Some("n1"), false));
-    // A node's manifest must not drop the request.
+    // Applying a `Node` manifest must not drop the pending removal of the unassigned instance.
     let manifest = "apiVersion: bargee/v1\nkind: Node\nmetadata: {name: n1}\n";
     accept(&a, apply(&[manifest.to_owned()]));
     let settings: NodeSettings = cluster.json(&Key::Object(ObjectKey::Node(node("n1")))).unwrap();

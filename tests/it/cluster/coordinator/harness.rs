@@ -23,13 +23,13 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-/// A cluster store, and the clock and periods of its coordinators.
+/// A cluster store, and the clock, lease TTLs and intervals that its coordinators use.
 #[derive(Clone)]
 pub struct Cluster {
     pub store: Arc<dyn ClusterStore>,
     pub platform: Arc<dyn Platform>,
     pub timing: ClusterTiming,
-    /// The longest pause between ticks.
+    /// The longest sleep between two ticks of the coordinators.
     pub step: Millis,
 }
 
@@ -58,7 +58,8 @@ impl Member {
 }
 
 impl Cluster {
-    /// Returns a cluster on an empty in-memory store, with a fake clock and the default periods.
+    /// Returns a cluster on an empty in-memory store, with a fake clock and the production lease
+    /// TTLs and intervals.
     pub fn in_memory() -> (Self, MemoryStore) {
         let platform = FakePlatform::new(1);
         let memory = MemoryStore::new(&platform);
@@ -66,7 +67,7 @@ impl Cluster {
         (Self { store, platform, timing: ClusterTiming::DEFAULT, step: Millis(1_000) }, memory)
     }
 
-    /// Creates a coordinator that has not ticked yet.
+    /// Creates a coordinator whose loop has not run yet, so it is not connected to the store.
     pub fn member(&self, address: &str) -> Member {
         let (hold_next, held) = Default::default();
         let watches = HeldWatches { inner: Arc::clone(&self.store), hold_next, held };
@@ -87,7 +88,8 @@ impl Cluster {
         self.platform.now().instant
     }
 
-    /// Ticks `members` until they have nothing due and `is_done`. Panics after 45 seconds.
+    /// Ticks the coordinators in `members` until none has work due and `is_done` returns true.
+    /// Panics after 45 seconds on the cluster's clock.
     #[track_caller]
     pub fn run_until(&self, members: &[&Member], is_done: impl FnMut() -> bool) {
         assert!(self.run(members, Millis::seconds(45), is_done), "timed out");
@@ -128,7 +130,8 @@ impl Cluster {
         self.store.list(prefix).unwrap().into_iter().filter_map(decode).collect()
     }
 
-    /// Returns the workloads under their own keys, ignoring staged values.
+    /// Returns the workloads stored under `workloads/`, without those that a large apply has only
+    /// written to `staged/`.
     pub fn workloads(&self) -> BTreeMap<WorkloadKey, ClusterWorkload> {
         let named = self.all("workloads/").into_iter().map(|(key, workload)| match key {
             Key::Object(ObjectKey::Workload(key)) => (key, workload),
@@ -137,8 +140,9 @@ impl Cluster {
         named.collect()
     }
 
-    /// Returns true if no operation has left anything behind, each workload has exactly one
-    /// assignment, of its generation, and each node's allocation and head match its assignments.
+    /// Returns true if the coordinators have no work left: no journal entry or other temporary key
+    /// remains, each workload has exactly one assignment, of its current generation, and each
+    /// node's allocated resources and `head` digest match its assignments.
     pub fn is_settled(&self) -> bool {
         let transient = ["wal/", "wal-replay/", "staged/", "processing/", "repair/"];
         if transient.iter().any(|prefix| !self.store.list(prefix).unwrap().is_empty())
@@ -187,10 +191,11 @@ impl Cluster {
     }
 }
 
-/// The channels between which a test passes the changes of a held watch.
+/// The receiver of a held watch's changes from the store, and the sender that passes them on to the
+/// coordinator.
 type HeldWatch = (Receiver<Vec<Entry>>, Sender<Vec<Entry>>);
 
-/// A store with a watch that delivers changes only when the test says so.
+/// A cluster store wrapper that can hold back a watch's changes until the test delivers them.
 #[derive(Clone)]
 pub struct HeldWatches {
     inner: Arc<dyn ClusterStore>,
@@ -204,7 +209,7 @@ impl HeldWatches {
         self.hold_next.store(true, Ordering::Relaxed);
     }
 
-    /// Delivers the oldest batch that is held back. Returns false if there is none.
+    /// Delivers the held watch's oldest batch of key changes. Returns false if there is none.
     pub fn deliver_one(&self) -> bool {
         let (from, to) = self.held.lock().clone().unwrap();
         from.try_recv().is_ok_and(|batch| to.send(batch).is_ok())
@@ -260,7 +265,7 @@ pub fn workload(name: &str, spec: &str) -> String {
     format!("apiVersion: bargee/v1\nkind: Workload\n{metadata}\nspec: {{image: app, {spec}}}\n")
 }
 
-/// Returns the manifests of the workloads with these numbers, spread over three nodes.
+/// Returns a workload manifest `shop/wN` for each N in `numbers`, spread over three nodes.
 pub fn fleet(numbers: std::ops::Range<usize>, reserved_mib: u64) -> Vec<String> {
     let resources = format!("resources: {{memoryReservation: {reserved_mib}Mi}}");
     let spec = |number: usize| format!("{resources}, placement: {{node: n{}}}", number % 3);

@@ -1,4 +1,5 @@
-//! Interrupts a coordinator at each store write of a request and of the leader's plans for it.
+//! Tests that cluster requests are atomic, by interrupting a coordinator at each cluster store
+//! write that commits a request or assigns its workloads to nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ type Outcome = (BTreeMap<WorkloadKey, u64>, u64);
 struct Scenario {
     request: ClusterRequest,
     applied: Outcome,
-    /// The least number of writes that the request and the leader's plans take.
+    /// The minimum number of cluster store writes to commit the request and assign its workloads.
     writes: usize,
 }
 
@@ -61,19 +62,21 @@ fn unchanged() -> Outcome {
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Fault {
-    /// The coordinator dies right after the write, and another one takes over.
+    /// The coordinator dies right after the store write, and another coordinator takes over.
     Kill,
-    /// Only this write fails, or loses its reply, and the coordinator is the only one.
+    /// One store write fails (`Phase::Before`) or loses its reply (`Phase::After`). The coordinator
+    /// survives, and must recover without a second coordinator.
     Fail(Phase),
 }
 
-/// Runs `scenario` once for each of its writes, each time in a new cluster.
+/// Runs `scenario` once per store write, each time in a new cluster and with `fault` at that write.
 fn interrupt_each_write(scenario: &Scenario, fault: Fault, mut new: impl FnMut() -> Cluster) {
     let writes = (0..).take_while(|write| interrupt(&new(), scenario, fault, *write)).count();
     assert!(writes >= scenario.writes, "only {writes} writes were interrupted");
 }
 
-/// Injects `fault` at the write with this index. Returns false if there are fewer writes.
+/// Runs `scenario` with `fault` at store write number `write`, and checks that the request took
+/// full effect or none. Returns false if the scenario makes too few writes to reach the fault.
 fn interrupt(cluster: &Cluster, scenario: &Scenario, fault: Fault, write: usize) -> bool {
     let victim = cluster.start("victim");
     victim.handle.execute(apply(&fleet(0..3, 8))).unwrap();
@@ -112,7 +115,8 @@ fn interrupt(cluster: &Cluster, scenario: &Scenario, fault: Fault, write: usize)
     };
     assert_eq!((generations, bytes >> 20), expected, "{context}");
     if let Some(job) = workloads.get(&key("job")) {
-        // Only a job whose client did not learn of it needs to be removed by the cluster.
+        // The cluster must remove a `bargee run` job itself only if the client got an error,
+        // because that client does not know that the job exists.
         assert_eq!(job.one_off.unwrap().auto_remove, result.is_err(), "{context}");
     }
     was_interrupted()

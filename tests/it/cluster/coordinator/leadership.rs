@@ -1,4 +1,5 @@
-//! Tests of a coordinator's background work: startup, its mirror, election, fencing and takeover.
+//! Tests of a coordinator's background work: startup, watching the cluster store, leader election,
+//! fencing of an old leader, and replaying the journals of dead coordinators.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +20,8 @@ use serde_json::json;
 
 use super::harness::{Cluster, apply, fleet, node, written_kinds};
 
-/// Leaves an in-flight counter, and its entry in the journal of `address`.
+/// Writes what a coordinator at `address` leaves behind if it dies during a large apply: the
+/// `processing/` counter of objects in flight, and the write-ahead journal entry for that counter.
 fn leave_counter(memory: &MemoryStore, address: &str, seq: u64) {
     let (apply, owner) = (Token::new(address), Token::new("dead"));
     memory.put(Entry::json(&Key::Processing(apply.clone()), &Processing { count: 1 }));
@@ -52,7 +54,7 @@ fn address_is_refused_while_its_holder_lives_and_recovered_after_its_death() {
     assert_eq!(second.handle.read(|_| ()), Err(NotServing::AddressInUse("a".to_owned())));
     assert!(first.is_leader());
 
-    // The first process dies during a replay.
+    // The first coordinator dies while it holds the lock for replaying its write-ahead journal.
     leave_counter(&memory, "a", 7);
     memory.put(Entry::json(&Key::ReplayLock("a".to_owned()), &holder("a")));
     cluster.run_until(&[&second], || second.handle.read(|_| ()).is_ok());
@@ -105,7 +107,8 @@ fn leader_that_was_paused_past_its_ttl_writes_nothing() {
     assert_eq!(a.handle.status().counters.lost_leases, 2);
     assert_eq!(b.handle.status().coordinators, ["a", "b"]);
 
-    // The fence alone must reject the writes, even if all of their other conditions hold.
+    // The condition on the leader key alone must reject the old leader's transactions, even if all
+    // of their other conditions hold.
     let attempts = attempts.lock().clone();
     assert!(written_kinds(&attempts[0]).contains("assign"));
     for transaction in attempts {

@@ -1,5 +1,5 @@
-//! Tests of the coordinator role. They call its `tick` on one thread, and play the nodes by writing
-//! reports.
+//! Tests of the coordinator role. They call `CoordinatorLoop::tick` on one thread. No nodes run:
+//! the tests write the nodes' status reports to the cluster store themselves.
 
 mod admission;
 mod harness;

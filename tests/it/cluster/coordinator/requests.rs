@@ -1,4 +1,4 @@
-//! Tests of requests that race with each other, or that need the leader.
+//! Tests of cluster requests that race with each other, or that the leader has to complete.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +15,8 @@ use parking_lot::Mutex;
 
 use super::harness::{Cluster, Member, apply, fleet, key, node, workload, written_kinds};
 
-/// Runs `action` just before `member` first tries to commit a change. The action can fail the call.
+/// Runs `action` once, just before the coordinator `member` next commits a change to the desired
+/// state. If `action` returns an error, the commit fails with it.
 fn before_commit(
     member: &Member,
     action: impl Fn(&Transaction) -> Result<(), ClusterStoreError> + Send + Sync + 'static,
@@ -32,7 +33,8 @@ fn before_commit(
 
 #[test]
 fn concurrent_applies_cannot_form_a_cycle() {
-    // With further workloads, the apply that loses has already been staged.
+    // With 100 further workloads, the apply needs several transactions, so it has already written
+    // them to `staged/` when it loses the race.
     for further in [0, 100] {
         let (cluster, _) = Cluster::in_memory();
         let (a, b) = (cluster.start("a"), cluster.start("b"));
@@ -95,7 +97,8 @@ fn delayed_commit_of_a_discarded_apply_has_no_effect() {
     let result = a.handle.execute(apply(&fleet(0..100, 8)));
     assert!(matches!(result, Err(ClusterError::OutcomeUnknown(_))), "{result:?}");
 
-    // The commit arrives when the replay has decided to discard the apply, but deleted nothing.
+    // The delayed commit reaches the store after the journal replay has decided to discard the
+    // apply, but before it has deleted the staged workloads.
     let store = Arc::clone(&cluster.store);
     a.store.set_hook(move |call, _| {
         if matches!(call, Call::List(prefix) if prefix.starts_with("staged/")) {

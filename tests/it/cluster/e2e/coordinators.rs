@@ -52,7 +52,8 @@ fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
     let node = cluster.node(&follower);
     let signal = |signal| kill(Pid::from_raw(leader.pid().try_into().unwrap()), signal).unwrap();
 
-    // The paused leader's watch queues every intermediate state, which it reads when it resumes.
+    // While the leader is paused, its cluster store watch queues every change, so it sees outdated
+    // states when it resumes.
     signal(Signal::SIGSTOP);
     follower.deploy_to_cluster(&[service("gone", &node)]);
     until_elected(&follower);
@@ -71,7 +72,8 @@ fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
         (agree && old.coordinators.len() == 2).then_some(())
     });
     let without_head = |mut all: Vec<Entry>| {
-        // The leader may still trim the head's history after the node's acknowledgment.
+        // The leader may still trim the change IDs in the node's `head` key once the node has
+        // acknowledged them.
         all.retain(|entry| !entry.key.ends_with("/head"));
         all
     };

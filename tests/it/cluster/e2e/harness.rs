@@ -18,15 +18,17 @@ use crate::support::{engine, parse_response, timing, until};
 pub const RUNNING: &str = "Running(Ok)";
 pub const DISCONNECTED: &str = "AgentDisconnected";
 
-/// Periods under which no lease expires on a loaded machine, but agents reconnect quickly.
+/// Cluster timing with the production lease TTLs, so that no lease expires on a loaded machine, and
+/// short retry intervals, so that agents reconnect to the cluster store quickly.
 pub const STEADY: ClusterTiming =
     ClusterTiming { resync: Millis::seconds(2), max_retry: Millis(300), ..ClusterTiming::DEFAULT };
 
-/// Periods for a test that waits for a node's heartbeat to expire.
+/// Cluster timing with a short heartbeat TTL, for a test that waits for a node to be marked down.
 pub const SHORT_HEARTBEAT: ClusterTiming =
     ClusterTiming { heartbeat_ttl: Millis::seconds(4), ..STEADY };
 
-/// Periods for a test that waits for a coordinator's leases to expire.
+/// Cluster timing with short coordinator lease TTLs, for a test that waits for a coordinator's
+/// leadership or registration to expire.
 pub const SHORT_LEADERSHIP: ClusterTiming = ClusterTiming {
     service_ttl: Millis::seconds(3),
     leader_ttl: Millis::seconds(3),
@@ -42,7 +44,7 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts the kind of cluster store that the environment selects.
+    /// Starts etcd or Redis, as selected by `BARGEE_TEST_STORE`.
     pub fn start(timing: ClusterTiming) -> Self {
         Self::on(StoreServer::start(store_kind()), timing)
     }
@@ -94,7 +96,7 @@ pub fn on(node: &Agent, manifest: Manifest) -> Manifest {
     manifest.with("placement.node", node.node())
 }
 
-/// Runs `wait`, and in real time asserts that it returns within `seconds`.
+/// Runs `wait`. If `BARGEE_TEST_REAL_TIME` is set, asserts that it returns within `seconds`.
 #[track_caller]
 pub fn within<T>(seconds: u64, what: &str, wait: impl FnOnce() -> T) -> T {
     let started_ms = clock::boot_ms();
@@ -104,7 +106,8 @@ pub fn within<T>(seconds: u64, what: &str, wait: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Returns the ID and start time of each of a node's containers, which change on any restart.
+/// Returns the ID and start time of each of a node's containers, and whether it is running. Tests
+/// compare two results to show that no container was restarted or replaced.
 pub fn fingerprint(node: &Agent) -> Vec<(String, String, bool)> {
     let containers = node.containers().into_iter();
     containers.map(|item| (item.id.clone(), item.started_at.clone(), item.is_running())).collect()
@@ -145,8 +148,8 @@ impl Agent {
         Some(all.into_iter().filter(|item| item.name == name).collect())
     }
 
-    /// Waits until the workload `name` has one instance, whose node has applied the latest change
-    /// or is down, and which is in `state`.
+    /// Waits until the workload `name` has exactly one instance, which is in `state`. For
+    /// [`RUNNING`], also waits until the instance's node has applied the latest change.
     pub fn until_instance(&self, name: &str, state: &str) -> Workload {
         until(format_args!("the cluster to show {name} as {state}"), || {
             let [item] = <[Workload; 1]>::try_from(self.instances(name)?).ok()?;
@@ -184,7 +187,7 @@ impl Agent {
         assert!(all.iter().all(|(_, state)| state != DISCONNECTED), "{all:?}");
     }
 
-    /// Waits until this node has the condition `kind` if `is_set`, and otherwise until it has not.
+    /// Waits until this node's status condition `kind` is set, or cleared if `is_set` is false.
     pub fn until_condition(&self, kind: &str, is_set: bool) {
         until(format_args!("condition {kind} to be {is_set}"), || {
             (self.condition(kind).is_some() == is_set).then_some(())

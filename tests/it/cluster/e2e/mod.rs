@@ -1,7 +1,7 @@
 //! End-to-end tests of cluster mode, with real agents, a real cluster store and a real engine.
 //!
 //! `BARGEE_TEST_STORE` selects `etcd` (the default) or `redis`. The tests shorten the cluster's
-//! periods unless `BARGEE_TEST_REAL_TIME` is set.
+//! lease TTLs and retry intervals unless `BARGEE_TEST_REAL_TIME` is set.
 
 mod commands;
 mod coordinators;

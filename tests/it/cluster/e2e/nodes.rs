@@ -1,4 +1,4 @@
-//! Nodes that die, return, share a name or misbehave.
+//! Tests of nodes that die, come back, share a name, or have their store credentials stolen.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,5 @@
-//! A cluster store that is unreachable, loses a member, or loses its data or history.
+//! Tests of a cluster store that is unreachable, loses an etcd member, loses its data, or compacts
+//! its change history.
 
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -57,7 +58,8 @@ fn nodes_reboot_and_restart_containers_while_the_store_is_unreachable() {
     coordinator.assert_no_node_was_down();
 }
 
-/// Waits until `coordinator` shows that a node does not accept the store, and confirms the store.
+/// Waits until `coordinator` shows a node with the condition `ClusterStoreChanged`, and then runs
+/// `bargee cluster confirm`.
 fn confirm(coordinator: &Agent) {
     until("the cluster to show the condition", || {
         let conditions = coordinator.cluster_info()?.conditions;
@@ -199,7 +201,7 @@ fn no_node_is_marked_down_when_one_of_three_etcd_members_is_killed() {
     coordinator.deploy_to_cluster(&[service("web", &node)]);
     coordinator.until_instance("web", RUNNING);
 
-    // The agents start with the first member.
+    // The agents connect to etcd member 0 first, so killing it forces them to fail over.
     cluster.store.kill_member(0);
     pause(2 * Duration::from(cluster.timing.heartbeat_ttl));
     coordinator.until_node(&node, NodeState::Up);

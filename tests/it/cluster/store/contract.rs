@@ -73,7 +73,8 @@ impl Backend {
         }
     }
 
-    /// Enables authentication, and returns a client for the user of the node `name`.
+    /// Enables authentication, and returns a client that uses the restricted store account of the
+    /// node `name`.
     fn confine(&mut self, name: &str) -> Arc<dyn ClusterStore> {
         match self {
             Self::Memory(store, _) => Arc::new(store.node_user(&node(name))),
@@ -86,7 +87,7 @@ impl Backend {
         }
     }
 
-    /// Runs `change` and then restores the data from before it.
+    /// Backs up the cluster store, runs `change`, and restores the backup.
     fn undo(&mut self, change: impl FnOnce()) {
         match self {
             Self::Memory(store, _) => {
@@ -109,7 +110,7 @@ impl Backend {
         }
     }
 
-    /// Advances the clock of a store that has no real one.
+    /// Advances the in-memory store's fake clock. Does nothing on etcd or Redis.
     fn let_time_pass(&self) {
         if let Self::Memory(_, platform) = self {
             platform.advance(Millis(900));

@@ -38,7 +38,7 @@ fn write(store: &dyn ClusterStore, writes: &[Entry]) {
     assert_eq!(commit(store, &[], writes), Ok(true));
 }
 
-/// Returns the watch's next batch, sorted by key.
+/// Waits for the watch's next batch of key changes, and returns it sorted by key.
 #[track_caller]
 fn next_batch(watch: &Watch) -> Vec<Entry> {
     let mut batch = watch.changes.recv_timeout(DEADLINE).unwrap();
@@ -70,7 +70,7 @@ fn assert_unreachable<T>(result: StoreResult<T>) {
     assert!(matches!(error, Some(ClusterStoreError::Unreachable(_))), "{error:?}");
 }
 
-/// The keys that a watch has delivered.
+/// A copy of the store's keys and values, built from the changes that a watch has delivered.
 #[derive(Default)]
 struct Mirror(BTreeMap<String, Value>);
 

@@ -1,5 +1,5 @@
-//! The behavior of the clients that depends on a real server: authentication, TLS, failover, and
-//! nodes that bypass bargee's client.
+//! Tests of the etcd and Redis clients that need a real server: authentication, TLS, failover, and
+//! compromised nodes that send raw commands to the store.
 
 use std::ffi::OsStr;
 use std::io::{Read, Write};
@@ -89,13 +89,14 @@ fn etcd_lease_survives_a_dead_member_and_a_member_without_quorum_ends_its_watch(
     let watch = store.watch("").unwrap();
     server.kill_member(0);
     assert_ends(&watch.changes);
-    // A call may fail while the other two members elect a leader.
+    // A keep-alive may fail while the other two etcd members elect a leader.
     assert!(until("a keep-alive to succeed", || store.keep_alive(&lease).ok()));
 
     let second = client_at(&server, &format!("etcd://{}", server.options().url.endpoints()[1]));
     let watch = until("the second member to have a leader", || second.watch("").ok());
     assert_eq!(watch.initial, [put("a", "1")]);
-    // A write skips the dead member, because it cannot have been sent there.
+    // The client retries a write on the next etcd member, because the dead member refused the
+    // connection and so cannot have received it.
     write(&*server.client(), &[put("b", "1")]);
     assert_eq!(next_batch(&watch), [put("b", "1")]);
     server.kill_member(2);
@@ -107,7 +108,8 @@ fn etcd_lease_survives_a_dead_member_and_a_member_without_quorum_ends_its_watch(
 fn etcd_resends_a_read_but_not_a_write_whose_reply_is_lost() {
     let server = StoreServer::start(StoreKind::Etcd);
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    // Endpoints are tried in sorted order, in which the address comes before the name.
+    // The client tries endpoints in sorted order, so the silent listener's IP address (`127.0.0.1`)
+    // comes before the real server's host name (`localhost`).
     let real = server.url().replace("127.0.0.1", "localhost");
     let url = format!("{real},{}", silent.local_addr().unwrap());
     let (writer, reader) = (client_at(&server, &url), client_at(&server, &url));

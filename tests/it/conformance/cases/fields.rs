@@ -432,8 +432,9 @@ pub fn sets_pids_limit(engine: &EngineUnderTest) {
 pub fn limits_log_size(engine: &EngineUnderTest) {
     for driver in ["", "json-file", "local"] {
         let name = format!("log{driver}");
-        // Few long lines, because Docker drops the output that it has not logged within a few
-        // seconds of the exit, and its cost is per line.
+        // Write a few long lines rather than many short ones. Docker's logging time grows with the
+        // number of lines, and it drops output that is not logged within a few seconds of the
+        // container's exit.
         let line = "yes $(printf %0999d 0) | head -n 1600; echo the end";
         let new = with_spec(shell(&name, line), |spec| {
             (spec.log.max_size_bytes, spec.log.max_files) = (256 << 10, 2);
