@@ -147,7 +147,8 @@ pub fn run(
     Ok(signals::override_if_signaled(exit_reason, &stops))
 }
 
-/// Runs an agent that has only the coordinator role, and therefore no engine, store or monitor.
+/// Runs an agent that has only the coordinator role, and therefore no container engine, local
+/// database or monitor thread.
 fn run_coordinator_only(
     config: &Config,
     load_config: ConfigLoader,

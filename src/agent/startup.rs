@@ -136,7 +136,7 @@ pub fn start(
 }
 
 /// Starts an agent that has only the coordinator role. The API rejects all routes of a node, so its
-/// backend needs neither an engine nor a store nor a monitor thread.
+/// backend needs neither a container engine nor a local database nor a monitor thread.
 pub fn start_coordinator_only(
     config: &Config,
     mut server_options: api::ServerOptions,

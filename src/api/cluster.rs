@@ -3,12 +3,12 @@
 use crate::cluster::coordinator::Coordinator;
 use crate::os::tls::ClientOptions;
 
-/// The agent's part in a cluster.
+/// The agent's cluster roles and cluster store settings, as the API server needs them.
 #[derive(Clone)]
 pub struct ClusterOptions {
     /// The URL of the cluster store, without credentials.
     pub store: String,
-    /// The SHA-256 of the store settings.
+    /// The SHA-256 of the cluster store's kind, endpoints, key prefix and database number.
     pub identifier: String,
     /// True if the agent has the node role. Without it, the agent has no engine and no reconciler,
     /// and the API rejects the routes that need them.

@@ -59,7 +59,7 @@ pub struct ServerOptions {
     pub access: Arc<AccessControl>,
     /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
-    /// The agent's part in a cluster, if one is configured.
+    /// The agent's cluster roles and cluster store settings. `None` for a standalone agent.
     pub cluster: Option<ClusterOptions>,
 }
 

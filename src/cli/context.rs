@@ -118,8 +118,8 @@ impl<'a, 'io> Context<'a, 'io> {
         errors.finish()
     }
 
-    /// Prints the objects that `fetch` finds for each name: as a list, unless one name has one
-    /// object. Continues after errors.
+    /// Prints the objects that `fetch` finds for each name. The output is a list, unless there is
+    /// only one name and it matches one object. Continues after errors.
     pub(crate) fn inspect_each<N, T: Serialize>(
         &mut self,
         names: &[N],
@@ -141,7 +141,8 @@ impl<'a, 'io> Context<'a, 'io> {
         errors.finish()
     }
 
-    /// Gets the resource check at `path`, or posts to its `:fix` route.
+    /// Fetches the CPU and memory check at `path`. With `fix`, posts to `{path}:fix` instead, which
+    /// also repairs the differences.
     pub(crate) fn check_or_fix<T: DeserializeOwned>(
         &mut self,
         path: &str,

@@ -36,7 +36,8 @@ impl Scope {
         self.node.is_some()
     }
 
-    /// Translates the path and query of a local API route to this scope.
+    /// Translates the path and query of a local API route: with `--cluster` to the route under
+    /// `/v1/cluster`, and with `--node` adding that node to the query.
     pub(crate) fn path(&self, local: &str) -> String {
         let path = match self.cluster {
             true => local.replacen("/v1", "/v1/cluster", 1),
@@ -49,7 +50,7 @@ impl Scope {
         }
     }
 
-    /// Returns the text that a command in a hint needs to address this scope.
+    /// Returns `" --cluster"` or an empty string, for the commands that hints suggest.
     pub(crate) fn flag(&self) -> &'static str {
         if self.cluster { " --cluster" } else { "" }
     }
@@ -71,7 +72,7 @@ impl Scope {
         error.with_not_found_hint(&format!("run `bargee ps{flag} -a` to list all workloads"))
     }
 
-    /// Fetches all workloads. In a cluster, each instance is an item of its own.
+    /// Fetches all workloads. In a cluster, each instance is a separate item.
     pub(crate) fn list(&self, cx: &mut Context) -> Result<Vec<Workload>, ApiError> {
         Ok(cx.get::<List<Workload>>(&self.path("/v1/ms"))?.items)
     }
@@ -125,7 +126,8 @@ impl PlacementArgs {
         Scope::without_node(self.cluster)
     }
 
-    /// Translates a local API path, which must have a query, and adds the placement to it.
+    /// Translates a local API path like [`Scope::path`], and adds `--selector` to its query. The
+    /// path must already have a query.
     pub(crate) fn path(&self, local: &str) -> String {
         let mut path = Scope { cluster: self.cluster, node: self.node.clone() }.path(local);
         if !self.selector.is_empty() {

@@ -48,7 +48,7 @@ pub(crate) fn join_nonempty(parts: &[&str], separator: &str) -> String {
     parts.join(separator)
 }
 
-/// Says where in a cluster `subject` is: `shop/web on gateway-7`. `node` may be empty.
+/// Formats `subject` with its node, as in `shop/web on gateway-7`, or alone if `node` is empty.
 pub(crate) fn on_node(subject: &str, node: &str) -> String {
     join_nonempty(&[subject, node], " on ")
 }

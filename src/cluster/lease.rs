@@ -1,5 +1,5 @@
 //! Keeps a leased key alive: a node's heartbeat, or a coordinator's registration, leadership or
-//! replay lock.
+//! lock for replaying a journal.
 
 use super::Platform;
 use super::store::{ClusterStore, Lease, StoreResult};
@@ -11,12 +11,14 @@ use crate::domain::time::{BootInstant, Millis};
 pub struct HeldLease {
     lease: Lease,
     renew_at: BootInstant,
-    /// Counted from when the last acknowledged renewal was sent, so never later than in the store.
+    /// When the lease expires. Counted from when the last acknowledged renewal was sent, so it is
+    /// never later than the expiry in the cluster store.
     expires_at: BootInstant,
 }
 
 impl HeldLease {
-    /// Acquires `key` if its value is `expected`. Returns `None` if it has another value.
+    /// Writes `value` to the key of `expected` under a lease. Returns `None` if the key's current
+    /// value differs from `expected`.
     pub fn acquire(
         store: &dyn ClusterStore,
         platform: &dyn Platform,

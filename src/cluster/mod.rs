@@ -26,8 +26,8 @@ pub trait Platform: Send + Sync {
         Token::new(format!("{:016x}", u128::from_be_bytes(self.random()) >> 64))
     }
 
-    /// Returns a random delay between half of `limit` and `limit`, so that a fleet does not retry
-    /// in step.
+    /// Returns a random delay between half of `limit` and `limit`, so that many agents do not retry
+    /// at the same time.
     fn jitter(&self, limit: Millis) -> Millis {
         let random = u128::from_be_bytes(self.random()) % u128::from(limit.0 / 2 + 1);
         Millis(limit.0 - random as u64)

@@ -79,7 +79,8 @@ impl ClusterConfig {
         ]
     }
 
-    /// Returns the first conflict between the settings. `listen` is the value of `api.listen`.
+    /// Returns an error message for the first invalid combination of `cluster` settings, if any.
+    /// `listen` is the value of `api.listen`.
     fn conflict(&self, listen: Option<SocketAddr>) -> Option<&'static str> {
         let uses_tls = self.store.value.as_ref()?.uses_tls();
         let (has_cert, has_key) = (self.cert_file.value.is_some(), self.key_file.value.is_some());
@@ -121,7 +122,7 @@ impl ConfigBuilder {
                 self.errors.push(format!("{origin}: {key} requires cluster.store"));
             }
         }
-        // An invalid value counts as unset, which would look like a conflict.
+        // A setting that failed to parse counts as unset, which could cause a false conflict error.
         if self.errors.is_empty() {
             self.errors.extend(cluster.conflict(listen).map(str::to_owned));
         }

@@ -55,7 +55,8 @@ pub const PROXY_TIMEOUT_MS: u64 = 45_000;
 /// How long a coordinator waits for a connection to a node's API, and then for a response that is
 /// not a stream.
 pub const NODE_CALL_TIMEOUT_MS: u64 = 5_000;
-/// How long a coordinator goes on asking the nodes of a pool for their own resource checks.
+/// How long a coordinator keeps asking the nodes of a pool to check their containers' limits. The
+/// remaining nodes are skipped.
 pub const POOL_CHECK_TIMEOUT_MS: u64 = 15_000;
 /// Number of threads that handle API requests.
 pub const API_THREADS: usize = 4;

@@ -1,4 +1,4 @@
-//! Limits of cluster mode. Its periods are in `domain::cluster::timing`.
+//! Limits of cluster mode. Its intervals and lease TTLs are in `domain::cluster::timing`.
 
 /// Maximum length of a node name.
 pub const NODE_BYTES: usize = 128;
@@ -8,14 +8,15 @@ pub const CLUSTER_STORE_TIMEOUT_MS: u64 = 3_000;
 pub const CLUSTER_TRANSACTION_OPERATIONS: usize = 128;
 /// Maximum size of the keys and values in one transaction. etcd's default limit is 1.5 MiB.
 pub const CLUSTER_TRANSACTION_BYTES: usize = 1 << 20;
-/// Maximum size of one workload, registry or node's settings in the cluster store. A workload's
+/// Maximum size of one stored workload, registry or node object in the cluster store. A workload's
 /// assignment is slightly larger, and must fit in half of a transaction.
 pub const CLUSTER_OBJECT_BYTES: usize = CLUSTER_TRANSACTION_BYTES / 4;
 /// How many times a coordinator tries to commit a request that conflicts with other changes.
 pub const CLUSTER_COMMIT_ATTEMPTS: usize = 32;
 /// How long a coordinator keeps trying to commit a request that conflicts with other changes.
 pub const CLUSTER_COMMIT_RETRY_MS: u64 = 10_000;
-/// How long a request waits for the coordinator's watch, for a staged apply or for the leader.
+/// How long an API request waits for the coordinator's cached copy of the cluster store to catch
+/// up, for another large apply to finish, or for the leader to act.
 pub const CLUSTER_REQUEST_WAIT_MS: u64 = 5_000;
 /// How long a coordinator that shuts down waits for the requests in flight.
 pub const CLUSTER_SHUTDOWN_WAIT_MS: u64 = 2_000;
@@ -25,14 +26,15 @@ pub const CLUSTER_REPLAY_TIMEOUT_MS: u64 = 32_000;
 pub const CLUSTER_EVENTS_KEPT: usize = 4_096;
 /// Maximum size of one value that a node writes. Coordinators ignore larger ones.
 pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
-/// How long after its start an agent waits for the cluster store before it starts workloads again
-/// without their dependencies on other nodes, and for its engine before it reports their status.
+/// How long a starting agent waits for the cluster store before it restarts workloads without
+/// checking their dependencies on other nodes. Also how long it waits for the container engine
+/// before it reports their status.
 pub const CLUSTER_STARTUP_WAIT_MS: u64 = 10_000;
 /// Maximum length of the message of a condition or rejection that a node reports.
 pub const CLUSTER_REPORT_MESSAGE_BYTES: usize = 2 << 10;
 /// Minimum time between two reports of status changes, which merges a burst into one write.
 pub const CLUSTER_REPORT_INTERVAL_MS: u64 = 50;
-/// How long a stopping agent waits for its coordinator to unregister and finish its requests.
+/// How long a stopping agent waits for its coordinator role to unregister and finish its requests.
 pub const COORDINATOR_STOP_MS: u64 = 3_000;
 /// The delay before a node first tries to reconnect to the cluster store. It doubles each time.
 pub const CLUSTER_RECONNECT_MS: u64 = 200;
@@ -40,6 +42,7 @@ pub const CLUSTER_RECONNECT_MS: u64 = 200;
 pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
 /// Maximum number of batches of changes that wait in a watch's channel.
 pub const CLUSTER_WATCH_QUEUE: usize = 256;
-/// Maximum number of change IDs in a node's head. A node that stays offline for more changes than
-/// this still finds its last applied one, because IDs are dropped from the middle.
+/// Maximum number of change IDs in a node's `assign/{node}/head` key. A node that stays offline for
+/// more changes than this still finds its last applied one, because IDs are dropped from the
+/// middle.
 pub const CLUSTER_HEAD_CHANGES: usize = 64;

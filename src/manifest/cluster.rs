@@ -84,7 +84,8 @@ fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
     entries.collect::<Vec<_>>().into_iter().collect()
 }
 
-/// Converts a registry that was decoded for a cluster, and so has no inline password.
+/// Converts a registry to the form kept in the cluster store. Panics on an inline password, which
+/// parsing for a cluster rejects.
 pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> ClusterRegistry {
     let login = login.map(|Login { username, password }| match password {
         Password::File(password_file) => FileLogin { username, password_file },
@@ -94,7 +95,7 @@ pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> C
 }
 
 /// Renders a cluster's objects as a manifest file that [`parse_for_cluster`] reads back. Each
-/// document is one line of JSON, which YAML includes.
+/// document is one line of JSON, which is also valid YAML.
 ///
 /// [`parse_for_cluster`]: super::parse_for_cluster
 pub fn export(documents: &ClusterDocuments) -> String {

@@ -96,7 +96,7 @@ pub struct OpenedStore {
     pub quiesce: Option<Quiesce>,
     /// The configured image registries.
     pub registries: Arc<Registries>,
-    /// The last change that the node applied for its cluster.
+    /// The ID of the last change to its cluster assignments that this node applied.
     pub applied_change: Option<AppliedChange>,
     /// The images that bargee pulled. Empty if the database had to be rebuilt.
     pub managed_images: ManagedImages,

@@ -42,7 +42,7 @@ pub struct Snapshot {
     /// entry.
     pub last_seq: u64,
     pub registries: Arc<Registries>,
-    /// The last change that the node applied for its cluster.
+    /// The ID of the last change to its cluster assignments that this node applied.
     pub applied_change: Option<AppliedChange>,
     /// The desired state of each workload.
     pub entries: BTreeMap<Uid, Entry>,
@@ -276,7 +276,8 @@ struct SnapshotJson<'a> {
     /// The configured image registries. Absent from `workloads.json` if there are none.
     #[serde(default)]
     registries: Vec<RegistryRow>,
-    /// The last change that the node applied for its cluster. Absent if there is none.
+    /// The ID of the last applied change to the node's cluster assignments. Absent if there is
+    /// none.
     #[serde(default)]
     applied_change: String,
     #[serde(borrow)]

@@ -9,7 +9,7 @@ use crate::domain::timing::Timing;
 /// leading underscore keeps it apart from the `BARGEE_*` settings.
 pub const VARIABLE: &str = "_BARGEE_TIMING";
 
-/// The environment variable through which a test overrides the periods of cluster mode.
+/// The environment variable through which a test overrides cluster mode's intervals and TTLs.
 pub const CLUSTER_VARIABLE: &str = "_BARGEE_CLUSTER_TIMING";
 
 /// Returns each interval and timeout in `timing`, with the name it has in the `_BARGEE_TIMING`
@@ -75,7 +75,7 @@ pub fn encode(mut timing: Timing) -> String {
     periods(&mut timing).map(|(name, period)| format!("{name}={period}")).join(",")
 }
 
-/// Encodes the periods of cluster mode in the format of [`encode`].
+/// Encodes the intervals and TTLs of cluster mode in the format of [`encode`].
 pub fn encode_cluster(mut timing: ClusterTiming) -> String {
     cluster_periods(&mut timing).map(|(name, period)| format!("{name}={period}")).join(",")
 }
@@ -91,7 +91,7 @@ pub fn decode(text: &str) -> Result<Timing, String> {
     Ok(timing)
 }
 
-/// Decodes the periods of cluster mode, with the format and the errors of [`decode`].
+/// Decodes the intervals and TTLs of cluster mode, with the format and the errors of [`decode`].
 pub fn decode_cluster(text: &str) -> Result<ClusterTiming, String> {
     let mut timing = ClusterTiming::DEFAULT;
     set_periods(&mut cluster_periods(&mut timing), CLUSTER_VARIABLE, text)?;

@@ -62,7 +62,7 @@ impl StoreUrl {
         Ok(Self { kind, uses_tls, endpoints, database })
     }
 
-    /// Returns which store the URL addresses.
+    /// Returns whether the URL addresses etcd or Redis.
     pub fn kind(&self) -> StoreKind {
         self.kind
     }

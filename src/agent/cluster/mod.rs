@@ -155,8 +155,8 @@ fn advertised_address(
     Some(if uses_tls && !address.contains("://") { format!("https://{address}") } else { address })
 }
 
-/// Returns the periods of cluster mode. Only a debug build for tests can override them from the
-/// environment.
+/// Returns the intervals and timeouts of cluster mode. Only a debug build for tests can override
+/// them from the environment.
 fn timing() -> Result<ClusterTiming, AgentError> {
     #[cfg(all(feature = "testkit", debug_assertions))]
     if let Ok(text) = std::env::var(crate::testkit::timing::CLUSTER_VARIABLE) {

@@ -16,8 +16,8 @@ use crate::domain::status::ClusterConnection;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
-/// Starts the thread, which exits when `stop` disconnects. The thread is not joined, because it may
-/// be waiting for the cluster store and has nothing to save.
+/// Starts the node role's thread, which exits when `stop` disconnects. The thread is not joined,
+/// because it may be waiting for the cluster store and has nothing to save.
 pub fn start(
     context: &AgentContext,
     mut link: NodeLink,
@@ -43,8 +43,8 @@ pub fn start(
     context.spawn("cluster-node", run).map(drop)
 }
 
-/// Blocks until `deadline`, or until the link's watch or `signal` is ready. Returns false if the
-/// agent is stopping.
+/// Blocks until `deadline`, or until the watch on the node's assignments or `signal` is ready.
+/// Returns false if the agent is stopping.
 fn wait(
     link: &NodeLink,
     stop: &Receiver<()>,

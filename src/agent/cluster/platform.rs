@@ -18,7 +18,7 @@ pub struct SystemPlatform {
 }
 
 impl SystemPlatform {
-    /// Fails if `/dev/urandom` is unavailable.
+    /// Reads the seed from `/dev/urandom`, and fails if that is unavailable.
     pub fn new() -> io::Result<Self> {
         let mut seed = [0; 32];
         random::fill(&mut seed)?;

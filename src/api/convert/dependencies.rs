@@ -22,7 +22,7 @@ pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStat
 enum Remote<'a> {
     /// The cluster has reported the dependency's state.
     Known(&'a RemoteDependency),
-    /// The agent has received no states from the cluster store since it started.
+    /// The agent has received no dependency states from the cluster store since it started.
     Unknown,
 }
 
@@ -61,7 +61,9 @@ impl<'a> DependencyIndex<'a> {
         self.0.get(key).copied().flatten()
     }
 
-    /// Returns the state of the dependency `key` on other nodes, if that is what `status` follows.
+    /// Returns the state on other nodes of `key`, a dependency of the workload `status`. Returns
+    /// `None` if the dependency runs on this node, or if the cluster does not track it for this
+    /// workload.
     fn find_remote<'s>(&self, status: &'s WorkloadStatus, key: &WorkloadKey) -> Option<Remote<'s>> {
         if self.find(key).is_some_and(|local| local.desired != Desired::Deleted) {
             return None;

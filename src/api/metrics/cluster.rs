@@ -32,14 +32,18 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
     };
     let (entries, in_flight) = (status.journal_entries as u64, status.objects_in_flight as u64);
     vec![
-        integer("cluster_up", "1 if the coordinator serves.", status.not_serving.is_none().into()),
+        integer("cluster_up", "1 if serving requests.", status.not_serving.is_none().into()),
         integer("cluster_leader", "1 if the coordinator is the leader.", status.is_leader.into()),
         integer("cluster_deploys_total", "Workload generations applied.", counters.deploys),
         integer("cluster_deploys_in_flight", "Objects that large applies are writing.", in_flight),
-        integer("cluster_lost_leases_total", "Leases that expired.", counters.lost_leases),
-        integer("cluster_takeovers_total", "Journals taken over.", counters.takeovers),
+        integer("cluster_lost_leases_total", "Coordinator leases lost.", counters.lost_leases),
+        integer(
+            "cluster_takeovers_total",
+            "Takeovers of dead coordinators' journals.",
+            counters.takeovers,
+        ),
         integer("cluster_journal_entries", "Entries in all coordinators' journals.", entries),
-        per_node("cluster_node_up", "1 if the node is up and not bypassed.", |node| {
+        per_node("cluster_node_up", "1 if the node is up and not cordoned.", |node| {
             u8::from(node.is_schedulable).into()
         }),
         per_node("cluster_node_memory_capacity_bytes", "Reservable memory.", |node| {
@@ -47,13 +51,13 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
         }),
         per_node(
             "cluster_node_memory_allocated_bytes",
-            "Memory that the cluster reserves.",
+            "Memory that cluster workloads reserve.",
             |node| node.resources.allocated_memory as f64,
         ),
         per_node("cluster_node_cpu_capacity_cores", "Number of CPUs.", |node| {
             node.resources.cpus as f64
         }),
-        per_node("cluster_node_cpu_allocated_cores", "CPUs that the cluster binds.", |node| {
+        per_node("cluster_node_cpu_allocated_cores", "CPUs bound to cluster workloads.", |node| {
             node.resources.allocated_cpus
         }),
     ]

@@ -116,8 +116,8 @@ fn target(name: &str, query: &mut Query) -> ApiResult<Target> {
     Ok(Target { name: name.into(), node: node(query)? })
 }
 
-/// Returns the placement that `node=NAME` or `selector=KEY=VALUE,...` gives. The key `pool`
-/// selects a pool.
+/// Returns the placement that the query parameter `node=NAME` or `selector=KEY=VALUE,...` gives.
+/// The key `pool` selects a pool.
 fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
     let (node, selector) = (node(query)?, query.text("selector"));
     let Some(selector) = selector else { return Ok(node.map(Placement::Node)) };
@@ -132,7 +132,7 @@ fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
             check_label(key, value).map_err(invalid)?;
         }
         if labels.insert(key.to_owned(), value.to_owned()).is_some() {
-            return Err(invalid("the key is repeated"));
+            return Err(invalid("the label key is given more than once"));
         }
     }
     let pool = labels.remove("pool").as_deref().map(pool_name).transpose()?;

@@ -60,7 +60,7 @@ const SOURCES: [&str; 5] = ["managed", "local", "directory", "cluster", "control
 pub const STATE_NAMES: [&str; 6] =
     ["Pending", "Running", "Stopping", "Stopped", "Succeeded", "Failed"];
 
-/// Returns the filter of a list request. `states` are the states that the items can have.
+/// Returns the filter of a list request. `states` are the accepted values of `state=`.
 pub(super) fn filter(query: &mut Query, states: &[&str]) -> ApiResult<Filter> {
     let source = query.parse("source", &format!("one of {}", SOURCES.join(", ")), |text| {
         SOURCES.contains(&text).then(|| text.to_owned())
@@ -85,7 +85,8 @@ pub(super) fn logs(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
     Ok(LogsQuery { name: name.into(), follow, tail, since_ms, timestamps })
 }
 
-/// Returns the options of an apply, except for `overcommit`, which a cluster does not have.
+/// Returns the query options of a request to apply manifests, except for `overcommit`, which a
+/// cluster does not have.
 pub(super) fn apply(query: &mut Query) -> ApiResult<ApplyOptions> {
     let (dry_run, prune) = (query.flag("dryRun")?, query.flag("prune")?);
     Ok(ApplyOptions { dry_run, prune, start: query.flag("start")?, overcommit: false })

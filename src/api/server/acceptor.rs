@@ -2,8 +2,8 @@
 //! unauthenticated client costs only a file descriptor and cannot occupy a worker. Also detects
 //! when the client of a streaming response disconnects.
 //!
-//! With TLS, a relay thread takes each TCP connection, and the acceptor watches the socket with its
-//! plaintext instead. The timeout for the request head therefore includes the handshake.
+//! With TLS, a relay thread decrypts each TCP connection, and the acceptor watches the resulting
+//! plaintext socket instead. The timeout for the request headers therefore includes the handshake.
 
 use std::collections::BTreeMap;
 use std::fs::File;

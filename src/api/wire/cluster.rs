@@ -17,7 +17,8 @@ pub struct ClusterMembership {
     pub roles: Vec<ClusterRole>,
     /// The URL of the cluster store, without credentials.
     pub store: String,
-    /// The SHA-256 of the store settings, which cluster containers carry as a label.
+    /// The SHA-256 of the cluster store's address and key prefix, which cluster containers carry as
+    /// a label.
     pub identifier: String,
     /// Whether each of the agent's roles is connected to the cluster store.
     pub connected: bool,
@@ -35,7 +36,8 @@ pub struct ClusterMembership {
 pub struct ClusterInfo {
     /// The cluster's random ID, which changes if the cluster store is wiped.
     pub id: String,
-    /// The SHA-256 of the store settings, which cluster containers carry as a label.
+    /// The SHA-256 of the cluster store's address and key prefix, which cluster containers carry as
+    /// a label.
     pub identifier: String,
     /// The URL of the cluster store, without credentials.
     pub store: String,
@@ -52,9 +54,10 @@ pub struct ClusterInfo {
     pub nodes_up: usize,
     /// Number of workloads. A workload with several instances counts once.
     pub workloads: usize,
-    /// Number of objects that large applies are currently writing.
+    /// Number of workloads, registries and nodes being written by deploys that are too large for
+    /// one transaction.
     pub in_flight: usize,
-    /// Number of entries in the journals of all coordinators.
+    /// Number of entries in all coordinators' journals of unfinished multi-transaction operations.
     pub journal_entries: usize,
     /// Problems of the cluster and of its nodes that need the operator's attention.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -143,7 +146,7 @@ pub struct ClusterNode {
     /// The node's advertised API address. Without one, `logs` and `exec` cannot reach the node.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub address: String,
-    /// The node's capacity, and how much of it is taken.
+    /// The node's CPU and memory capacity, and how much of it is reserved.
     pub resources: ClusterResources,
     /// Number of instances that are assigned to the node or are being removed from it.
     pub instances: usize,
@@ -152,7 +155,7 @@ pub struct ClusterNode {
     pub conditions: Vec<ClusterCondition>,
 }
 
-/// The capacity of a node or pool, and how much of it is taken.
+/// The CPU and memory capacity of a node or pool, and how much of it is reserved.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterResources {
@@ -164,13 +167,13 @@ pub struct ClusterResources {
     pub allocated_cpus: f64,
     /// Memory that cluster workloads reserve, in bytes.
     pub allocated_memory: u64,
-    /// Number of CPUs that workloads from other sources reserve exclusively.
+    /// Number of CPUs that non-cluster workloads reserve exclusively.
     pub other_cpus: f64,
-    /// Memory that workloads from other sources reserve, in bytes.
+    /// Memory that non-cluster workloads reserve, in bytes.
     pub other_memory: u64,
 }
 
-/// A change to a node's settings. A setting that is omitted keeps its value.
+/// A change to a node's labels, pool or test flag. A field that is omitted keeps its value.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodePatch {
@@ -199,13 +202,14 @@ pub struct Pool {
     pub resources: ClusterResources,
 }
 
-/// The result of comparing a node's allocation with its assignments and with its containers.
+/// The result of comparing the CPU and memory allocated on a node with its assignments and with its
+/// containers.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ResourceCheck {
     /// The node's name.
     pub node: String,
-    /// The node's capacity, and how much of it is taken.
+    /// The node's CPU and memory capacity, and how much of it is reserved.
     pub resources: ClusterResources,
     /// One message for each difference between the node's allocation, assignments and reports.
     pub differences: Vec<String>,
@@ -213,10 +217,10 @@ pub struct ResourceCheck {
     /// --fix` on the node fixes the differences that it finds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine_check: Option<NodeResources>,
-    /// Why the node's own check is missing, for example because the node has no API address.
+    /// Why `engine_check` is missing, for example because the node has no API address.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub engine_check_error: String,
-    /// Whether the leader was asked to derive the node's allocation again.
+    /// Whether the leader was asked to recompute the node's allocation from its assignments.
     pub fixed: bool,
 }
 

@@ -55,7 +55,8 @@ pub struct NameMatch {
     pub uid: String,
     /// The workload's `application/name`.
     pub key: String,
-    /// The node of one instance, if a cluster workload has several and the request needs one.
+    /// The node of this match, if a cluster workload has several instances and the request must
+    /// choose one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub node: String,
 }

@@ -51,7 +51,8 @@ impl ApiError {
         Self::NoResponse(error.with_hint(hint))
     }
 
-    /// Returns the error for remote addresses that all failed to connect, each with its message.
+    /// Returns the error for when no `--host` address accepted a connection. `failures` has one
+    /// message for each address.
     pub(super) fn no_remote_reachable(failures: &[String]) -> Self {
         Self::NoResponse(
             CliError::new(Exit::Unreachable, failures.join("; ")).with_hint(REMOTE_HINT),

@@ -176,8 +176,8 @@ impl Client {
         Err(self.rejection(response.status().as_u16(), &body))
     }
 
-    /// Calls `send` for each target until one accepts the connection. A request that may have
-    /// reached an agent is never sent again, because it may have taken effect.
+    /// Calls `send` for each of the agent's addresses until one accepts the connection. A request
+    /// that may have reached an agent is never sent again, because it may have taken effect.
     fn with_failover<T>(
         &self,
         mut send: impl FnMut(&Target) -> Result<T, ureq::Error>,

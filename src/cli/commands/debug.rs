@@ -65,7 +65,8 @@ impl Command {
         let symbols = match &self.source().symbols {
             Some(binary) => Symbols::read(binary)?,
             None => {
-                // A remote agent may run another build, whose addresses differ from this binary's.
+                // A remote agent may run another build, whose symbol addresses differ from this
+                // binary's.
                 let binary = cx.client.is_local().then(env::current_exe).transpose()?;
                 binary.and_then(|binary| Symbols::read(&binary).ok()).unwrap_or_else(|| {
                     cx.io.warn("no symbols available; see `bargee debug --help`");

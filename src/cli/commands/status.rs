@@ -49,7 +49,7 @@ fn cluster_rows(cluster: &ClusterMembership) -> [(&'static str, String); 2] {
     ]
 }
 
-/// Returns the rows of an agent that runs workloads, which a pure coordinator does not.
+/// Returns the `bargee status` rows for an agent that runs workloads (not only a coordinator).
 fn workload_rows(status: &Status) -> Vec<(&'static str, String)> {
     let mut rows = vec![
         ("store ID", status.store_id.clone()),

@@ -51,7 +51,8 @@ fn is_stop_requested(instance: &Workload) -> bool {
     instance.desired_state == DesiredState::Stopped
 }
 
-/// Returns the error for an action after which the instance has the opposite desired state.
+/// Returns the error for an action that another request overrode, such as a start after which the
+/// instance's desired state is stopped.
 fn overridden_error(instance: &Workload, action: Action) -> CliError {
     let conflict = |text| CliError::new(Exit::Conflict, format!("{}: {text}", name_of(instance)));
     match action {
@@ -63,7 +64,9 @@ fn overridden_error(instance: &Workload, action: Action) -> CliError {
     }
 }
 
-/// Returns the progress of a start, restart or rebuild that the instance's node has received.
+/// Decides whether a start, restart or rebuild has finished, failed or is still in progress, by
+/// comparing the instance's status with the one from `before` the request. Call it only after the
+/// instance's node has received the request.
 fn check_start(action: Action, before: &Workload, instance: &Workload) -> Result<Progress> {
     let is_rebuilding =
         action == Action::Rebuild && instance.rollout.phase == RolloutPhase::Progressing;
@@ -87,7 +90,8 @@ fn check_start(action: Action, before: &Workload, instance: &Workload) -> Result
     }
 }
 
-/// Fails if the removal of an instance waits for something that may last indefinitely.
+/// Checks an instance that is being removed. Fails if the removal may wait indefinitely, because
+/// reconciliation is paused on its node or a dependent workload keeps running.
 fn check_removal(cx: &mut Context, instance: &Workload) -> Result<Progress> {
     check_not_quiesced(instance, Action::Remove)?;
     if instance.substate != Substate::WaitingToStop {

@@ -74,8 +74,9 @@ fn fetch(cx: &mut Context, scope: &Scope, watches: &[RolloutWatch]) -> Result<Ve
     }
 }
 
-/// Gives each instance of the applied cluster workloads a watch, because the leader places them
-/// during the wait. Drops the instances that the deploy moves away from their nodes.
+/// Adds a [`RolloutWatch`] for each new instance of the deployed cluster workloads, because the
+/// leader assigns them to nodes while the CLI waits. Drops the instances that the deploy moves away
+/// from their nodes.
 fn follow_placement(
     watches: &mut Vec<RolloutWatch>,
     instances: &mut Vec<Workload>,
@@ -95,7 +96,7 @@ fn follow_placement(
             watches.push(watch);
         }
     }
-    // If a workload has no instances left, its watches stay to report the removal.
+    // If a workload has no instances left, its rollout watches stay to report the removal.
     watches.retain(|watch| {
         watch.is_finished()
             || instances.iter().any(|instance| watch.is_for(instance))
@@ -108,7 +109,8 @@ fn follow_placement(
 fn fail_blocked(watches: &mut [RolloutWatch], workloads: &[Workload]) {
     for workload in workloads.iter().filter(|it| Delivery::of(it) == Delivery::Applied) {
         let reason = workload.dependencies.iter().find_map(|dependency| {
-            // An instance on the same node decides. Otherwise any instance can meet the dependency.
+            // If the dependency has an instance on the same node, only that instance counts.
+            // Otherwise any instance can meet the dependency.
             let instances = watches.iter().filter(|watch| watch.key == dependency.name);
             let deployed = instances.max_by_key(|watch| {
                 let is_ready = matches!(watch.state(), WaitState::Ready(_));

@@ -1,5 +1,5 @@
-//! Waits for the instances of a cluster workload. A cluster has no tasks: a coordinator stores a
-//! change, and the instances' reports show when their nodes have carried it out.
+//! Waits until nodes have carried out a change to a cluster workload. Unlike a local agent, a
+//! coordinator returns no task to poll, so the CLI polls the status of the workload's instances.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -13,14 +13,14 @@ use crate::cli::text::{self, join_nonempty};
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// How far the latest change to a workload has come on its way to one instance.
+/// Whether the latest change to a workload has reached the node of one of its instances.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Delivery {
-    /// The status reflects the change. That is always so for a local workload.
+    /// The instance's status reflects the change. A local workload is always in this state.
     Applied,
     /// The node is up but has not reported the change yet, so the status is outdated.
     Pending,
-    /// The node gets the change when it connects.
+    /// The node is down, and gets the change when it reconnects.
     NodeOffline,
     /// No node fits the workload, or the node rejected it. Holds the explanation.
     Refused(String),
@@ -65,7 +65,8 @@ pub(crate) fn offline_error(instance: &Workload, action: impl Display) -> CliErr
         .with_hint("the change is stored and will be applied when the node returns")
 }
 
-/// Returns the error for a change that is stored for an instance whose node is quiesced.
+/// Returns the error for a change that is stored for an instance whose node has reconciliation
+/// paused.
 pub(crate) fn quiesced_error(instance: &Workload, action: impl Display) -> CliError {
     queued_error(&name_of(instance), action, Blocker::Quiesced.reason())
         .with_hint(format!("run `bargee resume` on {} to resume it now", instance.node))
@@ -91,8 +92,9 @@ pub(crate) enum Progress {
 }
 
 impl StoredChange<'_> {
-    /// Polls the instances until `check` has ended the wait for each of them. Returns the results
-    /// by instance name. Instances that disappear first have no result.
+    /// Polls the instances until `check` returns an error or anything but [`Progress::Waiting`] for
+    /// each of them. Returns the results by instance name. Instances that disappear first have no
+    /// result.
     pub(crate) fn wait(
         &self,
         cx: &mut Context,

@@ -35,8 +35,8 @@ pub(crate) enum WaitState {
     Ready(&'static str),
     /// The deploy failed or timed out. Holds the complete error message.
     Failed(String),
-    /// The deploy is stored, but the node of the cluster that must carry it out is down or
-    /// quiesced.
+    /// The deploy is stored, but the node that must carry it out is down or has reconciliation
+    /// paused.
     Queued(CliError),
 }
 
@@ -279,8 +279,8 @@ pub(crate) fn blocked_by(
     }
 }
 
-/// Describes an instance whose node has not reported the deploy. Only a coordinator's explanations
-/// are up to date.
+/// Returns the wait state of an instance whose node has not reported the deploy yet. The node's
+/// status message predates the deploy, so only messages from the coordinator are shown.
 fn describe_pending(instance: &Workload) -> WaitState {
     WaitState::waiting(match instance.reason {
         Reason::WaitingForDependents | Reason::WaitingForNode => instance.state_info.clone(),

@@ -1,5 +1,6 @@
-//! Executes a request to change the cluster: validates it against the view, and commits it on
-//! condition that `apply/head` has not changed since.
+//! Executes a request to change the cluster: validates it against the coordinator's cached copy of
+//! the cluster store (the view), and commits it on condition that no other change was committed
+//! since. The key `apply/head` identifies the latest committed change.
 
 use super::error::{ClusterError, WriteError};
 use super::journal::{self, Operation};
@@ -16,13 +17,14 @@ use crate::domain::protocol::{Applied, Change, Rejection};
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// Executes `request`. When it succeeds, the view shows its changes.
+/// Executes `request`. After a success, reads from this coordinator include its changes.
 pub(super) fn execute(
     shared: &Shared,
     request: &ClusterRequest,
 ) -> Result<ClusterResponse, ClusterError> {
     let response = commit(shared, request)?;
-    // The leader's part of a request is stored, so it succeeds even if these waits time out.
+    // The request is committed, and the leader does the rest asynchronously. It therefore succeeds
+    // even if the waits for the leader below time out.
     match request {
         ClusterRequest::Apply(ClusterApply { dry_run: false, .. }) | ClusterRequest::Run(_) => {
             let is_deployed = |one: &&Applied| {
@@ -53,7 +55,8 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
     let deadline = now.instant + Millis(limits::CLUSTER_COMMIT_RETRY_MS);
     let mut failed: Option<(Prepared, Entry)> = None;
     for attempt in 0..limits::CLUSTER_COMMIT_ATTEMPTS {
-        // Staging can take longer than the deadline, so one retry is always allowed.
+        // Staging the objects of a large change can take longer than the deadline, so one retry is
+        // always allowed.
         if attempt > 1 && shared.now() >= deadline {
             break;
         }
@@ -62,12 +65,14 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
         if objects.is_empty() && repairs.is_empty() {
             return Ok(response);
         }
-        // The commit that follows changes no object, but shows when these keys are in the view.
+        // Ask the leader to recompute these nodes' allocations. The commit below changes no object,
+        // but once it is in the cached view, so are these repair keys.
         for writes in batches(journal::repairs(shared, repairs)) {
             shared.commit(&Transaction { expected: Vec::new(), writes })?;
         }
-        // Staging the same objects again would let small changes starve a large one. If the head is
-        // the same, the previous attempt failed because its journal entry was taken over.
+        // Staging the same objects again would let small changes starve a large one. If
+        // `apply/head` is the same, the previous attempt failed because its journal entry was taken
+        // over.
         let reusable =
             failed.take().filter(|(old, tried)| old.objects == objects && *tried != head);
         let prepared = match reusable {
@@ -92,8 +97,9 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
     Err(ClusterError::Rejected(Rejection::Busy(text.to_owned())))
 }
 
-/// Waits until the view has the latest desired state, and validates `request` against it. Even a
-/// rejection or "unchanged" must not come from an older one. Also returns the view's `apply/head`.
+/// Waits until the coordinator's cached view has the latest desired state, and validates `request`
+/// against it. Even a rejection or "unchanged" must not be based on stale state. Also returns the
+/// `apply/head` that the request was validated against.
 fn validate(
     shared: &Shared,
     request: &ClusterRequest,
@@ -120,7 +126,8 @@ fn validate(
     Err(shared.distrust_view().into())
 }
 
-/// A change whose journal entries and staged objects, if it needs any, have been written.
+/// A change to the desired state that is ready to commit. Its journal entries, if any, are written.
+/// If it exceeds one transaction, its objects are also written, under `staged/`.
 struct Prepared<'a> {
     objects: ObjectChanges,
     apply: Token,
@@ -157,7 +164,8 @@ impl<'a> Prepared<'a> {
         Ok(Self { objects, apply, is_staged, operation })
     }
 
-    /// Commits the change by replacing `head` with `next`. Returns false on a conflict.
+    /// Commits the change by setting the key `apply/head` to `next`. Returns false if that key no
+    /// longer equals `head`, or if another coordinator took over the change's journal entries.
     fn commit(
         &self,
         shared: &Shared,
@@ -175,7 +183,8 @@ impl<'a> Prepared<'a> {
         })
     }
 
-    /// Copies the staged objects of a committed change, and deletes its journal entries.
+    /// Copies the staged objects of a committed change to their final keys, and deletes its journal
+    /// entries.
     fn finish(self, shared: &Shared) -> Result<(), WriteError> {
         let entries = self.operation.entries();
         if self.is_staged {
@@ -206,7 +215,8 @@ fn staged_events(apply: &Token, response: &ClusterResponse) -> Vec<JournalEvent>
     }
 }
 
-/// Deletes the keys that a node has written. The leader then deletes its own keys for the node.
+/// Deletes a removed node's heartbeat and reports from the cluster store. The leader then deletes
+/// the node's assignments and allocation.
 fn delete_reports(shared: &Shared, node: &NodeName) -> Result<(), WriteError> {
     let reports = shared.store.list(&reports_prefix(node))?;
     let mut batches = batches(reports.iter().map(Entry::deletion)).into_iter();

@@ -1,5 +1,6 @@
-//! The background work of a coordinator, in the order in which it starts: mirror the store,
-//! register, replay the own journal, serve, and lead if elected.
+//! The background work of a coordinator, in the order in which it starts: cache the cluster store
+//! in memory, register the coordinator's address, replay its journal of unfinished operations,
+//! serve API requests, and lead if elected.
 
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -23,7 +24,8 @@ use crate::domain::cluster::transaction::{Entry, Transaction};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
-/// The delay after the first failure to serve. It doubles with each further failure.
+/// The retry delay after the coordinator first fails to become or stay ready for API requests. It
+/// doubles with each further failure.
 const FIRST_RETRY: Millis = Millis(100);
 
 /// A coordinator's background work. One thread calls [`Self::tick`] and [`Self::wait`] in turn.
@@ -33,9 +35,10 @@ pub struct CoordinatorLoop {
     mirror: Mirror,
     leases: Leases,
     term: Option<Term>,
-    /// When to look for leftover entries in the own journal. `None` before the replay at startup.
+    /// When to next look for unfinished operations in this coordinator's journal. `None` until the
+    /// journal has been replayed at startup.
     replay_at: Option<BootInstant>,
-    /// Until this time only leases are renewed, because the last attempt to serve failed.
+    /// After a failed tick, the coordinator only renews its leases until this time.
     retry_at: BootInstant,
     retry_delay: Millis,
 }
@@ -99,7 +102,7 @@ impl CoordinatorLoop {
     }
 
     /// Refuses new requests, unregisters, resigns, and waits a bounded time for the requests in
-    /// flight. The next leader takes over those that do not finish.
+    /// flight. The next leader finishes or discards the operations of requests that take longer.
     pub fn shutdown(mut self) {
         let shared = &*self.shared;
         let deadline = shared.now() + Millis(limits::CLUSTER_SHUTDOWN_WAIT_MS);
@@ -108,7 +111,9 @@ impl CoordinatorLoop {
         if !matches!(previous, Some(NotServing::Store(_)))
             && let Err(error) = self.leases.release(shared)
         {
-            log::warn!("cluster: failed to unregister the coordinator: {error}");
+            log::warn!(
+                "cluster: failed to unregister coordinator; its leases will expire: {error}"
+            );
         }
         let mut polls = shared.polls().take_while(|()| shared.now() < deadline);
         polls.any(|()| shared.lock().requests_in_flight == 0);
@@ -165,7 +170,7 @@ impl CoordinatorLoop {
         Ok(())
     }
 
-    /// Refuses requests for `reason`, and returns when to try again.
+    /// Makes the coordinator refuse API requests for `reason`. Returns when to try serving again.
     fn stop_serving(&mut self, shared: &Shared, reason: NotServing) -> BootInstant {
         let previous = shared.lock().not_serving.replace(reason.clone());
         let is_permanent = matches!(reason, NotServing::AddressInUse(_) | NotServing::NewerSchema);
@@ -176,7 +181,7 @@ impl CoordinatorLoop {
         match reason {
             NotServing::Store(_) => self.mirror.close(shared),
             NotServing::Replaying => {}
-            // A key that cannot be deleted expires, because it is no longer renewed.
+            // Errors are ignored, because a lease that is no longer renewed expires anyway.
             _ => drop(self.leases.release(shared)),
         }
         self.retry_at = shared.now() + shared.platform.jitter(self.retry_delay);
@@ -187,7 +192,8 @@ impl CoordinatorLoop {
     }
 }
 
-/// Creates the cluster's identity in an empty store, and refuses the store of a newer version.
+/// Writes a new cluster ID if the cluster store has none. Fails if the store's schema is newer than
+/// this version of bargee supports.
 fn check_meta(shared: &Shared) -> Result<(), NotServing> {
     let (entry, meta) = {
         let state = shared.lock();

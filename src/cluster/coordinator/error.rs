@@ -27,8 +27,8 @@ pub enum NotServing {
          cluster.advertise"
     )]
     AddressInUse(String),
-    /// Another coordinator holds the lock on this coordinator's journal.
-    #[error("coordinator is waiting for the leader to finish replaying its journal")]
+    /// Another coordinator is replaying this coordinator's journal of unfinished operations.
+    #[error("coordinator is waiting for the leader to replay this coordinator's journal")]
     Replaying,
     /// The coordinator's process is exiting.
     #[error("coordinator is shutting down")]
@@ -55,20 +55,21 @@ impl From<ClusterStoreError> for ClusterError {
     }
 }
 
-/// Why a sequence of conditional writes did not finish.
+/// Why a sequence of conditional writes to the cluster store did not finish.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum WriteError {
     #[error(transparent)]
     Store(#[from] ClusterStoreError),
     #[error("another coordinator changed the cluster store in the meantime")]
     Conflict,
-    #[error("the time limit was exceeded")]
+    #[error("timed out waiting for the cluster store")]
     TimedOut,
-    #[error("this version of bargee cannot read {0}")]
+    #[error("this version of bargee cannot decode cluster store key {0}")]
     Unreadable(String),
 }
 
-/// Converts the error of a write that comes before the commit, and so has changed nothing.
+/// Converts the error of a preparatory write. The request has not been committed at that point, so
+/// the desired state is unchanged.
 impl From<WriteError> for ClusterError {
     fn from(error: WriteError) -> Self {
         match error {

@@ -35,11 +35,11 @@ pub struct CoordinatorStatus {
     pub leader: Option<String>,
     /// The addresses of all registered coordinators.
     pub coordinators: Vec<String>,
-    /// The number of entries in the journals of all coordinators.
+    /// The number of entries in all coordinators' journals of unfinished operations.
     pub journal_entries: usize,
-    /// The number of objects that staged applies are writing.
+    /// The number of objects being written by deploys that are too large for one transaction.
     pub objects_in_flight: usize,
-    /// This coordinator's totals.
+    /// This coordinator's metric counters since its process started.
     pub counters: Counters,
 }
 
@@ -51,7 +51,7 @@ pub struct NodeCredentials {
     pub password: String,
 }
 
-/// Makes the shutdown wait for a request, until it is dropped.
+/// A guard for a request in progress. The coordinator's shutdown waits for it to be dropped.
 struct InFlight<'a>(&'a Shared);
 
 impl Drop for InFlight<'_> {
@@ -114,7 +114,8 @@ impl Coordinator {
         self.shared.lock().events.last_seq()
     }
 
-    /// Creates a store user that is confined to the keys of `node`, or replaces its password.
+    /// Creates a cluster store user that is confined to the keys of `node`, or replaces its
+    /// password.
     pub fn create_node_user(&self, node: &NodeName) -> Result<NodeCredentials, ClusterError> {
         let _in_flight = self.begin_request()?;
         let password = format!("{:032x}", u128::from_be_bytes(self.shared.platform.random()));

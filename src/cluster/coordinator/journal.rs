@@ -1,4 +1,5 @@
-//! The journal of operations that take more than one transaction, and its replay.
+//! A coordinator's journal: a write-ahead log, in the cluster store, of operations that take more
+//! than one transaction. Replaying an entry finishes or discards its interrupted operation.
 //!
 //! Every write of an operation is conditional on its journal entry, and the last one deletes the
 //! entry. A replay first gives the entry a new owner, so no write of the previous owner can take
@@ -18,8 +19,8 @@ use crate::domain::ids::{NodeName, Token, Uid, WorkloadKey};
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// An operation of this process that has entries in its journal. If it is dropped before
-/// [`Self::set_finished`], the coordinator's loop replays the entries.
+/// A multi-transaction operation that this coordinator is running, with its journal entries. If it
+/// is dropped before [`Self::set_finished`], the coordinator's loop replays the entries.
 pub(super) struct Operation<'a> {
     shared: &'a Shared,
     entries: Vec<Entry>,
@@ -45,22 +46,23 @@ impl<'a> Operation<'a> {
         Self { shared, entries, is_finished: events.is_empty() }
     }
 
-    /// Returns the operation's entries, which are the conditions for all of its writes.
+    /// Returns the operation's journal entries. Each of its transactions must be conditional on
+    /// them.
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
-    /// Returns the transaction that writes the entries.
+    /// Returns the transaction that writes the operation's journal entries.
     pub fn open(&self) -> Transaction {
         Transaction { expected: self.deletions(), writes: self.entries.clone() }
     }
 
-    /// Returns the writes that delete the entries.
+    /// Returns the writes that delete the operation's journal entries.
     pub fn deletions(&self) -> Vec<Entry> {
         self.entries.iter().map(Entry::deletion).collect()
     }
 
-    /// Records that the entries have been deleted.
+    /// Records that the operation's journal entries have been deleted, so they need no replay.
     pub fn set_finished(mut self) {
         self.is_finished = true;
     }
@@ -113,7 +115,10 @@ pub(super) fn replay(
             }
             Err(WriteError::Store(error @ ClusterStoreError::Unreachable(_))) => return Err(error),
             Err(error) => {
-                log::warn!("cluster: failed to replay {}, keeping it: {error}", entry.key);
+                log::warn!(
+                    "cluster: failed to replay journal entry {}, will retry: {error}",
+                    entry.key
+                );
             }
         }
     }
@@ -161,8 +166,8 @@ pub(super) fn finish(
     batches.try_for_each(|writes| commit(Transaction { expected: expected.clone(), writes }))
 }
 
-/// Returns the writes that delete the staged objects of an apply. If the apply was committed, each
-/// object is first copied to its own key.
+/// Returns the writes that delete the temporary `staged/` objects of a large apply. If the apply
+/// was committed, each object is first copied to its final key.
 fn settle_staged(shared: &Shared, apply: &Token) -> Result<Vec<Entry>, WriteError> {
     let head: Option<ApplyHead> = decode(&shared.get(&Key::ApplyHead)?)?;
     let committed = head.filter(|head| head.apply == *apply && head.staged);
@@ -179,7 +184,7 @@ fn settle_staged(shared: &Shared, apply: &Token) -> Result<Vec<Entry>, WriteErro
     Ok(writes)
 }
 
-/// Returns the writes that ask the leader to derive the allocation of `nodes` again.
+/// Returns the writes that ask the leader to recompute the CPU and memory allocated on `nodes`.
 pub(super) fn repairs(shared: &Shared, nodes: Vec<NodeName>) -> Vec<Entry> {
     let token = shared.platform.token();
     nodes.into_iter().map(|node| Entry::json(&Key::Repair(node), &token)).collect()
@@ -192,8 +197,8 @@ fn nodes_of(shared: &Shared, workload: &WorkloadKey) -> Vec<NodeName> {
     nodes.map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the transaction that has the leader remove a job after its exit, because the job's
-/// client may never have learned of it. The transaction is empty if there is no such job.
+/// Returns the transaction that has the leader remove a `bargee run` job after its exit, because
+/// the job's client may never have learned of it. The transaction is empty if there is no such job.
 fn mark_for_removal(
     shared: &Shared,
     workload: WorkloadKey,

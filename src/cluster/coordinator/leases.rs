@@ -15,8 +15,8 @@ const FOLLOWER_LOG_INTERVAL: Millis = Millis::seconds(60);
 
 /// The leases that a coordinator holds, and its attempts to get them.
 pub(super) struct Leases {
-    /// The token of all registrations of this process, by which the process recognizes a
-    /// registration whose acknowledgment it missed.
+    /// The random token that this process writes into each of its registrations, so that it
+    /// recognizes one that succeeded although the cluster store's response was lost.
     process: Token,
     registration: Option<HeldLease>,
     /// When another process was first found to hold this coordinator's address.
@@ -41,7 +41,8 @@ impl Leases {
             let renewed = lease.renew(&*shared.store, &*shared.platform);
             if renewed == Ok(false) || lease.has_expired(shared.now()) {
                 lose(shared, slot);
-                // The store may have been replaced without the watch ending.
+                // The cluster store may have been wiped or restored without ending the watch, so
+                // list it again.
                 shared.reopen_watch();
             }
             result = result.and(renewed.map(drop));
@@ -85,7 +86,7 @@ impl Leases {
     }
 
     /// Tries to become the leader if there is none, or if the next attempt is due. Returns true if
-    /// a new term has begun.
+    /// this coordinator has just become the leader.
     pub fn campaign(&mut self, shared: &Shared) -> StoreResult<bool> {
         let (now, leader) = (shared.now(), shared.lock().view.leader());
         let leader = leader.filter(|leader| leader.address != shared.address);
@@ -104,24 +105,26 @@ impl Leases {
         Ok(self.leadership.is_some())
     }
 
-    /// Returns the condition for the leader's writes, or `None` if this coordinator is a follower.
+    /// Returns the transaction condition that holds only while this coordinator is the leader, or
+    /// `None` if it is a follower.
     pub fn leader_fence(&self) -> Option<Entry> {
         self.leadership.as_ref().map(HeldLease::fence)
     }
 
-    /// Gives up the leadership after the store has rejected its fence.
+    /// Gives up the leadership after a write has failed the [`Self::leader_fence`] condition.
     pub fn lose_leadership(&mut self, shared: &Shared) {
         lose(shared, &mut self.leadership);
         shared.reopen_watch();
     }
 
-    /// Unregisters and resigns. After an error, the remaining keys expire by themselves.
+    /// Deletes the coordinator's registration and leader keys. After an error, the remaining keys
+    /// expire with their leases.
     pub fn release(&mut self, shared: &Shared) -> StoreResult<()> {
         let held = [self.registration.take(), self.leadership.take()];
         held.into_iter().flatten().try_for_each(|lease| lease.release(&*shared.store))
     }
 
-    /// Returns when the next renewal is due.
+    /// Returns when the next lease renewal is due.
     pub fn renew_at(&self) -> Option<BootInstant> {
         self.registration.iter().chain(&self.leadership).map(HeldLease::renew_at).min()
     }
@@ -134,12 +137,17 @@ impl Leases {
 
 fn lose(shared: &Shared, slot: &mut Option<HeldLease>) {
     let Some(lease) = slot.take() else { return };
-    log::warn!("cluster: coordinator {} lost its lease on {}", shared.address, lease.fence().key);
+    log::warn!(
+        "cluster: coordinator {} lost its lease on cluster store key {}",
+        shared.address,
+        lease.fence().key
+    );
     shared.lock().counters.lost_leases += 1;
 }
 
-/// Acquires the leadership or a replay lock with a new token. Only the registered coordinator may
-/// call this, because it replaces a key that an earlier attempt or process left under its address.
+/// Acquires the leadership or the lock for replaying a journal, with a new token. Only the
+/// registered coordinator may call this, because it replaces a key that an earlier attempt or
+/// process left under its address.
 pub(super) fn acquire_for_address(
     shared: &Shared,
     key: &Key,
@@ -148,7 +156,7 @@ pub(super) fn acquire_for_address(
     acquire(shared, key, shared.platform.token(), ttl, |held| held.address == shared.address)
 }
 
-/// Acquires `key` if it is free, or if `is_own` accepts its current holder.
+/// Acquires a lease on `key` if the key is absent, or if `is_own` returns true for its holder.
 fn acquire(
     shared: &Shared,
     key: &Key,

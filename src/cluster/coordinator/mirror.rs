@@ -1,5 +1,5 @@
-//! Keeps a coordinator's view in step with the cluster store, and replaces a watch that has ended
-//! or died silently.
+//! Keeps a coordinator's cached copy of the cluster store (the view) up to date, and replaces a
+//! watch that has ended or died silently.
 
 use super::shared::Shared;
 use crate::cluster::store::{ClusterStoreError, StoreResult, Watch};
@@ -11,19 +11,21 @@ use crate::limits;
 /// How long a write may take to arrive through the watch before the watch counts as dead.
 pub(super) const MAX_WATCH_LAG: Millis = Millis(limits::CLUSTER_STORE_TIMEOUT_MS);
 
-/// The owner of the coordinator's watch. The watch's channel is in [`Shared`], so that a request
-/// can read its own writes without waiting for a tick.
+/// The owner of the coordinator's watch on the cluster store. The watch's channel is in [`Shared`],
+/// so that a request can read its own writes without waiting for a tick.
 #[derive(Default)]
 pub(super) struct Mirror {
     guard: Option<Box<dyn Send>>,
-    /// When a watch was last replaced.
+    /// When a dead watch on the cluster store was last replaced with a new one.
     replaced_at: Option<BootInstant>,
-    /// When the probe was written that the silent watch must deliver.
+    /// When a probe key was written to test an idle watch. The watch is dead unless it delivers
+    /// that write within [`MAX_WATCH_LAG`].
     probed_at: Option<BootInstant>,
 }
 
 impl Mirror {
-    /// Makes sure that there is a live watch. Returns true if it had to open a new one.
+    /// Lists and watches the cluster store again unless the current watch is alive. Returns true if
+    /// it opened a new watch.
     pub fn maintain(&mut self, shared: &Shared) -> StoreResult<bool> {
         if self.is_alive(shared) {
             return Ok(false);
@@ -32,13 +34,16 @@ impl Mirror {
         self.close(shared);
         // Without this, a store that ends every watch at once would be listed in a busy loop.
         if had_watch && self.replaced_at.replace(now).is_some_and(|at| now < at + MAX_WATCH_LAG) {
-            return Err(ClusterStoreError::Unreachable("the watch keeps ending".to_owned()));
+            return Err(ClusterStoreError::Unreachable(
+                "the watch for changes keeps disconnecting".to_owned(),
+            ));
         }
         let Watch { initial, changes, guard } = shared.store.watch("")?;
         self.guard = Some(guard);
         let (now, mut state) = (shared.now(), shared.lock());
         if state.received_at.replace(now).is_some() {
-            // The nodes may have lost the store too, and need time to renew their heartbeats.
+            // The nodes may have lost their connection to the store too, and need time to renew
+            // their heartbeats.
             state.view.begin_grace(now + shared.timing.reconnect_grace);
         }
         state.changes = Some(changes);
@@ -65,7 +70,7 @@ impl Mirror {
         written.is_ok()
     }
 
-    /// Closes the watch.
+    /// Closes the watch on the cluster store. The next [`Self::maintain`] opens a new one.
     pub fn close(&mut self, shared: &Shared) {
         shared.lock().changes = None;
         (self.guard, self.probed_at) = (None, None);

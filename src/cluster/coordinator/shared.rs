@@ -24,7 +24,7 @@ pub(super) struct Shared {
     pub platform: Arc<dyn Platform>,
     pub address: String,
     pub timing: ClusterTiming,
-    /// Notified when the view, and so possibly the event log, has changed.
+    /// Notified when the cached copy of the cluster store, and so possibly the event log, changes.
     pub view_changed: Condvar,
     state: Mutex<State>,
     wake: Sender<()>,
@@ -33,9 +33,10 @@ pub(super) struct Shared {
 /// The part of a coordinator that its lock protects.
 pub(super) struct State {
     pub view: ClusterView,
-    /// The channel of the watch that feeds the view. `None` makes the loop open a new watch.
+    /// The channel of the watch that keeps `view` up to date with the cluster store. `None` makes
+    /// the coordinator's loop open a new watch.
     pub changes: Option<Receiver<Vec<Entry>>>,
-    /// When a watch last delivered anything, or `None` before the first one.
+    /// When a watch on the cluster store last delivered anything. `None` before the first watch.
     pub received_at: Option<BootInstant>,
     pub events: EventLog,
     /// The leader's planner, while this coordinator is the leader.
@@ -46,12 +47,13 @@ pub(super) struct State {
     pub last_seq: u64,
     /// The keys of the journal entries whose operations are still running in this process.
     pub active_entries: BTreeSet<String>,
-    /// True if an operation has ended without deleting its journal entries.
+    /// True if an operation has ended without deleting its journal entries, which the coordinator's
+    /// loop must then replay.
     pub needs_replay: bool,
     pub counters: Counters,
 }
 
-/// Totals since the coordinator's process started.
+/// A coordinator's metric counters since its process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counters {
     /// Workloads that were created or updated through this coordinator.
@@ -106,12 +108,14 @@ impl Shared {
         Ok(Entry { value: self.store.get(&key)?, key })
     }
 
-    /// Commits a transaction. A condition that does not hold is an error.
+    /// Commits a transaction to the cluster store. Fails with [`WriteError::Conflict`] if one of
+    /// its conditions does not hold.
     pub fn commit(&self, transaction: &Transaction) -> Result<(), WriteError> {
         if self.store.commit(transaction)? { Ok(()) } else { Err(WriteError::Conflict) }
     }
 
-    /// Changes the view, and passes the changed keys on to the event log and the leader's planner.
+    /// Applies `edit` to the cached copy of the cluster store, and passes the changed keys on to
+    /// the event log and the leader's planner.
     pub fn edit_view(
         &self,
         state: &mut State,
@@ -128,7 +132,8 @@ impl Shared {
         self.view_changed.notify_all();
     }
 
-    /// Applies the changes that the watch has delivered. Returns false if there were none.
+    /// Applies the changes that the watch has delivered to the cached copy of the cluster store.
+    /// Returns false if there were none.
     pub fn drain(&self) -> bool {
         let state = &mut *self.lock();
         let Some(changes) = state.changes.clone() else { return false };
@@ -147,30 +152,33 @@ impl Shared {
         true
     }
 
-    /// Drains the watch on a request's thread, and wakes the loop, which no longer sees the changes
-    /// in the channel.
+    /// Calls [`Self::drain`] from an API thread. Also wakes the coordinator's loop, which would
+    /// otherwise not notice the changes that were taken from the watch's channel.
     pub fn drain_for_request(&self) {
         if self.drain() {
             self.wake();
         }
     }
 
-    /// Has the loop replace the watch, which may have died silently.
+    /// Makes the coordinator's loop list and watch the cluster store again, because the current
+    /// watch may have died silently.
     pub fn reopen_watch(&self) {
         self.lock().changes = None;
         self.wake();
     }
 
-    /// Refuses requests until there is a new watch, because the view lacks a committed change.
+    /// Makes the coordinator refuse API requests until it has listed the cluster store again,
+    /// because its cached copy lacks a committed change.
     pub fn distrust_view(&self) -> NotServing {
-        let cause = "the watch has not delivered the latest change".to_owned();
+        let cause = "the coordinator has not received the latest committed change".to_owned();
         let reason = NotServing::Store(ClusterStoreError::Unreachable(cause));
         let reason = self.lock().not_serving.get_or_insert(reason).clone();
         self.reopen_watch();
         reason
     }
 
-    /// Yields at once, and then after growing pauses until a request has waited long enough.
+    /// Returns an iterator for polling loops. It yields at once, and then after growing sleeps
+    /// until [`limits::CLUSTER_REQUEST_WAIT_MS`] has passed.
     pub fn polls(&self) -> impl Iterator<Item = ()> {
         let deadline = self.now() + Millis(limits::CLUSTER_REQUEST_WAIT_MS);
         let pauses = std::iter::successors(Some(1_u64), |ms| Some((2 * ms).min(100)));
@@ -178,7 +186,8 @@ impl Shared {
         std::iter::once(()).chain(pauses.map(move |ms| self.platform.sleep(Millis(ms))))
     }
 
-    /// Blocks a request until the view meets `condition`. Returns false if that takes too long.
+    /// Blocks an API thread until the cached copy of the cluster store meets `condition`. Returns
+    /// false on a timeout.
     pub fn wait_for(&self, condition: impl Fn(&ClusterView) -> bool) -> bool {
         self.polls().any(|()| {
             self.drain_for_request();

@@ -1,11 +1,11 @@
-//! The work of a coordinator while it is the leader: writing the planner's plans to the store, and
-//! taking over the journals of coordinators that have died.
+//! The work of a coordinator while it is the leader: writing the nodes' assignments to the cluster
+//! store, and replaying the journals (unfinished operations) of coordinators that have died.
 //!
-//! Planning from a view that lacks the leader's own writes would place an instance twice. So each
-//! transaction of a plan replaces [`Key::LeaderWrite`], on condition that it holds the previous
-//! value, and the leader plans only when the view shows the latest one. After a failure it
-//! overwrites that key, so a transaction whose outcome is unknown either reaches the view first or
-//! never takes effect.
+//! Planning from a cached view of the store that lacks the leader's own writes would place an
+//! instance twice. So each transaction of a plan replaces [`Key::LeaderWrite`], on condition that
+//! it holds the previous value, and the leader plans only when the view shows the latest one. After
+//! a failure it overwrites that key, so a transaction whose outcome is unknown either reaches the
+//! view first or never takes effect.
 
 use std::collections::BTreeSet;
 
@@ -22,9 +22,11 @@ use crate::domain::cluster::transaction::{Entry, Transaction, batches};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
-/// Maximum number of nodes in one `allocate-workload` entry, which every transaction repeats.
+/// Maximum number of nodes in one `allocate-workload` journal entry. The entry must stay small,
+/// because each of the operation's transactions includes it as a condition.
 const NODES_PER_JOURNAL_ENTRY: usize = 256;
-/// The delay after the first plan that failed. It doubles with each further failure.
+/// The retry delay after the leader first fails to write its changes. It doubles with each further
+/// failure.
 const FIRST_RETRY: Millis = Millis(10);
 
 /// One uninterrupted period of leadership.
@@ -35,7 +37,7 @@ pub(super) struct Term {
     last_write: Option<Entry>,
     written_at: BootInstant,
     takeover_at: BootInstant,
-    /// No plan is made before this time, because the previous one failed.
+    /// The leader does no work before this time, because its previous attempt failed.
     retry_at: BootInstant,
     retry_delay: Millis,
 }
@@ -61,7 +63,7 @@ impl Term {
         self.retry_delay = Millis(2 * self.retry_delay.0).min(shared.timing.max_retry);
         match error {
             WriteError::Store(error @ ClusterStoreError::Unreachable(_)) => return Err(error),
-            WriteError::Conflict => log::debug!("cluster: the leader plans again: {error}"),
+            WriteError::Conflict => log::debug!("cluster: recomputing assignments: {error}"),
             _ => log::warn!("cluster: the leader failed to write its changes, retrying: {error}"),
         }
         Ok(self.retry_at)
@@ -93,8 +95,9 @@ impl Term {
         Ok(deadline.map_or(self.takeover_at, |deadline| deadline.min(self.takeover_at)))
     }
 
-    /// Commits a transaction with the leader's conditions. It first updates the view and renews the
-    /// leases, so that a long plan starves neither.
+    /// Commits a transaction on condition that this coordinator is still the leader and that its
+    /// previous write is the latest. First updates the cached view and renews the leases, so that a
+    /// long series of writes delays neither.
     fn write(
         &mut self,
         shared: &Shared,
@@ -111,7 +114,8 @@ impl Term {
         Ok(())
     }
 
-    /// Plans, and writes the result. Returns the planner's deadline.
+    /// Computes the changes to the nodes' assignments and writes them to the cluster store. Returns
+    /// when to plan again even if nothing changes.
     fn execute_plan(
         &mut self,
         shared: &Shared,
@@ -134,8 +138,8 @@ impl Term {
         Ok(deadline)
     }
 
-    /// Writes the plans of some nodes, with a journal entry if their instances change in more than
-    /// one transaction.
+    /// Writes the planned keys of some nodes. Adds a journal entry if their instances change in
+    /// more than one transaction, so that an interrupted write is repaired.
     fn write_nodes(
         &mut self,
         shared: &Shared,
@@ -162,9 +166,10 @@ impl Term {
         Ok(())
     }
 
-    /// Replays the journal of each address that is no longer registered.
+    /// Replays the journals of unfinished operations of coordinators that are no longer registered.
     fn take_over(&self, shared: &Shared, leases: &mut Leases) -> StoreResult<()> {
-        // A coordinator registers before it journals, so the journals must be read first.
+        // A coordinator registers before it writes journal entries, so read the journals first.
+        // Otherwise a coordinator that has just started could look dead.
         let mut addresses = BTreeSet::new();
         for (key, _) in shared.lock().view.entries(JOURNALS_PREFIX) {
             if let Some(Key::Journal(address, _)) = Key::parse(key) {
@@ -172,7 +177,7 @@ impl Term {
             }
         }
         let services = shared.store.list(SERVICES_PREFIX)?;
-        // The leader itself is registered, so an empty list cannot be trusted.
+        // The leader itself is registered, so an empty list of coordinators cannot be trusted.
         if services.is_empty() {
             return Ok(());
         }
@@ -181,7 +186,7 @@ impl Term {
             if services.iter().all(|service| service.key != key)
                 && journal::replay(shared, leases, &address, Some(&self.fence))? > Some(0)
             {
-                log::warn!("cluster: took over the journal of coordinator {address}");
+                log::warn!("cluster: replayed the journal of unregistered coordinator {address}");
                 shared.lock().counters.takeovers += 1;
             }
         }

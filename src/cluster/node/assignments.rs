@@ -16,16 +16,17 @@ use crate::domain::cluster::transaction::{Entry, Value};
 use crate::domain::ids::NodeName;
 use crate::manifest;
 
-/// The keys under a node's assignments prefix.
+/// A node's cached copy of its `assign/{node}/` keys in the cluster store. The leader writes the
+/// `head` key last, with a digest of the other keys.
 pub(super) struct Mirror {
     watch: Watch,
     head: Entry,
-    /// The stored values of all keys except the head.
+    /// The raw values of the node's assignment keys, except for the `head` key.
     values: BTreeMap<String, Value>,
     /// The decoded form of `values`. A value that cannot be decoded is left out, which removes
     /// nothing from the node, because only a tombstone does.
     decoded: AssignmentSnapshot,
-    /// The head of the last snapshot that was taken.
+    /// The `head` key as of the last snapshot that [`Self::next_snapshot`] returned.
     taken: Option<Entry>,
 }
 
@@ -45,8 +46,8 @@ impl Mirror {
         &self.watch.changes
     }
 
-    /// Applies the changes that the watch has delivered. Returns a snapshot if the head is new and
-    /// the other keys match it.
+    /// Applies the changes that the watch has delivered. Returns a snapshot of the assignments if
+    /// the `head` key has changed and its digest matches the other keys, so never half of a change.
     pub fn next_snapshot(&mut self) -> Result<Option<AssignmentSnapshot>, LinkError> {
         loop {
             match self.watch.changes.try_recv() {
@@ -71,7 +72,8 @@ impl Mirror {
         Ok(Some(snapshot))
     }
 
-    /// Returns the head of the last snapshot, or `None` if there was none.
+    /// Returns the `head` key as of the last snapshot of the assignments, or `None` before the
+    /// first.
     pub fn taken_head(&self) -> Option<&Entry> {
         self.taken.as_ref()
     }
@@ -108,6 +110,7 @@ impl Mirror {
 }
 
 fn decode<T: DeserializeOwned>(entry: &Entry) -> Option<T> {
-    let log_failure = |error| log::warn!("failed to decode cluster key {}: {error}", entry.key);
+    let log_failure =
+        |error| log::warn!("ignoring undecodable cluster store key {}: {error}", entry.key);
     serde_json::from_slice(entry.value.as_ref()?).map_err(log_failure).ok()
 }

@@ -1,8 +1,9 @@
-//! The node role: holds the node's heartbeat, passes its assignments on, and stores its reports.
+//! The node role: renews the node's heartbeat in the cluster store, passes its assignments to the
+//! reconciler, and writes its status reports to the store.
 //!
-//! After any failure the link forgets what it knew about the cluster store and connects again from
-//! the beginning, because the store may have been wiped or restored. Connecting also replaces the
-//! heartbeat's token, so a write that timed out cannot take effect later.
+//! After any failure the [`NodeLink`] forgets what it knew about the cluster store and connects
+//! again from the beginning, because the store may have been wiped or restored. Connecting also
+//! replaces the heartbeat's token, so a write that timed out cannot take effect later.
 
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -34,12 +35,12 @@ mod tests;
 /// The part of a node that runs workloads: the agent's reconciler, or a simulated one.
 pub trait LocalNode {
     /// Returns the node's current reports, or `None` while a starting node does not know the state
-    /// of its containers. The link does not connect until then, because a heartbeat would make
-    /// coordinators trust the reports from before a reboot.
+    /// of its containers. The [`NodeLink`] does not connect until then, because a heartbeat would
+    /// make coordinators trust the reports from before a reboot.
     fn reports(&mut self) -> Option<Reports>;
     /// Receives the node's assignments after each change and each reconnect.
     fn assign(&mut self, snapshot: AssignmentSnapshot);
-    /// Receives each change of the connection's state.
+    /// Receives each change in the state of the connection to the cluster store.
     fn set_connection(&mut self, connection: ClusterConnection);
 }
 
@@ -62,9 +63,9 @@ pub struct NodeLink {
     identity: NodeIdentity,
     timing: ClusterTiming,
     session: Option<Session>,
-    /// The state that the local node was last told.
+    /// The connection state that was last passed to [`LocalNode::set_connection`].
     connection: Option<ClusterConnection>,
-    /// When the last tick with a session succeeded.
+    /// When the node last synchronized with the cluster store successfully.
     last_success_at: Option<BootInstant>,
     retry_at: BootInstant,
     retry_delay: Millis,
@@ -79,7 +80,7 @@ struct Session {
     resync_at: BootInstant,
 }
 
-/// Why a session ended or could not begin.
+/// Why a node's connection to the cluster store ended or could not be established.
 #[derive(Debug)]
 enum LinkError {
     Store(ClusterStoreError),
@@ -96,7 +97,7 @@ impl From<ClusterStoreError> for LinkError {
 }
 
 impl NodeLink {
-    /// Creates a link that connects on its first tick.
+    /// Creates a node's link to the cluster store. It does not connect until its first tick.
     pub fn new(
         store: Arc<dyn ClusterStore>,
         platform: Arc<dyn Platform>,
@@ -153,8 +154,8 @@ impl NodeLink {
         deadline
     }
 
-    /// Returns the channel of the link's watch, if it has one. Wait until the channel is ready, but
-    /// do not receive from it.
+    /// Returns the channel of the watch on the node's assignments, if connected. Wait until the
+    /// channel is ready, but do not receive from it.
     pub fn changes(&self) -> Option<&Receiver<Vec<Entry>>> {
         self.session.as_ref().map(|session| session.assignments.changes())
     }
@@ -162,8 +163,8 @@ impl NodeLink {
     fn connect(&self, current: Reports) -> Result<Session, LinkError> {
         let mut heartbeat = self.acquire_heartbeat()?;
         let mut reports = StoredReports::list(&*self.store, &self.identity.name)?;
-        // Report before reading assignments. The leader may assume that a node without a report
-        // has never seen them.
+        // Write the node's reports before reading its assignments. The leader may assume that a
+        // node without a report has never seen its assignments.
         self.write(&mut heartbeat, reports.replace(current))?;
         let assignments = Mirror::open(&*self.store, &self.identity.name)?;
         let started_at = self.platform.now().instant;
@@ -236,8 +237,8 @@ impl NodeLink {
         self.retry_at
     }
 
-    /// Tells the local node about a new state. A different cause of the same state is left out,
-    /// because it can change with every retry.
+    /// Tells the local node when the state of the cluster store connection changes. A new error
+    /// message for the same state is not passed on, because it can change with every retry.
     fn set_connection(&mut self, local: &mut dyn LocalNode, connection: ClusterConnection) {
         if self.connection.as_ref().map(discriminant) != Some(discriminant(&connection)) {
             self.connection = Some(connection.clone());

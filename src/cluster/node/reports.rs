@@ -10,7 +10,7 @@ use crate::domain::ids::{InstanceId, NodeName};
 use crate::limits::{CLUSTER_REPORT_BYTES, CLUSTER_REPORT_MESSAGE_BYTES};
 use crate::util::text::truncate;
 
-/// Everything that a node reports.
+/// The status that a node writes to the cluster store, about itself and its instances.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Reports {
     /// The node's description of itself.
@@ -78,8 +78,8 @@ fn encode_instance(mut report: InstanceReport) -> Value {
     encode(&report)
 }
 
-/// Encodes a node report, and shortens its lists until coordinators accept its size. A missing port
-/// is harmless, because the node checks for port conflicts itself.
+/// Encodes a node report, and shortens its lists until coordinators accept its size. A host port
+/// that is left out is harmless, because the node checks for port conflicts itself.
 fn encode_node(mut report: NodeReport) -> Value {
     report.conditions.iter_mut().for_each(|condition| shorten(&mut condition.message));
     loop {

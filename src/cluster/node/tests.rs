@@ -88,7 +88,7 @@ impl Fixture {
         self.link.tick(&mut self.local)
     }
 
-    /// Ticks now, and at each deadline within `duration`.
+    /// Ticks the node link now, and at each of its deadlines within `duration`.
     fn run_for(&mut self, duration: Millis) {
         let end = self.platform.now().instant + duration;
         while let Some(deadline) = Some(self.tick()).filter(|deadline| *deadline <= end) {
@@ -125,7 +125,7 @@ impl Fixture {
         self.memory.put(Entry::json(&Key::Instance(node(), InstanceId::new(id)), &value));
     }
 
-    /// Writes a head that matches the node's other keys.
+    /// Writes the node's `head` key with a digest that matches its other assignment keys.
     fn put_head(&self) {
         let key = Key::Head(node());
         let entries = self.memory.list("assign/n1/").unwrap().into_iter();

@@ -69,7 +69,7 @@ pub struct Lease {
     pub value: Value,
     /// How long the key lasts without a keep-alive.
     pub ttl: Millis,
-    /// The store's own ID for the lease, or 0 if it has none.
+    /// The etcd lease ID, or 0 on a store without lease IDs, such as Redis.
     pub id: i64,
 }
 
@@ -77,7 +77,7 @@ impl Lease {
     /// Returns the transaction that writes the leased key if the store holds `expected`.
     pub(crate) fn transaction(&self, expected: &Entry) -> StoreResult<Transaction> {
         if self.key.starts_with("assign/") {
-            return Err(ClusterStoreError::Rejected(format!("{} cannot be leased", self.key)));
+            return Err(ClusterStoreError::Rejected(format!("key {} cannot be leased", self.key)));
         }
         let write = Entry { key: self.key.clone(), value: Some(self.value.clone()) };
         Ok(Transaction { expected: vec![expected.clone()], writes: vec![write] })
@@ -159,7 +159,7 @@ pub(crate) fn check_watch(prefix: &str) -> StoreResult<()> {
     if prefix.is_empty() || matches!(Key::parse(&format!("{prefix}head")), Some(Key::Head(_))) {
         return Ok(());
     }
-    Err(ClusterStoreError::Rejected(format!("{prefix} cannot be watched")))
+    Err(ClusterStoreError::Rejected(format!("key prefix {prefix} cannot be watched")))
 }
 
 /// The result of a call to the cluster store.

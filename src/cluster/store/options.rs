@@ -82,7 +82,7 @@ pub enum ConnectError {
         /// Why the file cannot be used.
         cause: String,
     },
-    /// The prefix of the keys violates this rule.
+    /// `cluster.prefix` is invalid. Holds the rule that it violates.
     #[error("the prefix of the cluster's keys {0}")]
     Prefix(&'static str),
     /// A certificate or key cannot be used.

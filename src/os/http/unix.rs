@@ -46,7 +46,7 @@ impl Endpoint for PathBuf {
     }
 }
 
-/// Returns an [`agent_for`] the Unix socket `socket`.
+/// Returns an HTTP client that connects to the Unix socket `socket`. See [`agent_for`].
 pub fn agent(socket: &Path, connect_timeout: Duration) -> Agent {
     agent_for(Arc::new(socket.to_owned()), connect_timeout)
 }

@@ -33,7 +33,7 @@ pub struct RelayThread {
 }
 
 impl RelayThread {
-    /// Starts the thread, which drops `guard` when it exits.
+    /// Starts the TLS relay thread, which drops `guard` when it exits.
     pub fn spawn(guard: impl Send + 'static) -> io::Result<Self> {
         let (new_relays, receiver) = bounded(MAX_IDLE_TCP_CONNECTIONS);
         let (wakeup, woken) = UnixStream::pair()?;
@@ -102,9 +102,9 @@ struct Relay {
     network: TcpStream,
     /// The relay's end of the socket pair.
     local: UnixStream,
-    /// False once no more data can pass from the network to the plain socket.
+    /// False once no more data can pass from the network to the plaintext socket.
     is_receiving: bool,
-    /// False once the plain socket has reached its end and the TLS peer is being told so.
+    /// False once the plaintext socket has reached end of file and a TLS `close_notify` is queued.
     is_sending: bool,
     /// Set once the plain socket is closed: the time on the boot clock at which the data that the
     /// TLS peer has still not read is discarded.

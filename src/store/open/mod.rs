@@ -371,8 +371,8 @@ fn load_registries(
     Ok(snapshot.registries.clone())
 }
 
-/// Loads the last change that the node applied for its cluster from the database, or from
-/// `workloads.json` if the database lost it or is out of date.
+/// Loads the ID of the last applied change to the node's cluster assignments from the database, or
+/// from `workloads.json` if the database lost it or is out of date.
 fn load_applied_change(
     connection: &Connection,
     snapshot: Option<&Snapshot>,

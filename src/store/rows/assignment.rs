@@ -1,5 +1,5 @@
-//! The stored form of the assignment that a cluster workload follows, in database rows and in
-//! `workloads.json`.
+//! The stored form of the cluster assignment that a node last applied for a workload, in database
+//! rows and in `workloads.json`.
 
 use std::collections::BTreeSet;
 

@@ -39,7 +39,8 @@ pub enum Meta {
     EngineMigration,
     /// The key for an upper bound on the sequence numbers given to workload state transitions.
     LastEvent,
-    /// The last change that the node applied for its cluster. Empty if the node left the cluster.
+    /// The ID of the last change to its cluster assignments that this node applied. Empty if the
+    /// node left the cluster.
     AppliedChange,
 }
 
@@ -96,7 +97,7 @@ pub fn decode_quiesce(text: &str) -> Option<Quiesce> {
     Some(Quiesce { boot: BootId::new(boot), since, until })
 }
 
-/// Encodes the last change that the node applied for its cluster as `<cluster ID> <change ID>`.
+/// Encodes the last applied change to the node's assignments as `<cluster ID> <change ID>`.
 pub fn encode_applied_change(applied: &AppliedChange) -> String {
     format!("{} {}", applied.cluster, applied.change)
 }

@@ -1,4 +1,5 @@
-//! Tests that the last change applied for a cluster survives the loss of either store file.
+//! Tests that the ID of the last applied change to a node's cluster assignments survives the loss
+//! of either the database or `workloads.json`.
 
 use super::*;
 use crate::domain::ids::Token;

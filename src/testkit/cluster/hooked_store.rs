@@ -36,7 +36,7 @@ impl Call<'_> {
     }
 }
 
-/// When the hook of a [`HookedStore`] runs.
+/// Whether the fault injection callback of a [`HookedStore`] runs before or after a store call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Phase {
     /// Before the call reaches the store. An error from the hook prevents the call.
@@ -47,8 +47,8 @@ pub enum Phase {
 
 type Hook = Arc<dyn Fn(&Call<'_>, Phase) -> StoreResult<()> + Send + Sync>;
 
-/// A [`ClusterStore`] that runs a hook before and after each call to another one. Clones share the
-/// hook.
+/// A [`ClusterStore`] wrapper that runs a test's callback (the hook) before and after each call, to
+/// observe calls or inject failures. Clones share the hook.
 #[derive(Clone)]
 pub struct HookedStore {
     inner: Arc<dyn ClusterStore>,
@@ -57,12 +57,14 @@ pub struct HookedStore {
 }
 
 impl HookedStore {
-    /// Wraps `inner`, at first without a hook.
+    /// Wraps the cluster store `inner`. Calls pass through unchanged until [`Self::set_hook`]
+    /// installs a fault injection callback.
     pub fn new(inner: impl ClusterStore + 'static) -> Self {
         Self { inner: Arc::new(inner), hook: Arc::default(), is_unreachable: Arc::default() }
     }
 
-    /// Sets the hook. No lock is held while it runs, so it may call the store or replace itself.
+    /// Sets the callback that runs before and after each store call. No lock is held while it runs,
+    /// so it may call the store or replace itself.
     pub fn set_hook(
         &self,
         hook: impl Fn(&Call<'_>, Phase) -> StoreResult<()> + Send + Sync + 'static,
@@ -70,13 +72,13 @@ impl HookedStore {
         *self.hook.lock() = Some(Arc::new(hook));
     }
 
-    /// Removes the hook.
+    /// Removes the callback that [`Self::set_hook`] installed.
     pub fn clear_hook(&self) {
         *self.hook.lock() = None;
     }
 
-    /// Makes all calls fail, or work again. A hook can use this to simulate that the caller was
-    /// killed during the current call. Open watches continue.
+    /// Makes all store calls fail as unreachable, or work again. A hook can use this to simulate
+    /// that the caller was killed during the current call. Open watches continue.
     pub fn set_unreachable(&self, is_unreachable: bool) {
         self.is_unreachable.store(is_unreachable, Ordering::Relaxed);
     }

@@ -16,12 +16,12 @@ use crate::domain::cluster::transaction::{Entry, Transaction, Value};
 use crate::domain::ids::NodeName;
 use crate::domain::time::{BootInstant, Millis};
 
-/// A [`ClusterStore`] in memory. Clones share the data. A change is in the channels of the watches
-/// when the call that made it returns.
+/// A [`ClusterStore`] in memory. Clones share the data. Each change is delivered to all watches
+/// before the call that made it returns.
 #[derive(Clone)]
 pub struct MemoryStore {
     state: Arc<Mutex<State>>,
-    /// The node that this handle is confined to.
+    /// The node whose store permissions this handle has, or `None` for full access.
     node: Option<NodeName>,
 }
 
@@ -40,7 +40,7 @@ struct State {
     leases: BTreeMap<String, (Lease, BootInstant)>,
     /// The prefix and the channel of each open watch, by ID.
     watches: BTreeMap<i64, (String, Sender<Vec<Entry>>)>,
-    /// The last ID of a lease or watch.
+    /// The last ID that was given to a lease or watch.
     last_id: i64,
 }
 
@@ -87,7 +87,7 @@ impl MemoryStore {
         self.state.lock().watches.clear();
     }
 
-    /// Puts or deletes a key without any check.
+    /// Puts or deletes a key directly, without checking permissions or transaction conditions.
     pub fn put(&self, entry: Entry) {
         self.state.lock().write(&[entry]);
     }

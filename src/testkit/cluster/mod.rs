@@ -1,5 +1,5 @@
-//! A cluster store and a platform for tests and the simulator. They are deterministic and start no
-//! threads.
+//! An in-memory cluster store, a fake clock and seeded random numbers for tests and the simulator.
+//! They are deterministic and start no threads.
 
 mod hooked_store;
 mod memory_store;

@@ -33,7 +33,7 @@ impl FakePlatform {
         Self { clock: Arc::default(), seed, draws: Arc::default() }
     }
 
-    /// Returns a platform with the same clock and its own random numbers.
+    /// Returns a platform that shares this clock, but has a separate random sequence from `seed`.
     pub fn fork(&self, seed: u64) -> Self {
         Self { clock: Arc::clone(&self.clock), seed, draws: Arc::default() }
     }

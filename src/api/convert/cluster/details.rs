@@ -44,7 +44,7 @@ pub fn cluster_details(
     item.started_at = status.container.started_at_ms;
     (item.observed_at, item.next_attempt_at, item.pull_progress) = (0, 0, None);
     item.dependencies.iter_mut().for_each(|dependency| dependency.since = 0);
-    // A coordinator takes these from the desired state.
+    // Leave out the manifest and labels, because a coordinator has them in the desired state.
     (item.manifest, item.labels) = Default::default();
     if let Some(instance) = &status.instance {
         renumber(&mut item, instance.assignment.generation);
@@ -55,8 +55,9 @@ pub fn cluster_details(
     serde_json::to_value(item).unwrap_or_default()
 }
 
-/// Shifts the generations in `item` so that its latest one is `latest`. Older generations are only
-/// approximate, because a node that was offline has skipped some.
+/// Converts the node's own generation numbers in `item` to the cluster's, by shifting them so that
+/// the latest one is `latest`. Older generations are only approximate, because a node that was
+/// offline has skipped some.
 fn renumber(item: &mut wire::Workload, latest: u64) {
     let own_latest = item.generation;
     let current =

@@ -4,7 +4,8 @@ use super::untrusted;
 use crate::api::wire::{Transition, TransitionReason};
 use crate::cluster::coordinator::{ClusterEvent, ClusterEventKind};
 
-/// Converts an event to one line of the event stream. The event of a node has no workload key.
+/// Converts an event to one line of the event stream. An event about a node going up or down has no
+/// workload key.
 pub fn transition(event: ClusterEvent) -> Transition {
     let ClusterEvent { seq, at_ms, node, kind } = event;
     let base = Transition { seq, at: at_ms, node: node.to_string(), ..Transition::default() };

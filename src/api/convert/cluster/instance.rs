@@ -16,7 +16,7 @@ use crate::domain::cluster::view::{ClusterView, NodeView};
 use crate::domain::ids::Source;
 use crate::domain::message::Message;
 
-/// Converts an instance, or a workload that has none, to its JSON form.
+/// Converts an instance of a cluster workload, or a workload without instances, to its JSON form.
 pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wire::Workload {
     let node = summary.node.and_then(|name| view.nodes().get(name));
     let details = summary.status.and_then(|status| untrusted::decode(&status.details));
@@ -37,8 +37,8 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
         Some(record) => {
             set_desired_state(&mut item, summary, record, role);
             cluster.placement = record.stored.placement.as_ref().map(describe).unwrap_or_default();
-            // Clients wait for the leader to act on a placement that excludes the node, even if
-            // that node is down.
+            // If the placement now excludes this node, show the instance as pending even if the
+            // node is down, so that clients wait for the leader to remove it.
             let is_misplaced = !is_being_removed(summary, node)
                 && (summary.node.zip(node))
                     .is_some_and(|(name, node)| scheduler::excludes(record, name, node));
@@ -54,7 +54,8 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
     } else if let Some(record) = summary.record
         && (cluster.pending || item.desired_state == DesiredState::Unknown)
     {
-        // Otherwise the reported value stays, because a user may have stopped the workload locally.
+        // Otherwise the desired state that the node reported stays, because a user may have stopped
+        // the workload locally.
         let stored = &record.stored;
         let controls = summary.node.map_or(stored.controls, |node| stored.controls_on(node));
         item.desired_state =
@@ -113,7 +114,8 @@ fn set_desired_state(
     }
 }
 
-/// Returns true unless the instance's node has reported the latest generation and requests.
+/// Returns true until the instance's node has reported that it applied the workload's latest
+/// generation and the latest start, stop, restart and rebuild requests.
 fn is_pending(summary: &InstanceSummary, record: &ParsedWorkload) -> bool {
     let Some((node, status)) = summary.node.zip(summary.status) else { return true };
     summary.reason == Some(InstanceReason::NeedsConfirm)
@@ -153,7 +155,7 @@ fn set_state(item: &mut wire::Workload, summary: &InstanceSummary) {
     };
 }
 
-/// Returns the value of an API enum that has this name, or else its fallback.
+/// Returns the variant of an API enum that has this name, or the default variant if none has.
 fn parse_name<T: DeserializeOwned + Default>(name: &str) -> T {
     serde_json::from_value(name.into()).unwrap_or_default()
 }

@@ -33,7 +33,8 @@ pub fn node(name: &NodeName, node: &NodeView) -> wire::ClusterNode {
     }
 }
 
-/// Returns the capacity that a node reports, and the allocation that the leader stored for it.
+/// Returns the CPU and memory capacity that a node reports, and how much of it is reserved by
+/// cluster workloads and by the node's other workloads.
 pub fn resources(node: &NodeView) -> ClusterResources {
     let (report, allocation) = (node.report.as_ref(), node.allocation.as_ref());
     let other = report.map(|report| &report.other_sources);

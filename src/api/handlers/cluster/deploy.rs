@@ -19,7 +19,8 @@ use crate::domain::spec::WorkloadManifest;
 use crate::manifest;
 use crate::os::random;
 
-/// Applies the manifests in `files` atomically. `placement` is for those that have none.
+/// Applies the manifests in `files` atomically. `placement` is the default for workloads without
+/// `spec.placement`.
 pub fn apply(
     coordinator: &Coordinator,
     files: Vec<ManifestFile>,

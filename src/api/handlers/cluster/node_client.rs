@@ -1,7 +1,7 @@
 //! Sends a request to the API that a node advertises, on behalf of a coordinator's client.
 //!
-//! Neither the address nor the response is trusted. Nothing of the client's request head reaches
-//! the node, and nothing of the node's response head reaches the client.
+//! Neither the node's address nor its response is trusted. None of the client's HTTP headers reach
+//! the node, and none of the node's reach the client.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::os::http::remote::{Remote, RemoteUrl};
 use crate::os::http::unix::Endpoint;
 use crate::os::tls::ClientOptions;
 
-/// Reaches the nodes of a cluster for one request to a coordinator.
+/// An HTTP client with which a coordinator calls the APIs of nodes while it serves one request.
 #[derive(Clone, Copy)]
 pub struct NodeClient<'a> {
     pub context: &'a RequestContext<'a>,
@@ -155,7 +155,7 @@ fn failed(node: &NodeName, cause: &dyn std::fmt::Display) -> ApiError {
     ApiError::unavailable(untrusted::text(&format!("failed to reach node {node}: {cause}")))
 }
 
-/// Reads a response head, and returns the status and the length of the body.
+/// Reads an HTTP status line and headers, and returns the status and the length of the body.
 fn read_head(reader: &mut impl BufRead) -> io::Result<(u16, BodyLength)> {
     let invalid = || io::Error::other("the response is not valid HTTP");
     let (mut bytes, mut limited) = (Vec::new(), reader.take(limits::HEAD_BYTES as u64));
@@ -222,7 +222,8 @@ impl Read for NodeReader<'_> {
                 return Err(ErrorKind::TimedOut.into());
             }
             match self.connection.receive(buffer, now_ms + limits::CLIENT_POLL_INTERVAL_MS) {
-                // A timeout of TCP itself has an error number, and is final.
+                // An `ETIMEDOUT` from the kernel has an OS error code and means that the connection
+                // is dead. Other timeouts only end one wait for data.
                 Err(error)
                     if error.kind() == ErrorKind::TimedOut && error.raw_os_error().is_none() => {}
                 result => return result,

@@ -27,7 +27,7 @@ pub fn send(client: NodeClient, target: Target, one_off_only: bool) -> ApiResult
 /// The result of one attempt to open the output on the instance's node.
 enum Attempt<'a> {
     Opened(NodeResponse<'a>),
-    /// The instance is on its way to a node. The message says what it waits for.
+    /// The instance has not reached a node yet. The message says what the instance is waiting for.
     Waiting(String),
 }
 
@@ -61,7 +61,8 @@ fn follow(
     }
 }
 
-/// Opens the output if the node has the instance. Only a 503 error is worth another attempt.
+/// Opens the output stream on the instance's node, if the node has received the instance. The
+/// caller should retry only after a 503 error.
 fn open<'a>(client: NodeClient<'a>, target: &Target, one_off_only: bool) -> ApiResult<Attempt<'a>> {
     let item = client.coordinator.read(|view| find_instance(view, target, Role::Admin))??;
     if item.cluster.as_ref().is_some_and(|instance| instance.node_offline) {

@@ -25,7 +25,7 @@ use crate::os::thread;
 pub fn logs(client: NodeClient, query: LogsQuery, node: Option<NodeName>) -> ApiResult<()> {
     let LogsQuery { name, follow, tail, since_ms, timestamps } = query;
     let (node, path) = find_on_node(client, &Target { name, node })?;
-    // A node treats an empty value as absent.
+    // A node treats an empty query parameter as absent.
     let [tail, since] = [tail, since_ms].map(|n| n.map(|n| n.to_string()).unwrap_or_default());
     let target =
         format!("{path}/logs?follow={follow}&tail={tail}&since={since}&timestamps={timestamps}");

@@ -1,5 +1,6 @@
-//! Compares the allocation of nodes with their assignments and with their own checks of their
-//! containers, for `bargee node resources NODE` and `bargee pool resources`.
+//! Implements the checks of `bargee node resources NODE` and `bargee pool resources`. They compare
+//! the CPU and memory allocated on a node with its assignments, and ask the node to check the
+//! limits of its containers.
 
 use super::node_client::{NodeClient, NodeRequest};
 use super::nodes::node_not_found;
@@ -14,8 +15,8 @@ use crate::domain::ids::{DnsLabel, NodeName};
 use crate::limits;
 use crate::os::clock;
 
-/// Checks one node. As on a single device, the response to a `fix` lists the differences from
-/// before the repair.
+/// Checks the CPU and memory allocation of one node. As on a single device, the response to a `fix`
+/// lists the differences from before the repair.
 pub fn check_node(client: NodeClient, name: NodeName, fix: bool) -> ApiResult<Reply> {
     let found =
         client.coordinator.read(|view| Some(compare(view, node_resources(view, &name)?)))?;
@@ -46,7 +47,8 @@ fn compare(view: &ClusterView, found: NodeResources) -> (NodeName, ResourceCheck
     (found.node, check)
 }
 
-/// Requests the `repair`, if any, and adds each node's own check for as long as time allows.
+/// Executes the `repair` request, if any, and then asks each node to check its containers' limits.
+/// Nodes that are not reached before the time limit get an error message instead.
 fn complete(
     client: NodeClient,
     checks: &mut [(NodeName, ResourceCheck)],
@@ -58,7 +60,7 @@ fn complete(
         check.fixed = fixed;
         if clock::boot_ms() >= deadline_ms || client.context.is_canceled() {
             check.engine_check_error =
-                format!("ran out of time; run `bargee node resources {name}`");
+                format!("timed out before asking this node; run `bargee node resources {name}`");
             continue;
         }
         match client.call(name, NodeRequest::get("/v1/node/resources")) {

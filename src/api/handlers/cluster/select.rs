@@ -1,7 +1,8 @@
 //! Resolves a user-supplied name to a cluster workload and its instances.
 //!
-//! A node can report an unassigned instance under any name. Such an instance is therefore selected
-//! only if the cluster has no matching workload, or none on the node that the client names.
+//! A node can report an unassigned instance (one that the cluster store does not know) under any
+//! name. Such an instance is therefore selected only if the cluster has no matching workload, or
+//! none on the node that the client names.
 
 use crate::api::backend::role::Role;
 use crate::api::convert::cluster::instance::instance;
@@ -18,11 +19,11 @@ use crate::domain::ids::{NodeName, WorkloadKey, format_names};
 #[derive(Clone)]
 pub struct Selection {
     pub key: WorkloadKey,
-    /// The UID that the items share.
+    /// The workload's UID, which all of `items` share.
     pub uid: String,
-    /// The node of the only item, if that is an instance without a workload in the cluster.
+    /// The instance's node, if the selection is one instance that the cluster store does not know.
     pub unassigned_on: Option<NodeName>,
-    /// At least one item. A workload without instances has one that names no node.
+    /// The selected instances. Never empty: a workload without instances has one item with no node.
     pub items: Vec<wire::Workload>,
 }
 

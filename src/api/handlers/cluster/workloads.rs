@@ -40,7 +40,8 @@ pub fn show(coordinator: &Coordinator, target: &Target, role: Role) -> ApiResult
     Ok(Reply::ok(&coordinator.read(|view| find_instance(view, target, role))??))
 }
 
-/// Stores `action` for the instances of `target`. The nodes carry it out after the response.
+/// Stores `action`, such as a stop, for the instances of `target`. The nodes carry it out after the
+/// response.
 pub fn change(
     coordinator: &Coordinator,
     target: Target,

@@ -12,9 +12,10 @@ use crate::limits;
 pub(super) enum JobEnd {
     /// No node runs the job. It must be removed, or it would start unattended once a node fits.
     Refused,
-    /// The job's node has no API address, and reported this exit.
+    /// The job exited, as its node reported through the cluster store. The node has no API address
+    /// to stream the output from.
     Exited(OutputEvent),
-    /// The error that ended the stream is all that is known.
+    /// The job's outcome is unknown, so only the output stream's error can be reported.
     Unknown,
 }
 
@@ -29,7 +30,7 @@ pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobE
         match Delivery::of(&job) {
             Delivery::Refused(_) => return Ok(JobEnd::Refused),
             Delivery::NodeOffline if job.started_at != 0 => {
-                let message = format!("the exit code is unknown: node {} is down", job.node);
+                let message = format!("the job's exit code is unknown: node {} is down", job.node);
                 return Err(CliError::failed(message).with_hint(format!(
                     "run `bargee inspect --cluster {}` when the node returns",
                     job.key()
@@ -42,7 +43,7 @@ pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobE
             if job.node.is_empty() || has_address(cx, &job)? {
                 return Ok(JobEnd::Unknown);
             }
-            cx.io.warn(&format!("waiting for the exit without showing output: {error}"));
+            cx.io.warn(&format!("waiting for the job to exit without showing output: {error}"));
             has_warned = true;
         }
         if matches!(job.state, State::Succeeded | State::Failed | State::Stopped) {

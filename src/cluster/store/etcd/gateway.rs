@@ -22,12 +22,13 @@ pub const RESPONSE_BYTES: u64 = 64 << 20;
 /// Size of the input buffer and of the output buffer of one connection.
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// Whether a request may be sent to the next member if its outcome is unknown.
+/// Whether a request may be sent to the next etcd member if its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Resend {
     /// The request is idempotent.
     Allowed,
-    /// A second attempt could fail its comparison only because the first one succeeded.
+    /// The request is a conditional transaction, whose second attempt could report a conflict only
+    /// because the first one succeeded.
     Forbidden,
 }
 
@@ -52,7 +53,7 @@ enum Failure {
     UnknownOutcome(String),
     /// The member did not process the request, because the token is missing or outdated.
     Unauthenticated(String),
-    /// Every member would return this error.
+    /// Every etcd member would return this error, so no other member is tried.
     Final(ClusterStoreError),
 }
 
@@ -64,7 +65,8 @@ impl Gateway {
             ("http", ureq::tls::TlsConfig::default())
         };
         let timeout = Duration::from_millis(CLUSTER_STORE_TIMEOUT_MS);
-        // Connecting times out first, which shows that the request was not sent.
+        // The connect timeout is shorter than the request timeout, so that an unreachable member
+        // fails in a way that shows that the request was not sent.
         let config = || {
             Config::builder()
                 .proxy(None)
@@ -99,8 +101,8 @@ impl Gateway {
         })
     }
 
-    /// Calls a method whose response does not end. Shutting the returned agent down interrupts a
-    /// read of the body.
+    /// Calls a streaming etcd method, such as `watch`. Shutting down the returned HTTP client
+    /// interrupts a read of the body.
     pub fn stream(&self, method: &str, request: &Json) -> StoreResult<(Agent, Body)> {
         let agent = Agent::new_with_config(self.stream_config.clone());
         let attempt = |member: &str, token: &str| post(&agent, member, token, method, request);
@@ -134,8 +136,8 @@ impl Gateway {
             };
             causes.push(format!("{member}: {cause}"));
             self.current.store((index + 1) % count, Ordering::Relaxed);
-            // A token names a position in etcd's log. After a restore from a backup, etcd waits for
-            // that position instead of rejecting the token.
+            // An auth token names a position in etcd's log. After a restore from a backup, etcd
+            // waits for that position instead of rejecting the token.
             *self.token.lock() = None;
             if !may_continue {
                 break;
@@ -163,7 +165,7 @@ impl Gateway {
         }
     }
 
-    /// Returns a new token, or an empty one if authentication is disabled.
+    /// Returns a new etcd auth token, or an empty one if authentication is disabled.
     fn authenticate(&self, member: &str) -> Result<String, Failure> {
         let request = match &self.credentials {
             Some(Credentials { user, password }) => json!({"name": user, "password": password}),

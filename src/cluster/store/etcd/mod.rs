@@ -48,7 +48,8 @@ impl EtcdStore {
         json!({"key": encode(&start), "range_end": encode(end)})
     }
 
-    /// Lists all pages at one revision, and returns that revision.
+    /// Lists the keys under `prefix`, reading all pages at one etcd revision. Also returns that
+    /// revision.
     fn snapshot(&self, prefix: &str) -> StoreResult<(Vec<Entry>, i64)> {
         let (mut request, mut entries) = (self.range(prefix), Vec::new());
         // A large page can time out on a slow link, or because a node wrote huge values. The first
@@ -184,7 +185,9 @@ fn next_batch(lines: &mut impl BufRead, root: &str, listed: i64) -> StoreResult<
         }
     };
     if message.created && message.header.revision < listed {
-        return Err(ClusterStoreError::Unreachable("etcd is at an older revision".to_owned()));
+        return Err(ClusterStoreError::Unreachable(
+            "etcd's revision went back after the keys were listed".to_owned(),
+        ));
     }
     let events = message.events.into_iter().filter(|event| event.kv.mod_revision > listed);
     Ok(events.filter_map(|event| to_entry(root, event.kv, event.kind != "DELETE")).collect())

@@ -11,7 +11,7 @@ pub struct Authenticated {
     pub token: String,
 }
 
-/// The part that every response has.
+/// The header of every etcd response, with the store's current revision.
 #[derive(Deserialize)]
 pub struct Header {
     #[serde(default, deserialize_with = "number")]
@@ -28,7 +28,7 @@ pub struct Range {
     pub more: bool,
 }
 
-/// A key with its prefix, and its value.
+/// An etcd key, including the cluster's key prefix, and its value.
 #[derive(Deserialize)]
 pub struct KeyValue {
     #[serde(deserialize_with = "bytes")]
@@ -74,7 +74,7 @@ pub struct WatchMessage {
     pub events: Vec<Event>,
 }
 
-/// A put or a deletion.
+/// A put or a deletion of one key, as an etcd watch reports it.
 #[derive(Deserialize)]
 pub struct Event {
     /// `DELETE` for a deletion.

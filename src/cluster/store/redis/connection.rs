@@ -98,7 +98,8 @@ trait Stream: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Stream for T {}
 
-/// Repeats a read that a signal interrupted, which the kernel does not do if it has a timeout.
+/// A reader that retries after `EINTR`. The kernel does not restart reads on a socket with a
+/// timeout.
 struct Uninterrupted<'a>(&'a mut dyn Stream);
 
 impl Read for Uninterrupted<'_> {
@@ -119,7 +120,7 @@ pub struct Connection {
     socket: Arc<TcpStream>,
     stream: Box<dyn Stream>,
     parser: Parser,
-    /// The push messages that arrived during queries.
+    /// The RESP3 push messages that arrived while a query was waiting for its reply.
     pushes: Vec<Vec<Reply>>,
 }
 
@@ -134,7 +135,7 @@ impl Connection {
         self.query_within(command, None)
     }
 
-    /// Calls a function of the library, and first loads the library if Redis does not have it.
+    /// Calls a function in `functions.lua`, and first loads that library if Redis does not have it.
     pub fn call<T: FromRedisValue>(
         &mut self,
         function: &str,
@@ -211,10 +212,10 @@ impl Connection {
     }
 }
 
-/// Converts a reply or a part of one.
+/// Converts a Redis reply, or a part of one, to `T`.
 pub fn decode<T: FromRedisValue>(reply: Reply) -> StoreResult<T> {
     T::from_redis_value(reply).map_err(|error| {
-        unreachable(format!("failed to decode a reply: {:.200}", error.to_string()))
+        unreachable(format!("failed to decode a Redis reply: {:.200}", error.to_string()))
     })
 }
 

@@ -5,7 +5,7 @@
 -- and in `connection.rs`.
 local VERSION = 'bargee_v1_'
 
--- The number of transactions that the main log and a node's log keep.
+-- The number of transactions that the main change log and a node's change log keep.
 local MAIN_LOG_LENGTH, NODE_LOG_LENGTH = 4096, 128
 -- A node's reports are deleted if they exceed either limit, so that no node can slow readers down.
 local MAX_REPORTS, MAX_REPORTS_BYTES = 32768, 16 * 1024 * 1024
@@ -43,7 +43,8 @@ local function require_permission(key, ...)
   end
 end
 
--- Returns the partition of a key or prefix that the caller is about to read.
+-- Returns the partition of a key or prefix that the caller is about to read, after checking that
+-- the caller may read it.
 local function open(key)
   local partition = partition_of(key)
   if not opened[partition] then
@@ -135,9 +136,9 @@ local function cursor(partition)
   return last and last[1] or '0-0'
 end
 
--- Takes a partition, a cursor in its log, and report partitions. Returns the new cursor, the
--- current entries of the keys that were written since the old one, and lists of the report
--- partitions, including those that the log names.
+-- Reads the changes for a watch. Takes a partition, a cursor in its change log, and the names of
+-- report partitions. Returns the new cursor, the current entries of the keys that were written
+-- since the old one, and the contents of the report partitions, including those that the log names.
 local function changes(args)
   local partition, from = args[1], args[2]
   local records = redis.call('XRANGE', log(partition), from, '+')
@@ -190,7 +191,8 @@ local function commit(args)
   return 1
 end
 
--- Takes a key, the value that its holder wrote, and a TTL.
+-- Renews a lease. Takes a key, the value that its holder wrote, and a TTL. Returns 0 if the lease
+-- is lost.
 local function keep_alive(args)
   local key = args[1]
   local entry = read(key)

@@ -1,6 +1,6 @@
 //! Lists and follows the keys in Redis.
 //!
-//! A node waits with `XREAD` on the log of its assignments. A coordinator waits for the
+//! A node waits with `XREAD` on the change log of its assignments. A coordinator waits for the
 //! invalidation messages of client tracking instead. They carry only the name of a Redis key, so a
 //! node cannot put anything into them, and they also announce new nodes and `FLUSHALL`. When a
 //! node's reports change, the coordinator lists them again and compares.
@@ -20,21 +20,23 @@ const PARTITIONS_PER_CALL: usize = 32;
 /// The deadlines of leases are rounded up to a multiple of this, so that one call checks many.
 const EXPIRY_RESOLUTION_MS: u64 = 250;
 
-/// An entry as the functions return it.
+/// A key and its value as `functions.lua` returns them, with the TTL of the key's lease.
 pub struct Record {
     pub entry: Entry,
     /// The remaining TTL, if the key is leased.
     ttl_ms: Option<u64>,
 }
 
-/// The position of a watch.
+/// The state of a watch on Redis: its position in a change log, and the node reports and lease
+/// deadlines that it has seen.
 #[derive(Default)]
 pub struct Follower {
-    /// The partition whose log is followed. The main partition stands for the whole store.
+    /// The partition (group of keys) whose change log is followed. The main partition, whose name
+    /// is empty, stands for the whole store.
     partition: String,
     /// The ID of the last transaction that was read from the log.
     cursor: String,
-    /// The last list of each report partition that is not empty.
+    /// The last known keys and values of each node's report partition, unless it is empty.
     reports: BTreeMap<String, BTreeMap<String, Value>>,
     /// When each leased key expires unless it was kept alive, on the boot clock.
     deadlines_ms: BTreeMap<String, u64>,
@@ -119,7 +121,8 @@ impl Follower {
         };
     }
 
-    /// Adds the changes in the log and in the partitions `reports` to `batch`.
+    /// Adds to `batch` the keys written since the watch's position in the change log, and the
+    /// changes in the node report partitions that `reports` names.
     fn fetch_changes(
         &mut self,
         connection: &mut Connection,
@@ -139,7 +142,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Adds the differences between a partition's last list and `records` to `batch`.
+    /// Adds to `batch` the differences between a report partition's last known contents and
+    /// `records`.
     fn add_list(&mut self, partition: String, records: Vec<Record>, batch: &mut Vec<Entry>) {
         let mut previous = self.reports.remove(&partition).unwrap_or_default();
         let mut current = BTreeMap::new();
@@ -177,7 +181,8 @@ fn scan(connection: &mut Connection) -> StoreResult<Vec<String>> {
     }
 }
 
-/// Returns the report partitions that invalidation messages name. Fails after a flush.
+/// Returns the node report partitions that have changed according to Redis's invalidation messages.
+/// Fails if the database was flushed.
 fn invalidated_reports(namespace: &str, pushes: Vec<Vec<Reply>>) -> StoreResult<Vec<String>> {
     let prefix = format!("{namespace}:values:");
     let mut partitions = BTreeSet::new();
@@ -199,7 +204,8 @@ pub fn decode_lists(reply: Reply) -> StoreResult<Vec<(String, Vec<Record>)>> {
     items(reply)?.into_iter().map(decode_list).collect()
 }
 
-/// Leaves out keys that are not UTF-8, which a node can write in its own partition.
+/// Decodes a list of entries, and leaves out keys that are not UTF-8, which a node can write in its
+/// own partition.
 fn decode_records(reply: Reply) -> StoreResult<Vec<Record>> {
     let mut records = Vec::new();
     for record in items(reply)? {
@@ -221,5 +227,7 @@ fn fields<const N: usize>(reply: Reply) -> StoreResult<[Reply; N]> {
 }
 
 fn unexpected_reply() -> ClusterStoreError {
-    ClusterStoreError::Unreachable("failed to decode a reply: unexpected structure".to_owned())
+    ClusterStoreError::Unreachable(
+        "failed to decode a Redis reply: unexpected structure".to_owned(),
+    )
 }
