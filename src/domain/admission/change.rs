@@ -40,11 +40,13 @@ pub(crate) enum PendingChange {
     /// resulting state of the engine migration.
     SkipCleanup(EngineMigration),
     /// Records the assignment that a cluster workload follows, and its options if it is a job of
-    /// `bargee run`. Must come after the workload's other changes, which modify both.
+    /// `bargee run`. Must come after the workload's other changes, because those also modify the
+    /// recorded assignment and job options.
     Assign(Uid, Box<AppliedAssignment>, Option<OneOffRun>),
     /// Turns a cluster workload into a local one.
     MakeLocal(Uid),
-    /// Records the last change that the node applied for its cluster, or with `None` forgets it.
+    /// Records the ID of the last assignment change that the node applied, or with `None` forgets
+    /// it.
     SetAppliedChange(Option<AppliedChange>),
 }
 

@@ -1,4 +1,4 @@
-//! The values that the leader writes for one node, and that the node acts on.
+//! The values that the leader writes to the cluster store to tell one node what to run or remove.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,11 +16,12 @@ use crate::domain::spec::{Condition, Port, WorkloadManifest};
 pub struct Head {
     /// The ID of the cluster.
     pub cluster: Token,
-    /// The IDs of the changes to the node's instances, oldest first, from the last one that the
-    /// node acknowledged. If the node's last applied change is missing, the store lost data.
+    /// The IDs of the changes to the node's instances, oldest first, starting with the last one
+    /// that the node acknowledged. If the node's last applied change is not listed, the cluster
+    /// store has lost data.
     pub changes: Vec<Token>,
-    /// The [`digest`] of the node's other keys. The node acts only when they match it, so it never
-    /// sees half of a change.
+    /// The [`digest`] of the other keys under `assign/{node}/`. The node acts only when they match
+    /// it, so it never sees half of a change.
     pub digest: String,
 }
 
@@ -84,7 +85,7 @@ pub struct Assignment {
     pub manifest: String,
     /// The registry of the manifest's image, if the cluster defines one.
     pub registry: Option<ClusterRegistry>,
-    /// The operator's lifecycle requests for the instance.
+    /// The operator's start, stop, restart and rebuild requests for the instance.
     pub controls: Controls,
     /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
     /// there are any.
@@ -95,13 +96,14 @@ pub struct Assignment {
     pub allocation: Allocation,
 }
 
-/// The order to remove an instance. It stays until the node reports the removal.
+/// The order to remove an instance. It stays in the cluster store until the node reports that the
+/// instance is gone.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Tombstone {
     /// The workload's `application/name`.
     pub workload: WorkloadKey,
-    /// The options of the removal.
+    /// Whether the removal is forced, and whether it includes anonymous volumes.
     pub deletion: Deletion,
     /// The resources that the instance takes until it is gone.
     pub allocation: Allocation,
@@ -149,16 +151,18 @@ impl Allocation {
 /// The state of a workload on other nodes, copied for a node whose workloads depend on it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RemoteDependency {
-    /// The conditions that the workload's current generation meets.
+    /// The `dependsOn` conditions, such as `healthy`, that the workload's current generation meets.
     pub met: BTreeSet<Condition>,
     /// The workload's state for display, such as `Running(Ok)` or `AgentDisconnected`.
     pub state: String,
 }
 
-/// Everything under a node's prefix at a moment when it matched the head.
+/// A consistent copy of a node's keys under `assign/{node}/`, taken when they matched the digest in
+/// the node's [`Head`].
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct AssignmentSnapshot {
-    /// The node's head, or `None` if the store has none. The other fields are then empty.
+    /// The commit point of the node's assignments, or `None` if the cluster store has none. The
+    /// other fields are then empty.
     pub head: Option<Head>,
     /// The instances that the node must have.
     pub assignments: BTreeMap<InstanceId, ParsedAssignment>,

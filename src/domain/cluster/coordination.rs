@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::domain::ids::{NodeName, Token, Uid, WorkloadKey};
 
-/// The version of the key layout. A coordinator refuses a store with a higher one.
+/// The version of the cluster store's key layout. A coordinator refuses to use a cluster store with
+/// a higher version.
 pub const SCHEMA_VERSION: u32 = 1;
 
 /// Identifies a cluster. The first coordinator that finds the store empty writes it.
@@ -16,7 +17,8 @@ pub struct Meta {
     pub cluster: Token,
 }
 
-/// The coordinator that holds a leased key: a registration, the leadership or a replay lock.
+/// The coordinator that holds a leased key: its registration, the leadership, or the lock for
+/// replaying a coordinator's journal.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Holder {
     /// The address under which the coordinator registers.
@@ -26,39 +28,43 @@ pub struct Holder {
     pub token: Token,
 }
 
-/// The commit point of the desired state. Every change to an object replaces it, on condition that
-/// it is still the one against which the change was validated.
+/// The commit point of the desired state. Every change to a workload, registry or node replaces
+/// this value with a compare-and-swap, which fails if another change was committed since
+/// validation.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ApplyHead {
     /// The ID of the latest committed apply.
     pub apply: Token,
     /// The number of committed applies.
     pub revision: u64,
-    /// True while the apply's staged objects are still being copied to their own keys. Until then
-    /// the staged values are the valid ones, and no other apply can commit.
+    /// True while the apply's staged objects are still being copied from `staged/` to their final
+    /// keys. Until then the staged values are the valid ones, and no other apply can commit.
     pub staged: bool,
 }
 
 impl ApplyHead {
-    /// Returns the head that commits `apply` after `previous`.
+    /// Returns the `apply/head` value that commits `apply` after `previous`.
     pub fn after(previous: Option<&Self>, apply: Token, staged: bool) -> Self {
         let revision = previous.map_or(0, |previous| previous.revision).saturating_add(1);
         Self { apply, revision, staged }
     }
 }
 
-/// The in-flight counter of a staged apply. It is only displayed.
+/// The size of a staged apply (one too large for a single transaction) that is in progress. Used
+/// only for status output.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Processing {
     /// The number of objects that the apply changes.
     pub count: usize,
 }
 
-/// The intent of an operation that takes more than one transaction.
+/// An entry in a coordinator's write-ahead journal. It is written before an operation that takes
+/// several transactions, so that the operation can be finished or undone after a crash.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct JournalEntry {
-    /// The coordinator process that may continue the operation. A replay changes it first, which
-    /// makes all further writes of the previous owner fail.
+    /// The coordinator process that may continue the operation. A coordinator that replays the
+    /// entry first makes itself the owner, which makes all further writes of the previous owner
+    /// fail.
     pub owner: Token,
     /// The operation that was about to begin.
     #[serde(flatten)]
@@ -75,11 +81,13 @@ pub enum JournalEvent {
     CreateWorkload { apply: Token },
     /// A staged apply that changes or removes objects. Replayed like `CreateWorkload`.
     ReplaceWorkload { apply: Token },
-    /// The leader changes the assignments of these nodes. Replay has their allocation derived again.
+    /// The leader changes the assignments of these nodes. Replay has the leader recompute their
+    /// allocated resources.
     AllocateWorkload { nodes: Vec<NodeName> },
-    /// A workload's resource limits change. Replay has the allocation of its nodes derived again.
+    /// A workload's resource limits change. Replay has the leader recompute the allocated resources
+    /// of the workload's nodes.
     ReallocWorkload { workload: WorkloadKey },
-    /// The in-flight counter of an apply is written. Replay deletes the counter.
+    /// The [`Processing`] counter of a staged apply is written. Replay deletes the counter.
     CreateProcessing { apply: Token },
     /// A one-off job is started. Replay marks it for removal after its exit.
     CreateLambda { workload: WorkloadKey, uid: Uid },

@@ -33,10 +33,11 @@ pub struct ClusterWorkload {
     pub manifest: String,
     /// The nodes on which the workload runs. Without a placement it is not scheduled.
     pub placement: Option<Placement>,
-    /// The lifecycle requests for instances that have no entry in `node_controls`.
+    /// The start, stop, restart and rebuild requests for instances that have no entry in
+    /// `node_controls`.
     pub controls: Controls,
-    /// The lifecycle requests for instances that an operator has addressed with `--node`. A request
-    /// for the whole workload also changes each of them.
+    /// Per-node overrides of `controls`, for instances that an operator has addressed with
+    /// `--node`. A request for the whole workload also changes each of them.
     pub node_controls: BTreeMap<NodeName, Controls>,
     /// Set if the workload was started by `bargee run`.
     pub one_off: Option<OneOff>,
@@ -47,7 +48,7 @@ pub struct ClusterWorkload {
 }
 
 impl ClusterWorkload {
-    /// Returns the lifecycle requests for the workload's instance on `node`.
+    /// Returns the start, stop, restart and rebuild requests for the workload's instance on `node`.
     pub fn controls_on(&self, node: &NodeName) -> Controls {
         self.node_controls.get(node).copied().unwrap_or(self.controls)
     }
@@ -77,8 +78,8 @@ pub enum Placement {
     },
 }
 
-/// The lifecycle requests for an instance. Requests are counters, so that a node which was offline
-/// still carries them out, and carries them out only once.
+/// An operator's start, stop, restart and rebuild requests for an instance. Requests are counters,
+/// so that a node which was offline still carries them out, and carries them out only once.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct Controls {
@@ -112,7 +113,8 @@ pub struct Deletion {
     pub volumes: bool,
 }
 
-/// An image registry of the cluster. Its files are read on the node, so it contains no secret.
+/// An image registry of the cluster. Its password and CA files are read on each node, so the
+/// cluster store holds no secret.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterRegistry {
@@ -148,10 +150,11 @@ pub struct NodeSettings {
     pub pool: Option<DnsLabel>,
     /// If true, the node is cordoned: it gets no new instances and keeps those it has.
     pub bypass: bool,
-    /// If true, the node counts as up without a heartbeat, unless it is also bypassed.
+    /// If true, the node counts as up without a heartbeat, unless it is also cordoned.
     pub test: bool,
     /// The last change that the node had applied when an operator ran `bargee cluster confirm`. The
-    /// leader adds it to the node's head, so that the node accepts the store again.
+    /// leader adds it to the change IDs in `assign/{node}/head`, so that the node follows its
+    /// assignments again.
     pub confirmed_change: Option<Token>,
     /// Instances that the node runs without an assignment, and that an operator asked to remove.
     pub remove_unassigned: BTreeSet<InstanceId>,
@@ -166,7 +169,7 @@ pub fn check_label(key: &str, value: &str) -> Result<(), &'static str> {
         Err("a label may only contain letters, digits, '.', '_', '-' and '/'")
     } else if key == "pool" {
         // `--selector pool=NAME` selects a pool, so it could never match such a label.
-        Err("the label 'pool' is reserved; a pool is a setting of its own")
+        Err("the label 'pool' is reserved; use `bargee node update --pool` to set a pool")
     } else {
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Derives the events of `bargee events --cluster` from the changes to a coordinator's view.
+//! Derives the events of `bargee events --cluster` from the changes to a coordinator's cached copy
+//! of the cluster store.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,7 +10,7 @@ use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::limits;
 use crate::util::text::truncate;
 
-/// Maximum length of a state in an event. A node can report any text.
+/// Maximum length of an instance state in an event. Limited because a node can report any text.
 const STATE_BYTES: usize = 64;
 
 /// A change of a node's or an instance's state, as one coordinator saw it.
@@ -47,7 +48,8 @@ pub enum ClusterEventKind {
     },
 }
 
-/// The most recent events, and the states against which the next changes are compared.
+/// The most recent cluster events, and the last seen node and instance states, which are used to
+/// detect the next changes.
 #[derive(Debug, Default)]
 pub struct EventLog {
     events: VecDeque<ClusterEvent>,

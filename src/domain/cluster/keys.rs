@@ -16,15 +16,16 @@ pub enum Key {
     Service(String),
     /// The leased [`Holder`](super::coordination::Holder) that makes a coordinator the leader.
     Leader,
-    /// A [`Token`] that each of the leader's plans replaces, so that the leader can tell when its
-    /// view contains its own writes.
+    /// A [`Token`] that the leader replaces whenever it writes, so that it can tell when its cached
+    /// copy of the cluster store has caught up with those writes.
     LeaderWrite,
-    /// A [`Token`] that a coordinator replaces to test a watch that has been silent.
+    /// A [`Token`] that a coordinator replaces to check that its idle watch still delivers changes.
     Probe,
-    /// The [`JournalEntry`](super::coordination::JournalEntry) with this address and sequence
-    /// number.
+    /// The [`JournalEntry`](super::coordination::JournalEntry) with this coordinator address and
+    /// sequence number.
     Journal(String, u64),
-    /// The leased [`Holder`](super::coordination::Holder) that may replay this address's journal.
+    /// The leased [`Holder`](super::coordination::Holder) that may replay the journal of the
+    /// coordinator with this address.
     ReplayLock(String),
     /// The [`ApplyHead`](super::coordination::ApplyHead), which is the commit point of all applies.
     ApplyHead,
@@ -34,7 +35,7 @@ pub enum Key {
     Staged(Token, ObjectKey),
     /// The [`Processing`](super::coordination::Processing) counter of the apply with this ID.
     Processing(Token),
-    /// A [`Token`] that asks the leader to derive this node's allocation again.
+    /// A [`Token`] that asks the leader to recompute this node's allocated resources.
     Repair(NodeName),
     /// A node's [`Head`](super::assignment::Head).
     Head(NodeName),
@@ -65,9 +66,9 @@ pub enum ObjectKey {
 
 /// The prefix of all coordinator registrations.
 pub const SERVICES_PREFIX: &str = "services/";
-/// The prefix of all journals.
+/// The prefix of all coordinators' write-ahead journals.
 pub const JOURNALS_PREFIX: &str = "wal/";
-/// The prefix of all requests to derive a node's allocation again.
+/// The prefix of all requests to recompute a node's allocated resources.
 pub const REPAIRS_PREFIX: &str = "repair/";
 
 /// Returns the prefix of the keys that the leader writes for `node`, and that the node may read.
@@ -90,7 +91,7 @@ pub fn staged_prefix(apply: &Token) -> String {
     format!("staged/{apply}/")
 }
 
-/// Makes an address, which may be a URL, fit in one segment of a key.
+/// Percent-encodes a coordinator's address, which may be a URL, so that it is one key segment.
 fn escape(address: &str) -> impl fmt::Display {
     const SEPARATORS: &AsciiSet = &CONTROLS.add(b'/').add(b'%');
     utf8_percent_encode(address, SEPARATORS)

@@ -1,7 +1,9 @@
-//! Builds a node's reports from the status that its reconciler has published.
+//! Builds the reports that a node writes to the cluster store, from the status that its reconciler
+//! has published.
 //!
-//! The reconciler publishes a workload before the node status that acknowledges its change. Read
-//! the node status first, so that the reports about instances are never older than that change.
+//! The reconciler publishes a workload's status before the node status that acknowledges the change
+//! to its assignment. Read the node status first, so that the reports about instances are never
+//! older than that change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,7 +62,8 @@ pub fn instance_reports(
     Some(reports)
 }
 
-/// Returns the node's description of itself.
+/// Returns the node's report to the cluster: its version, capacity, conditions and last applied
+/// change.
 pub fn node_report(
     node: &NodeStatus,
     workloads: &[Arc<WorkloadStatus>],
@@ -68,7 +71,8 @@ pub fn node_report(
     architecture: &str,
     api: Option<NodeApi>,
 ) -> NodeReport {
-    // A report only arrives over a working connection, so a problem with that is already over.
+    // Omit conditions about the cluster store connection: if the report can be written, they no
+    // longer apply.
     let conditions = node.conditions.iter().filter(|condition| {
         use ConditionType::{ClusterStoreUnavailable, NodeNameInUse};
         !matches!(condition.kind, ClusterStoreUnavailable | NodeNameInUse)
@@ -90,8 +94,8 @@ pub fn node_report(
     }
 }
 
-/// Returns the resources that the node's admission counts for workloads from other sources than
-/// the cluster.
+/// Returns the memory, CPUs and host ports taken by the node's non-cluster workloads, counted as
+/// the node's own admission checks count them.
 fn other_sources(workloads: &[Arc<WorkloadStatus>]) -> Allocation {
     let mut total = Allocation::default();
     for workload in workloads {

@@ -18,11 +18,12 @@ pub struct Heartbeat {
     /// The inode number of the agent's data directory. Together with `boot_id` it lets a restarted
     /// agent recognize its own heartbeat.
     pub data_dir_inode: u64,
-    /// Differs each time the heartbeat is acquired. The node's reports are conditional on it.
+    /// Differs each time the heartbeat is acquired. The node's report writes succeed only while the
+    /// stored heartbeat has this token.
     pub token: Token,
 }
 
-/// A node's description of itself.
+/// A node's report to the cluster about its version, capacity and conditions.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NodeReport {
@@ -36,11 +37,11 @@ pub struct NodeReport {
     pub cpus: u32,
     /// The total memory in bytes that workloads may reserve.
     pub memory_bytes: u64,
-    /// The resources that workloads from other sources than the cluster take.
+    /// The resources taken by the node's local and manifests-directory workloads.
     pub other_sources: Allocation,
     /// How a coordinator reaches the node for `logs` and `exec`, if it can.
     pub api: Option<NodeApi>,
-    /// The last change to its instances that the node has durably applied.
+    /// The ID of the last change to its assignments that the node has durably applied.
     pub applied_change: Option<Token>,
     /// The node's active conditions.
     pub conditions: Vec<ReportedCondition>,
@@ -85,7 +86,7 @@ pub struct InstanceReport {
 pub struct InstanceStatus {
     /// The cluster's generation of the last assignment that the node applied.
     pub generation: u64,
-    /// The lifecycle requests of the last assignment that the node applied.
+    /// The start, stop, restart and rebuild requests of the last assignment that the node applied.
     pub controls: Controls,
     /// The instance's state for display, such as `Running(Ok)`.
     pub state: String,
@@ -96,7 +97,7 @@ pub struct InstanceStatus {
     /// True if the applied generation needs a new container that has not started yet.
     pub updating: bool,
     /// The workload as the node's API shows it, without the manifest and without the fields that
-    /// change continuously. It is only displayed.
+    /// change continuously. Used only for display, never for the leader's decisions.
     pub details: serde_json::Value,
 }
 

@@ -16,7 +16,7 @@ pub struct NodeResources {
     pub cpus: u32,
     /// The memory in bytes that workloads may reserve, or 0 if the node never connected.
     pub memory_bytes: u64,
-    /// The resources of workloads from other sources than the cluster.
+    /// The resources taken by the node's local and manifests-directory workloads.
     pub other_sources: Allocation,
     /// The allocation that the leader last stored.
     pub stored: Allocation,
@@ -45,7 +45,7 @@ pub enum Difference {
 }
 
 impl Difference {
-    /// Returns true if deriving the allocation again removes the difference.
+    /// Returns true if recomputing the node's allocation from its assignments fixes the difference.
     pub fn is_fixable(&self) -> bool {
         matches!(self, Self::Memory { .. } | Self::BoundCpus { .. } | Self::Ports)
     }
@@ -56,18 +56,31 @@ impl fmt::Display for Difference {
         match self {
             Self::Memory { stored, assigned } => write!(
                 f,
-                "{stored} bytes of memory are allocated, but the assignments reserve {assigned}"
+                "{stored} bytes of memory are recorded as allocated, but the assigned workloads \
+                 reserve {assigned}"
             ),
             Self::BoundCpus { stored, assigned } => {
                 let [stored, assigned] = [stored, assigned].map(|milli| *milli as f64 / 1_000.0);
-                write!(f, "{stored} CPUs are allocated, but the assignments bind {assigned}")
+                write!(
+                    f,
+                    "{stored} CPUs are recorded as allocated, but the assigned workloads bind \
+                     {assigned}"
+                )
             }
-            Self::Ports => f.write_str("the allocated host ports differ from the assigned ones"),
-            Self::Unassigned(workload) => write!(f, "{workload} is on the node but not assigned"),
-            Self::Missing(workload) => write!(f, "{workload} is assigned but not on the node"),
+            Self::Ports => f.write_str(
+                "the host ports recorded as allocated differ from those of the assigned workloads",
+            ),
+            Self::Unassigned(workload) => write!(
+                f,
+                "{workload} exists on the node, but the cluster has not assigned it there"
+            ),
+            Self::Missing(workload) => {
+                write!(f, "{workload} is assigned to the node, but the node does not report it")
+            }
             Self::Outdated { workload, assigned, reported } => write!(
                 f,
-                "generation {assigned} of {workload} is assigned, but the node has {reported}"
+                "generation {assigned} of {workload} is assigned, but the node reports generation \
+                 {reported}"
             ),
         }
     }

@@ -25,9 +25,9 @@ pub enum Mismatch {
     HostPort,
     /// The node has too little memory left for the reservation.
     Memory,
-    /// The node has too few CPUs, or too few that are not bound.
+    /// The node has too few CPUs, or too few that are not dedicated through `cpuBind`.
     Cpus,
-    /// The node is not up. This matters only for a selector.
+    /// The node is not up. Ignored for a workload whose placement names the node.
     Down,
     /// The node is cordoned.
     Bypassed,
@@ -91,8 +91,9 @@ pub(super) fn selects(workload: &ParsedWorkload, name: &NodeName, node: &NodeVie
     }
 }
 
-/// Returns true if an operator's change has excluded the node from the workload's placement.
-/// Missing settings are not such a change, because the store may have lost them.
+/// Returns true if an operator's change has excluded the node from the workload's placement. A node
+/// with no stored settings (labels and pool) is not excluded by a selector, because the cluster
+/// store may have lost them.
 pub(crate) fn excludes(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
     let is_unknown = has_selector(workload) && node.settings.is_none();
     !is_unknown && !selects(workload, name, node)
@@ -107,7 +108,7 @@ pub(super) fn has_selector(workload: &ParsedWorkload) -> bool {
 pub(super) struct NodeLoad<'a> {
     name: &'a NodeName,
     node: &'a NodeView,
-    /// The resources of assignments and of workloads from other sources.
+    /// The resources of assignments and of the node's non-cluster workloads.
     used: Allocation,
     tombstones: Vec<Tombstone>,
     unassigned: BTreeSet<&'a WorkloadKey>,
@@ -133,7 +134,7 @@ impl<'a> NodeLoad<'a> {
         load
     }
 
-    /// Counts a new placement.
+    /// Adds the resources of a newly placed instance to the node's load.
     pub fn add(&mut self, allocation: &Allocation) {
         self.used.add(allocation);
     }
@@ -142,12 +143,13 @@ impl<'a> NodeLoad<'a> {
     pub fn check(&self, workload: &ParsedWorkload) -> Result<(), Mismatch> {
         let (node, manifest) = (self.node, &*workload.manifest);
         require(selects(workload, self.name, node), Mismatch::Selector)?;
-        // After the store has lost data, assigning a workload to the node that runs it is not a new
-        // placement.
+        // After the store has lost data, a node may already run the workload without an assignment.
+        // Assigning it there takes no new resources, so skip the filters.
         if self.unassigned.contains(&manifest.key) {
             return Ok(());
         }
-        // The node starts a new instance only after its predecessor is gone.
+        // The node starts a new instance only after the workload's old instance is gone, so that
+        // one's resources count as free.
         let others = self.tombstones.iter().filter(|tombstone| tombstone.workload != manifest.key);
         let used = Allocation::sum(others.map(|other| &other.allocation).chain([&self.used]));
         let wanted = Allocation::of(manifest);

@@ -1,5 +1,5 @@
-//! The status of a cluster's instances and nodes, derived from a view. Every coordinator computes
-//! it, so the leader stores none of it.
+//! The status of a cluster's instances and nodes, derived from a [`ClusterView`]. Every coordinator
+//! computes it, so the leader stores none of it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,7 +26,8 @@ pub struct InstanceSummary<'a> {
     pub id: Option<&'a InstanceId>,
     /// The node's last report, which may be about an older generation.
     pub status: Option<&'a InstanceStatus>,
-    /// The cluster's explanation of the instance, or `None` if the node's report is complete.
+    /// The coordinator's explanation of the instance's state, or `None` if the node's report needs
+    /// none.
     pub reason: Option<InstanceReason>,
 }
 
@@ -88,8 +89,8 @@ fn names(items: impl IntoIterator<Item = impl ToString>) -> String {
 }
 
 impl InstanceSummary<'_> {
-    /// Returns the state and substate that replace the reported ones. Without a report there is
-    /// always an override.
+    /// Returns the state and substate to show instead of those that the node reported, or `None` to
+    /// show the reported ones. Never `None` if the node has not reported the instance.
     pub fn state_override(&self) -> Option<(&'static str, &'static str)> {
         use InstanceReason as Reason;
         let is_stopping = |status: &InstanceStatus| status.state.starts_with("Stopping");
@@ -331,7 +332,8 @@ pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
 }
 
 fn unreadable_objects(view: &ClusterView) -> Vec<ObjectKey> {
-    // While an apply is staged, an object that it deletes is still stored but not in the view.
+    // While an apply is staged, an object that it deletes is still stored but missing from `view`,
+    // and would look unreadable.
     if view.apply_head().is_some_and(|head| head.staged) {
         return Vec::new();
     }

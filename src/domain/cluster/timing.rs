@@ -1,4 +1,4 @@
-//! The periods of cluster mode.
+//! The lease TTLs, polling intervals and retry delays of cluster mode.
 
 use crate::domain::time::Millis;
 
@@ -11,20 +11,22 @@ pub struct ClusterTiming {
     pub service_ttl: Millis,
     /// TTL of the leader's key. Other coordinators try to take it after a quarter of this time.
     pub leader_ttl: Millis,
-    /// TTL of the lock that a coordinator holds while it replays a journal.
+    /// TTL of the lock that a coordinator holds while it replays a coordinator's journal.
     pub replay_lock_ttl: Millis,
-    /// Interval between the leader's searches for journals of unregistered coordinators.
+    /// Interval between the leader's searches for journals left by coordinators whose registration
+    /// has expired.
     pub takeover: Millis,
-    /// Interval between reads that check whether a watch has died silently.
+    /// Interval between reads that check whether a watch on the cluster store has died silently.
     pub resync: Millis,
-    /// How long a leader that had lost the cluster store marks no node down.
+    /// How long after reconnecting to the cluster store no node is marked down, so that nodes have
+    /// time to renew their heartbeats.
     pub reconnect_grace: Millis,
     /// The longest delay between attempts to reach the cluster store.
     pub max_retry: Millis,
 }
 
 impl ClusterTiming {
-    /// The periods that a release build uses.
+    /// The TTLs and intervals that a release build uses.
     pub const DEFAULT: Self = Self {
         heartbeat_ttl: Millis::seconds(30),
         service_ttl: Millis::seconds(15),

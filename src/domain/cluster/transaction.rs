@@ -20,17 +20,18 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Returns the entry in which `key` holds `value` as JSON.
+    /// Returns an entry for `key` with `value` encoded as JSON.
     pub fn json(key: &Key, value: &impl Serialize) -> Self {
         Self { key: key.to_string(), value: Some(encode(value)) }
     }
 
-    /// Returns the entry in which `key` does not exist.
+    /// Returns an entry without a value. As a write it deletes `key`, and as a condition it
+    /// requires that `key` does not exist.
     pub fn absent(key: &Key) -> Self {
         Self { key: key.to_string(), value: None }
     }
 
-    /// Returns the entry in which this entry's key does not exist.
+    /// Returns the write that deletes this entry's key.
     pub fn deletion(&self) -> Self {
         Self { key: self.key.clone(), value: None }
     }
@@ -59,7 +60,8 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// Returns true if the transaction is within the limits that every store accepts.
+    /// Returns true if the transaction is within the operation and size limits of every cluster
+    /// store backend.
     pub fn fits(&self) -> bool {
         let entries = || self.expected.iter().chain(&self.writes);
         entries().count() <= limits::CLUSTER_TRANSACTION_OPERATIONS

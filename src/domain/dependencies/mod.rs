@@ -61,7 +61,8 @@ impl DependencyGraph {
         // one.
         due.extend(cx.workloads.being_removed(workload.key()).map(Workload::uid).cloned());
         if workload.record().desired == Desired::Deleted {
-            // The workload has given up its name, so its state on other nodes counts from now on.
+            // The workload is being removed from this node, so its cluster dependents must now use
+            // the state of its instances on other nodes.
             let dependents = self.dependents_of(cx, workload.key()).map(|(other, _)| other);
             let from_cluster = dependents.filter(|other| other.is_from_cluster());
             due.extend(from_cluster.map(Workload::uid).cloned());

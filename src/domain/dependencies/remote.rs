@@ -21,30 +21,34 @@ use crate::limits;
 pub(crate) struct RemoteDependencies {
     /// The states by workload name, or `None` if none have arrived since the agent started.
     states: Option<BTreeMap<WorkloadKey, RemoteDependency>>,
-    /// The end of the period after the agent's start in which it waits for the cluster store.
+    /// When a newly started agent stops waiting for dependency states from the cluster store.
     startup_deadline: Option<BootInstant>,
 }
 
 impl RemoteDependencies {
-    /// Begins the wait for the cluster store, if the agent has started with cluster workloads.
+    /// Starts the timer for the first dependency states from the cluster store, if the agent has
+    /// started with cluster workloads.
     pub fn begin_startup(&mut self, cx: &Cx) {
         let is_needed = cx.workloads.iter().any(Workload::is_from_cluster);
         self.startup_deadline = is_needed.then(|| cx.deadline_in(limits::CLUSTER_STARTUP_WAIT_MS));
     }
 
-    /// Returns when the wait for the cluster store ends, or `None` if it has ended.
+    /// Returns when the agent stops waiting for the first dependency states, or `None` if the timer
+    /// is not running.
     pub fn startup_deadline(&self) -> Option<BootInstant> {
         self.startup_deadline
     }
 
-    /// Ends the wait for the cluster store if its time is up.
+    /// Ends the startup wait if its deadline has passed. If no dependency states have arrived,
+    /// queues the cluster workloads so that those that ran before can start without them.
     pub fn expire_startup(&mut self, cx: &mut Cx) {
         if self.startup_deadline.take_if(|at| *at <= cx.now()).is_some() && self.states.is_none() {
             cx.workloads.mark_if(|workload| workload.is_from_cluster());
         }
     }
 
-    /// Replaces the known states, and queues the workloads that a changed state may affect.
+    /// Replaces the states of dependencies on other nodes, and queues for reconciliation the
+    /// workloads that a changed state may affect.
     pub fn update(&mut self, cx: &mut Cx, states: BTreeMap<WorkloadKey, RemoteDependency>) {
         let before = self.states.as_ref();
         let has_changed =
@@ -68,8 +72,8 @@ impl RemoteDependencies {
         dependent.is_from_cluster() && state.is_some_and(|state| state.met.contains(&condition))
     }
 
-    /// Returns true if `dependent` may start without its dependencies on other nodes. A node must
-    /// not need the cluster store to run again what it has run before.
+    /// Returns true if `dependent` may start without its dependencies on other nodes. This lets a
+    /// node restart workloads that ran before when the cluster store is unreachable after a boot.
     pub(super) fn may_skip(&self, dependent: &Workload) -> bool {
         let record = dependent.record();
         let is_rolled_back = dependent.update_in_backoff() && record.observed_generation > 0;
@@ -80,7 +84,8 @@ impl RemoteDependencies {
 }
 
 impl DependencyGraph {
-    /// Returns the cluster's part of the workload's new `status`, if it is a cluster workload.
+    /// Returns the cluster-specific fields for the workload's new `status`, if it is a cluster
+    /// workload.
     pub fn instance_status(
         &self,
         cx: &Cx,
@@ -117,7 +122,8 @@ impl DependencyGraph {
 
 /// Returns true if the state in `status` cannot stem from a container of an older manifest.
 fn describes_latest_generation(workload: &Workload, status: &WorkloadStatus) -> bool {
-    // A generation that fails to start is never observed, but still meets the condition `failed`.
+    // A generation that fails to start never becomes `observed_generation`, but still meets the
+    // condition `failed`.
     let failed_to_start =
         status.state == State::PendingStartingFailed && status.rollout.failed_update.is_none();
     let is_observed = status.observed_generation == status.generation;

@@ -83,6 +83,6 @@ pub enum Write {
     PulledImages(Arc<ManagedImages>),
     /// Store the state of a current or past engine migration.
     SetEngineMigration(EngineMigration),
-    /// Record the last change that the node applied for its cluster, or with `None` forget it.
+    /// Record the ID of the last assignment change that the node applied, or with `None` forget it.
     SetAppliedChange(Option<AppliedChange>),
 }

@@ -96,7 +96,7 @@ pub struct InitialState {
     /// The identifier of the configured cluster store, or `None` if the node is in no cluster. It
     /// labels the containers of cluster workloads.
     pub cluster_store: Option<String>,
-    /// The last change that the node applied for its cluster, as recorded in the store.
+    /// The last change to its cluster assignments that the node applied, from its local store.
     pub applied_change: Option<AppliedChange>,
     /// The quiesce (pause of reconciliation) that was active when the agent last exited, if any.
     pub quiesce: Option<Quiesce>,
@@ -292,8 +292,9 @@ impl Reconciler {
         if let Some(states) = self.sources.cluster.on_snapshot(snapshot) {
             self.dependencies.remote.update(&mut self.cx, states);
         }
-        // Begin the commit before the reconcile pass. A workload that the snapshot stops is then
-        // frozen, and does not start because the same snapshot meets its dependencies.
+        // Begin the commit before the reconcile pass. The pass then skips a workload that the
+        // snapshot stops. Otherwise that workload could start, if the same snapshot also satisfies
+        // its dependencies.
         self.sync_sources();
     }
 

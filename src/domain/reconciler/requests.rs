@@ -245,7 +245,8 @@ impl Reconciler {
                 let text = "failed to write the change to the store, so it was not applied";
                 cx.out.reject(id, Rejection::Store(format!("{text}: {error}")));
             }
-            // A commit that only acknowledges a change of the cluster is not worth a log line.
+            // A commit that only records the ID of the last applied assignment change is not worth
+            // a log line.
             (_, Ok(())) if matches!(set.changes[..], [PendingChange::SetAppliedChange(_)]) => {}
             (Requester::Source { summary, .. } | Requester::Internal { summary }, Ok(())) => {
                 cx.out.info(summary)

@@ -13,7 +13,8 @@ pub struct AppliedAssignment {
     /// The cluster's generation of the workload's manifest. It is 0 if the workload was adopted and
     /// the node rejected the new manifest.
     pub generation: u64,
-    /// The lifecycle requests that the node has accepted. Only a higher count is a new request.
+    /// The start, stop, restart and rebuild counters that the node has accepted. Only a higher
+    /// count is a new request.
     pub controls: Controls,
     /// The dependencies on other nodes for whose updates the workload stays stopped.
     pub stopped_for: BTreeSet<WorkloadKey>,
@@ -21,8 +22,8 @@ pub struct AppliedAssignment {
     pub stopped_locally: bool,
 }
 
-/// The last change to its instances that the node applied. A cluster store that does not know this
-/// change has lost data or belongs to another cluster.
+/// Identifies the last change to its assignments that the node applied. A cluster store that does
+/// not know this change has lost data or belongs to another cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppliedChange {
     /// The ID of the cluster that made the change.

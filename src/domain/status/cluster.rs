@@ -1,4 +1,5 @@
-//! The published status of a node's part in a cluster. The node's reports are built from it.
+//! The published status of a node's cluster membership. The node's reports to the cluster store are
+//! built from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,12 +22,12 @@ pub enum ClusterConnection {
     NameInUse,
 }
 
-/// How far a node has followed its cluster, and what it offers to the cluster.
+/// A node's progress in applying its cluster assignments, and its CPU and memory capacity.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterNodeStatus {
     /// The connection to the cluster store, or `None` before the first attempt has finished.
     pub connection: Option<ClusterConnection>,
-    /// The last change to the node's instances that is durable.
+    /// The last change to the node's assignments that is committed to its local store.
     pub applied: Option<AppliedChange>,
     /// True for the first seconds after an agent with cluster workloads has started.
     pub is_starting: bool,

@@ -47,7 +47,7 @@ pub struct NodeStatus {
     pub managed_images: Arc<ManagedImages>,
     /// The state of the manifests directory, or `None` if it does not exist.
     pub manifests: Option<Arc<ManifestDirStatus>>,
-    /// How far the node has followed its cluster, if it is in one.
+    /// The node's cluster store connection and progress in applying assignments, if in a cluster.
     pub cluster: ClusterNodeStatus,
     /// Node conditions that need the user's attention.
     pub conditions: Conditions,

@@ -52,8 +52,9 @@ pub struct DependencyState {
     /// The dependencies for whose updates this workload is stopped. It does not start again until
     /// those updates have finished.
     pub stopped_for: BTreeSet<Uid>,
-    /// True from a stop for an update that the cluster's leader coordinates until the workload's
-    /// next start. The leader may end that stop before the dependency has been replaced.
+    /// True if the cluster's leader stopped this workload for a dependency's update and it has not
+    /// started since. The leader may lift the stop before the dependency's container is replaced,
+    /// so the workload must still wait for that.
     pub awaits_cluster_update: bool,
 }
 

@@ -9,7 +9,8 @@ use crate::domain::ids::{InstanceId, NodeName, WorkloadKey, format_names};
 use crate::domain::protocol::{Change, Rejection};
 use crate::domain::spec::Condition;
 
-/// Plans an action on a workload and, with `cascade`, on its dependents.
+/// Plans a start, stop, restart, rebuild or removal of a workload and, with `cascade`, on its
+/// dependents.
 pub(super) fn act(view: &ClusterView, request: &ActionRequest) -> Result<Proposal, Rejection> {
     let (key, node) = (&request.workload, request.node.as_ref());
     let target = match (request.action, node) {
@@ -75,7 +76,7 @@ pub(super) fn start(controls: &mut Controls) {
     controls.starts += 1;
 }
 
-/// Returns the lifecycle requests of all of the workload's instances.
+/// Returns the workload's default start/stop controls, followed by every per-node override.
 pub(super) fn all_controls(workload: &mut ClusterWorkload) -> impl Iterator<Item = &mut Controls> {
     std::iter::once(&mut workload.controls).chain(workload.node_controls.values_mut())
 }

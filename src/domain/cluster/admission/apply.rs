@@ -47,7 +47,7 @@ pub(super) fn apply(
         let applications: BTreeSet<_> = kept.iter().map(|key| &key.application).collect();
         for (key, (workload, _)) in active_workloads(view) {
             let is_missing = applications.contains(&key.application) && !kept.contains(key);
-            // A job of `bargee run` never came from a file.
+            // A job of `bargee run` has no manifest file, so it is never pruned.
             if is_missing && workload.one_off.is_none() {
                 let deletion = Some(Deletion::default());
                 let removed = ClusterWorkload { deletion, ..workload.clone() };
@@ -94,7 +94,7 @@ fn create(
 }
 
 /// Applies a manifest to an existing workload. A manifest without a placement keeps the stored
-/// one, so that a forgotten `--node` removes no instance.
+/// placement, so that a forgotten `--node` removes no instance.
 fn update(
     existing: &ParsedWorkload,
     manifest: &WorkloadManifest,
@@ -141,7 +141,8 @@ fn active_workloads(view: &ClusterView) -> Workloads<'_> {
     active.map(|(key, workload)| (key, (&workload.stored, &*workload.manifest))).collect()
 }
 
-/// Checks the number of workloads and their dependencies, after adding `updated` to `all`.
+/// Adds `updated` to `all`, and rejects the result if it has too many workloads, a dependency
+/// cycle, or an unsupported `onUpdate`.
 fn check_workloads<'a>(
     view: &ClusterView,
     mut all: Workloads<'a>,
@@ -149,7 +150,8 @@ fn check_workloads<'a>(
 ) -> Result<(), Rejection> {
     all.extend(updated.iter().map(|(workload, manifest)| (&manifest.key, (workload, *manifest))));
     let keys = || updated.iter().map(|(_, manifest)| &manifest.key);
-    // A workload that is being removed counts, so that no node can get more than it accepts.
+    // Workloads that are being removed count toward the limit, so that no node is assigned more
+    // workloads than it accepts.
     let created = keys().filter(|key| !view.workloads().contains_key(*key)).count();
     if created > 0 && view.workloads().len() + created > limits::MAX_WORKLOADS {
         let max = limits::MAX_WORKLOADS;
@@ -161,7 +163,8 @@ fn check_workloads<'a>(
     }
     for (key, (_, manifest)) in &all {
         for (other, edge) in &manifest.spec.depends_on {
-            // A parsed manifest does not tell an explicit default from an omitted value.
+            // The default `onUpdate` is allowed too, because a parsed manifest does not show
+            // whether the user wrote it or omitted the field.
             let is_allowed =
                 [OnUpdate::Ignore, edge.condition.default_on_update()].contains(&edge.on_update);
             let placement = all.get(other).and_then(|(workload, _)| workload.placement.as_ref());
@@ -220,7 +223,8 @@ pub(super) fn remove_registry(view: &ClusterView, name: &DnsLabel) -> Result<Pro
     Ok(proposal)
 }
 
-/// Plans a change of a workload's resource limits, unless it is no longer at `generation`.
+/// Plans a change of a workload's resource limits. Fails if the workload is no longer at
+/// `generation`.
 pub(super) fn set_resources(
     view: &ClusterView,
     generation: u64,
@@ -238,7 +242,7 @@ pub(super) fn set_resources(
     Ok(proposal)
 }
 
-/// Plans the job of `bargee run`. A retry with the same UID changes nothing.
+/// Plans the creation of a `bargee run` job. A retry with the same UID changes nothing.
 pub(super) fn run(
     view: &ClusterView,
     request: &RunRequest,

@@ -29,8 +29,8 @@ pub use request::{
 /// New values of objects of the desired state. `None` deletes the object.
 pub type ObjectChanges = BTreeMap<ObjectKey, Option<Value>>;
 
-/// The time and the randomness of one request. They stay the same when the request is validated
-/// again, so that it proposes the same values.
+/// The arrival time and random seed of one request. They are reused if the request is validated
+/// again after a conflicting commit, so that timestamps and new UIDs stay the same.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestInputs {
     /// When the request arrived, in Unix milliseconds.
@@ -39,14 +39,15 @@ pub struct RequestInputs {
     pub seed: [u8; 16],
 }
 
-/// The effects of an acceptable request.
+/// The cluster store writes and the response that result from a valid request.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Proposal {
     /// The changes to the desired state, which take effect together or not at all.
     pub objects: ObjectChanges,
-    /// The nodes whose allocation the leader must derive again.
+    /// The nodes whose allocated resources the leader must recompute from their assignments.
     pub repairs: Vec<NodeName>,
-    /// The journal entry to write before `objects`, if the request has its own.
+    /// The entry to add to the coordinator's journal before committing `objects`, so that a crash
+    /// can be recovered from. Only `bargee set` and `bargee run` have one.
     pub intent: Option<JournalEvent>,
     /// The response to send once the changes are committed.
     pub response: ClusterResponse,
@@ -57,7 +58,7 @@ impl Proposal {
         Self { response: ClusterResponse { message, ..Default::default() }, ..Self::default() }
     }
 
-    /// Adds the new value of an object. Fails if it is too large.
+    /// Adds a write of `object` to the proposal. Fails if `value` exceeds the object size limit.
     fn put(&mut self, object: ObjectKey, value: &impl Serialize) -> Result<(), Rejection> {
         let (value, max) = (encode(value), limits::CLUSTER_OBJECT_BYTES);
         if value.len() > max {
@@ -70,7 +71,7 @@ impl Proposal {
         Ok(())
     }
 
-    /// Adds a workload to the response and, unless it is unchanged, to the changes.
+    /// Adds a workload to the response and, unless it is unchanged, to the objects to write.
     fn set_workload(
         &mut self,
         key: &WorkloadKey,
@@ -82,14 +83,15 @@ impl Proposal {
         let object = ObjectKey::Workload(key.clone());
         match change {
             Change::Unchanged => {}
-            // A workload at the size limit must still be removable.
+            // Skip the size check, so that a workload at the size limit can still be removed.
             Change::Removed => drop(self.objects.insert(object, Some(encode(workload)))),
             _ => self.put(object, workload)?,
         }
         Ok(())
     }
 
-    /// Adds a node's settings to the response and, if they differ from `view`, to the changes.
+    /// Adds a node's settings to the response and, if they differ from those in `view`, to the
+    /// objects to write.
     fn set_node(
         &mut self,
         view: &ClusterView,
@@ -109,7 +111,8 @@ impl Proposal {
     }
 }
 
-/// Validates `request` against `view`, and returns its effects.
+/// Validates `request` against the cluster state in `view`, and returns the writes to commit and
+/// the response to send.
 pub fn admit(
     view: &ClusterView,
     request: &ClusterRequest,

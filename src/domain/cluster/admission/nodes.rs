@@ -17,7 +17,7 @@ fn find<'a>(view: &'a ClusterView, name: &NodeName) -> Result<&'a NodeView, Reje
     view.nodes().get(name).ok_or_else(|| Rejection::NotFound(format!("node {name} not found")))
 }
 
-/// Plans a change of a node's settings.
+/// Plans a change of a node's labels, pool, or cordon and test flags.
 pub(super) fn edit(
     view: &ClusterView,
     name: &NodeName,
@@ -70,13 +70,14 @@ pub(super) fn remove(
     if !placed.is_empty() {
         let placed = format_names(&placed);
         proposal.response.message +=
-            &format!("; it stays listed because of the placement of {placed}");
+            &format!("; it stays listed because the placement of {placed} names it");
     }
     proposal.objects.insert(ObjectKey::Node(name.clone()), None);
     Ok(proposal)
 }
 
-/// Returns true if a removed node is gone, except for workloads whose placement still names it.
+/// Returns true if a node's removal is complete: the cluster store holds nothing about the node, or
+/// the node has no report and stays listed because a workload's placement names it.
 pub fn is_node_removed(view: &ClusterView, name: &NodeName) -> bool {
     let Some(node) = view.nodes().get(name) else { return true };
     node.report.is_none() && placed_by_name(view, name).next().is_some()
@@ -91,16 +92,20 @@ fn placed_by_name<'a>(
     active.filter(move |(_, workload)| workload.stored.placement == placement).map(|(key, _)| key)
 }
 
-/// Plans the repair of a node's allocation.
+/// Plans a request that the leader recompute a node's allocated resources from its assignments.
 pub(super) fn repair_node(view: &ClusterView, name: &NodeName) -> Result<Proposal, Rejection> {
     find(view, name)?;
-    let proposal = Proposal::with_message(format!("requested a repair of node {name}"));
+    let proposal = Proposal::with_message(format!(
+        "requested a repair of the resource allocation of node {name}"
+    ));
     Ok(Proposal { repairs: vec![name.clone()], ..proposal })
 }
 
-/// Plans the repair of the allocation of every node in a pool.
+/// Plans a request that the leader recompute the allocated resources of every node in a pool.
 pub(super) fn repair_pool(view: &ClusterView, pool: &DnsLabel) -> Result<Proposal, Rejection> {
-    let mut proposal = Proposal::with_message(format!("requested a repair of pool {pool}"));
+    let mut proposal = Proposal::with_message(format!(
+        "requested a repair of the resource allocations in pool {pool}"
+    ));
     for (name, node) in view.nodes() {
         if node.settings.as_ref().is_some_and(|settings| settings.pool.as_ref() == Some(pool)) {
             proposal.repairs.push(name.clone());
@@ -112,7 +117,8 @@ pub(super) fn repair_pool(view: &ClusterView, pool: &DnsLabel) -> Result<Proposa
     Ok(proposal)
 }
 
-/// Plans `bargee cluster confirm`, for each node whose head lacks its last applied change.
+/// Plans `bargee cluster confirm`, which makes nodes follow their assignments again after the
+/// cluster store has lost a change that they had applied.
 pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
     let (mut proposal, mut names) = (Proposal::default(), Vec::new());
     for (name, node) in view.nodes() {
@@ -129,7 +135,7 @@ pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
     proposal.response.message = if names.is_empty() {
         "no node is waiting for confirmation".to_owned()
     } else {
-        format!("confirmed the cluster store for {}", format_names(&names))
+        format!("confirmed the cluster store's current contents for {}", format_names(&names))
     };
     Ok(proposal)
 }

@@ -16,7 +16,8 @@ pub enum ClusterRequest {
     Action(ActionRequest),
     /// Replace a workload's manifest with one that differs only in its resource limits.
     SetResources {
-        /// The generation from which `manifest` was derived. Any other is a conflict.
+        /// The generation from which `manifest` was derived. The request is rejected if the
+        /// workload has changed since.
         generation: u64,
         /// The new manifest, which also names the workload.
         manifest: Box<WorkloadManifest>,
@@ -34,9 +35,9 @@ pub enum ClusterRequest {
         /// If true, the node is removed even if it is up or has instances.
         force: bool,
     },
-    /// Have the leader derive a node's allocation from its assignments again.
+    /// Have the leader recompute a node's allocated resources from its assignments.
     RepairNode(NodeName),
-    /// Repair every node of a pool.
+    /// Have the leader recompute the allocated resources of every node in a pool.
     RepairPool(DnsLabel),
     /// Have the nodes accept the cluster store as it is now, after it has lost data.
     Confirm,
@@ -93,7 +94,7 @@ pub struct RunRequest {
     pub placement: Placement,
     /// The job's UID. A client that missed the response retries with the same one.
     pub uid: Uid,
-    /// The job's options.
+    /// The job's timeout, and whether it is removed after it exits.
     pub one_off: OneOff,
 }
 
@@ -106,7 +107,7 @@ pub struct NodeEdit {
     pub pool: Option<Option<DnsLabel>>,
     /// Whether the node is cordoned.
     pub bypass: Option<bool>,
-    /// Whether the node is a test node.
+    /// Whether the node is a test node, which counts as up without a heartbeat.
     pub test: Option<bool>,
 }
 
@@ -120,7 +121,7 @@ pub struct ClusterResponse {
     pub registries: Vec<AppliedRegistry>,
     /// The effect of an apply or an edit on each node's settings.
     pub nodes: Vec<AppliedNode>,
-    /// A one-sentence summary, or empty if the lists say everything.
+    /// A one-sentence summary, or empty if `workloads`, `registries` and `nodes` need none.
     pub message: String,
 }
 

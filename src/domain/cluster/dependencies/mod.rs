@@ -1,7 +1,8 @@
 //! Dependencies across nodes. A node only delays starts, based on the [`remote_state`] that the
-//! leader copies to it. The leader orders removals, stops and updates by holding them back.
+//! leader copies to it. The leader orders removals, stops and updates by delaying them until
+//! dependents have stopped.
 //!
-//! As on one node, only the `dependsOn` of current manifests counts.
+//! As on a single node, only the `dependsOn` of each workload's latest manifest is considered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,24 +64,27 @@ fn instance_state(
     RemoteDependency { met, state: truncate(&status.state, STATE_BYTES).to_owned() }
 }
 
-/// The nodes on which a change is held back, each with the workloads that the change waits for.
+/// The nodes on which the leader delays a removal, stop or update, each with the workloads that the
+/// change waits for.
 pub(super) type Waits = BTreeMap<NodeName, BTreeSet<WorkloadKey>>;
 
-/// The changes to one workload that the leader holds back.
+/// The removal, stop or update of one workload that the leader delays to keep dependency order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Hold {
-    /// The instances that get no tombstone yet.
+    /// The nodes that are not told to remove the workload yet, because dependents are still active.
     pub removal: Waits,
-    /// The instances that are not told to stop yet.
+    /// The nodes that are not told to stop the workload yet, because dependents must stop first.
     pub stop: Waits,
-    /// The instances that keep their old manifest.
+    /// The nodes that keep the workload's old manifest until its dependents have stopped or its
+    /// dependencies have been updated.
     pub update: Waits,
-    /// The instances of other workloads that must be stopped for the update.
+    /// The instances of other workloads that must be stopped before this workload is updated.
     pub stopped_dependents: BTreeMap<NodeName, BTreeSet<InstanceId>>,
 }
 
 impl Hold {
-    /// Returns the nodes whose assignments differ between this hold and `other`.
+    /// Returns the nodes on which `self` and `other` delay different changes or stop different
+    /// dependents, and whose assignments must therefore be planned again.
     fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a NodeName> {
         let is_held = |waits: &Waits, node: &NodeName| waits.contains_key(node);
         let waits = [
@@ -96,17 +100,18 @@ impl Hold {
     }
 }
 
-/// The holds of all workloads whose assignments lag behind their desired state. Holds follow from
-/// the view alone, so a new leader continues where the previous one stopped.
+/// The delayed changes ([`Hold`]) of all workloads whose assignments lag behind their desired
+/// state. They are computed from the cluster store's contents alone, so a new leader continues
+/// where the previous one stopped.
 #[derive(Debug, Default)]
 pub(super) struct Holds(BTreeMap<WorkloadKey, Hold>);
 
 impl Holds {
-    /// Computes the holds of the workloads named `keys`.
+    /// Computes which changes must be delayed for the workloads `keys` and their dependencies.
     pub fn of<'a>(view: &'a ClusterView, keys: impl IntoIterator<Item = &'a WorkloadKey>) -> Self {
         let (mut holds, mut seen) = (Self::default(), BTreeSet::new());
-        // A workload's hold needs those of its dependencies, so each is visited before and after
-        // its dependencies.
+        // Traverse in post-order, because whether a workload's update is delayed depends on whether
+        // the updates of its dependencies are.
         let mut stack: Vec<_> = keys.into_iter().map(|key| (key, false)).collect();
         while let Some((key, is_second_visit)) = stack.pop() {
             let Some(workload) = view.workloads().get(key) else { continue };
@@ -139,18 +144,18 @@ impl Holds {
         hold
     }
 
-    /// Returns the workloads that have a change which is held back or about to be released.
+    /// Returns the workloads whose removal, stop or update is delayed or is about to be assigned.
     pub fn keys(&self) -> impl Iterator<Item = &WorkloadKey> {
         self.0.keys()
     }
 
-    /// Returns the hold of the workload named `key`.
+    /// Returns the delayed changes of the workload named `key`.
     pub fn get(&self, key: &WorkloadKey) -> Option<&Hold> {
         self.0.get(key)
     }
 
-    /// Returns the workload's dependencies whose updates are held back on `node`. The node would
-    /// start a new version of the workload against their old versions.
+    /// Returns the workload's dependencies whose updates are delayed on `node`. A new version of
+    /// the workload must wait for them, or the node would start it against their old versions.
     pub fn held_dependencies(
         &self,
         workload: &ParsedWorkload,
@@ -174,7 +179,8 @@ impl Holds {
         stopped
     }
 
-    /// Returns the nodes whose assignments differ between these holds and `other`.
+    /// Returns the nodes whose assignments must be planned again, because the changes delayed on
+    /// them differ between `self` and `other`.
     pub fn differences(&self, other: &Self) -> BTreeSet<NodeName> {
         let (none, mut nodes) = (Hold::default(), BTreeSet::new());
         for key in self.keys().chain(other.keys()) {
@@ -209,8 +215,9 @@ fn is_stop_pending(workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
         && placed.assignment().is_some_and(|assignment| !assignment.controls.stopped)
 }
 
-/// Returns the active dependents that need each of `instances` to run, among those that `counts`
-/// selects. A dependent needs the instance on its own node, or all of them if there is none.
+/// Returns, for the node of each of `instances`, the active dependents that still need that
+/// instance and that `counts` accepts. A dependent needs the instance on its own node, or every
+/// instance if its node has none.
 fn waits_for_dependents(
     view: &ClusterView,
     key: &WorkloadKey,

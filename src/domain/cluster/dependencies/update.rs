@@ -1,5 +1,5 @@
 //! Applies `onUpdate` across nodes. The leader keeps a dependency's old manifest assigned, stops
-//! its dependents from the outermost inward, and then releases the update.
+//! its dependents in reverse dependency order, and then assigns the new manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{OnUpdate, RestartPolicy};
 
-/// Fills in where the update of `workload` is held back, and which dependents must stop for it.
-/// `holds` must contain the holds of the workload's dependencies.
+/// Records in `hold` the nodes on which the update of `workload` must be delayed, and the
+/// dependents that must stop first. `holds` must already cover the workload's dependencies.
 pub(super) fn hold_update(
     view: &ClusterView,
     holds: &Holds,
@@ -41,7 +41,8 @@ pub(super) fn hold_update(
     }
 }
 
-/// Returns true if the workload's manifest needs another container than the assigned manifest.
+/// Returns true if updating from the assignment `old` to the workload's latest manifest requires
+/// recreating the container.
 fn replaces_container(view: &ClusterView, workload: &ParsedWorkload, old: &Assignment) -> bool {
     let new = &workload.manifest;
     // Only the node can hash the contents of secret files, so their paths are compared instead.
@@ -61,7 +62,7 @@ fn stop_dependents(
     let key = updated.instance.workload();
     let affected = find_affected(view, key);
     let instances = || affected.values().flatten();
-    // The node applies `onUpdate` by itself if it has all the dependents.
+    // The node applies `onUpdate` by itself if all affected dependents run on that node.
     if instances().all(|other| other.placed.node_name == updated.node_name) {
         return BTreeSet::new();
     }
@@ -69,7 +70,8 @@ fn stop_dependents(
         let matching = affected.iter().filter(|(_, instances)| instances.iter().any(filter));
         matching.map(|(key, _)| (*key).clone()).collect()
     };
-    // No dependent is stopped while the update may have to wait for an unknown time.
+    // While the update waits for a dependent to exit by itself, which can take any length of time,
+    // keep the other dependents running.
     let awaited = workloads(|other| other.is_active && !other.may_stop);
     if !awaited.is_empty() {
         return awaited;
@@ -108,7 +110,8 @@ fn find_affected<'a>(
     while let Some(key) = stack.pop() {
         for (dependent, edge) in view.dependents_of(key) {
             let key = &dependent.manifest.key;
-            // If a workload has several paths to the updated one, `wait` on any of them wins.
+            // If a workload has several paths to the updated one, `onUpdate: wait` on any path
+            // takes precedence.
             let must_wait = found.get(key).is_some_and(|all| all.iter().any(|one| !one.may_stop));
             if must_wait || edge.on_update == OnUpdate::Ignore {
                 continue;

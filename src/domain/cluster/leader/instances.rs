@@ -1,7 +1,8 @@
 //! Decides which assignments and tombstones a node should have.
 //!
-//! A tombstone needs an operator's stored request: a deletion, a changed placement or label, or the
-//! removal of an unassigned instance. A value that is missing from the view never causes one.
+//! A tombstone (the order to remove an instance) is written only at an operator's request: a
+//! deletion, a changed placement or label, or the removal of an unassigned instance. A value that
+//! is missing from the cluster store never causes one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,8 @@ use crate::domain::cluster::view::{ClusterView, NodeView};
 use crate::domain::ids::{InstanceId, NodeName, Uid, WorkloadKey};
 use crate::domain::spec::image_ref::host_of;
 
-/// The options of removals other than a workload's deletion. Such a removal cannot wait for
-/// dependents, because they are not going away.
+/// The options for removing an instance from a node when its workload is not being deleted. Such a
+/// removal cannot wait for dependents, because they are not going away.
 const FORCED: Deletion = Deletion { force: true, volumes: false };
 
 /// The inputs for the decisions about one node's instances.
@@ -39,8 +40,9 @@ impl InstancePlanner<'_> {
                 Instance::Tombstone(old) => Some(self.follow_deletion(old)),
             };
             let Some(new) = new.filter(|new| !self.is_gone(id, new)) else { continue };
-            // Generations restart with a new UID, so old reports must not count for it. The node
-            // adopts the container under the new instance ID.
+            // A recreated workload has a new UID and starts again at generation 1, so it gets a new
+            // instance ID to keep old reports from applying to it. The node adopts the container
+            // under the new instance ID.
             let uids = old.assignment().zip(new.assignment());
             let is_recreated = uids.is_some_and(|(old, new)| old.uid != new.uid);
             instances.insert(if is_recreated { new_id() } else { id.clone() }, new);
@@ -49,7 +51,8 @@ impl InstancePlanner<'_> {
             instances
                 .insert(id.clone(), tombstone(&report.workload, FORCED, &Allocation::default()));
         }
-        // New placements come last, so that they can use what an update in the same apply frees.
+        // New placements come last, so that they can use the resources that an update in the same
+        // apply frees.
         let assigned = instances.values().filter_map(Instance::assignment);
         let assigned: BTreeSet<_> = assigned.map(|assigned| assigned.workload.clone()).collect();
         let mut load = NodeLoad::new(self.name, self.node, instances.values());
@@ -70,7 +73,8 @@ impl InstancePlanner<'_> {
         instances
     }
 
-    /// Returns what should replace an assignment, or `None` if its key should be deleted.
+    /// Returns the updated assignment or the tombstone that should replace `old`, or `None` if its
+    /// key should be deleted.
     fn follow_workload(
         &self,
         id: &InstanceId,
@@ -89,7 +93,8 @@ impl InstancePlanner<'_> {
         if deletion.is_none() && scheduler::excludes(workload, self.name, self.node) {
             return remove(FORCED);
         }
-        // A selector only picks nodes that are up, so this node was removed from the cluster.
+        // A selector only picks nodes that are up, so if such a node now has no settings, heartbeat
+        // or report, it was removed from the cluster.
         let is_forgotten = self.node.settings.is_none() && !self.node.has_connected();
         if is_forgotten && scheduler::has_selector(workload) {
             return None;
@@ -113,7 +118,8 @@ impl InstancePlanner<'_> {
         tombstone(&old.workload, deletion, &old.allocation)
     }
 
-    /// Returns true if `instance` is a tombstone for something that the node does not have.
+    /// Returns true if `instance` is a tombstone that is no longer needed, because the node has
+    /// reported the removal or has never connected.
     fn is_gone(&self, id: &InstanceId, instance: &Instance) -> bool {
         let is_removed = self.node.trusted_report(id).is_some_and(|report| report.removed);
         instance.assignment().is_none() && (is_removed || !self.node.has_connected())

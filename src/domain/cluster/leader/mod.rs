@@ -1,8 +1,8 @@
 //! The leader's decisions: the writes that bring the store's assignments in line with its desired
 //! state. They are level-triggered, so a new leader continues from the store alone.
 //!
-//! [`Leader`] only remembers what must be looked at again. A report therefore costs as much as the
-//! nodes and workloads that it affects.
+//! [`Leader`] tracks which nodes and workloads have changed and plans only those, so the cost of
+//! handling a node's report is proportional to the nodes and workloads that it affects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -25,12 +25,12 @@ mod writes;
 /// The writes that the leader must make next.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
-    /// The changes to the keys of nodes. They are independent of each other.
+    /// The writes to each node's assignments. Different nodes can be written in any order.
     pub nodes: Vec<NodePlan>,
     /// Changes to the desired state. They fit in one transaction, and must be committed like an
-    /// apply that was validated against the view.
+    /// apply that was validated against the [`ClusterView`] that was used for planning.
     pub objects: Vec<Entry>,
-    /// When to plan again even if the view has not changed.
+    /// When to plan again even if the cluster store has not changed.
     pub deadline: Option<BootInstant>,
 }
 
@@ -46,9 +46,9 @@ impl Plan {
 pub struct NodePlan {
     /// The node whose keys are written.
     pub node: NodeName,
-    /// The conditions of every transaction.
+    /// The entries that the cluster store must hold for each of these transactions to succeed.
     pub expected: Vec<Entry>,
-    /// The writes, in order. The head is last.
+    /// The writes, in order. `assign/{node}/head` is last, because it commits the others.
     pub writes: Vec<Entry>,
     /// True if assignments or tombstones are written or deleted.
     pub changes_instances: bool,
@@ -61,17 +61,19 @@ pub struct Leader {
     due_nodes: BTreeSet<NodeName>,
     /// The workloads whose record, instances or reports have changed.
     due_workloads: BTreeSet<WorkloadKey>,
-    /// The workloads whose record or instances have changed, so that they may need a hold.
+    /// The workloads whose record or instances have changed, so that their removal, stop or update
+    /// may have to be delayed for dependencies.
     changed_workloads: BTreeSet<WorkloadKey>,
     /// The workloads that had an instance on each node when the node's keys last changed.
     hosted: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
     holds: Holds,
     remote: BTreeMap<WorkloadKey, Subscription>,
-    /// When each finished one-off job is removed. A new leader starts these periods again.
+    /// When each finished one-off job is removed. Not stored, so a new leader restarts the
+    /// countdowns.
     auto_remove_at: BTreeMap<WorkloadKey, BootInstant>,
 }
 
-/// The state of a remote dependency, and the nodes that were planned with it.
+/// The state of a remote dependency, and the nodes to plan again when that state changes.
 #[derive(Debug)]
 struct Subscription {
     state: Option<RemoteDependency>,
@@ -79,7 +81,7 @@ struct Subscription {
 }
 
 impl Leader {
-    /// Begins a term. The first plan checks everything in `view`.
+    /// Begins a term of leadership. The first [`Self::plan`] checks every node and workload.
     pub fn new(view: &ClusterView) -> Self {
         let stored = view.entries("");
         let keys = stored.filter_map(|(key, _)| assignee(key).map(Key::Head).or(Key::parse(key)));
@@ -90,7 +92,8 @@ impl Leader {
         leader
     }
 
-    /// Notes the keys that an update of `view` has changed.
+    /// Marks the nodes and workloads that the `changed` keys affect, so that they are planned
+    /// again.
     pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>) {
         let (mut nodes, mut affects_all) = (BTreeSet::<&NodeName>::new(), false);
         for key in changed {
@@ -139,7 +142,8 @@ impl Leader {
     fn observe_report(&mut self, view: &ClusterView, node: &NodeName, id: &InstanceId) {
         let instance = view.nodes().get(node).and_then(|node| node.instances.get(id));
         self.due_workloads.extend(instance.map(|instance| instance.workload().clone()));
-        // The report of an assignment affects nodes only through holds and remote states.
+        // A report about an assigned instance matters to nodes only through dependencies, which
+        // `refresh_dependencies` handles.
         if instance.is_none_or(|instance| instance.assignment().is_none()) {
             self.due_nodes.insert(node.clone());
         }
@@ -174,7 +178,8 @@ impl Leader {
         plan
     }
 
-    /// Updates the holds and remote states, and makes the nodes due for which they have changed.
+    /// Recomputes the delayed changes and the states of remote dependencies, and marks the affected
+    /// nodes to be planned again.
     fn refresh_dependencies(&mut self, view: &ClusterView) {
         let changed = mem::take(&mut self.changed_workloads);
         let mut reported = self.due_workloads.iter();

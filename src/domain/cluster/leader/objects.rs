@@ -1,5 +1,5 @@
-//! The leader's changes to the desired state: it deletes what has been carried out, chooses the
-//! node of a one-off job, and removes the job after its exit.
+//! The leader's changes to the desired state: it deletes removed workloads and completed removal
+//! requests, chooses the node of a one-off job, and removes the job after its exit.
 
 use std::mem;
 
@@ -15,7 +15,8 @@ use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
 impl Leader {
-    /// Returns the changes to the records of due workloads. `nodes` are the plan's other writes.
+    /// Returns the writes to the stored records of the workloads in `due_workloads`. `nodes` are
+    /// the assignment writes that were planned in the same round.
     pub(super) fn plan_workloads(
         &mut self,
         view: &ClusterView,
@@ -43,8 +44,9 @@ impl Leader {
             if is_expired {
                 edited.deletion = Some(Deletion { force: false, volumes: true });
             }
-            // Storing the choice in the record means that no leader ever chooses another node. The
-            // view's allocations are only accurate for one choice, and for nodes without writes.
+            // Store the job's node as its placement, so that no later leader chooses another one.
+            // Place one job per round, and not on a node whose instances are about to change,
+            // because the allocated resources in `view` do not include this round's writes.
             let needs_node = stored.one_off.is_some() && scheduler::has_selector(workload);
             if needs_node
                 && !has_chosen
@@ -62,7 +64,8 @@ impl Leader {
         writes
     }
 
-    /// Tracks the retention of a finished `--rm` job. Returns true if the job must be removed.
+    /// Starts the retention timer of a finished `--rm` job. Returns true once the timer has expired
+    /// and the job must be removed.
     fn is_expired(&mut self, view: &ClusterView, key: &WorkloadKey, now: BootInstant) -> bool {
         let stored = view.workloads().get(key).map(|workload| &workload.stored);
         let job = stored.filter(|stored| stored.deletion.is_none()).and_then(|job| job.one_off);
@@ -87,7 +90,8 @@ fn has_finished(placed: PlacedInstance) -> bool {
     })
 }
 
-/// Returns the workload's record without the lifecycle requests for nodes that it has left.
+/// Returns the workload's record without the `node_controls` of nodes on which it is no longer
+/// placed.
 fn without_stale_controls(view: &ClusterView, workload: &ParsedWorkload) -> ClusterWorkload {
     let (mut stored, unknown) = (workload.stored.clone(), NodeView::default());
     stored.node_controls.retain(|name, _| {
@@ -98,8 +102,8 @@ fn without_stale_controls(view: &ClusterView, workload: &ParsedWorkload) -> Clus
     stored
 }
 
-/// Returns the node's settings without the removal requests that need no further tombstone, or
-/// `None` if it has no such request.
+/// Returns the node's settings as a write that drops the handled entries of `remove_unassigned`, or
+/// `None` if there are none to drop.
 pub(super) fn clean_settings(view: &ClusterView, name: &NodeName) -> Option<Entry> {
     let node = view.nodes().get(name)?;
     let stored = node.settings.as_ref().filter(|stored| !stored.remove_unassigned.is_empty())?;

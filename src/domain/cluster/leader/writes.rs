@@ -1,4 +1,5 @@
-//! Turns the instances that a node should have into writes, and commits them with a new head.
+//! Turns the instances that a node should have into cluster store writes. The last write replaces
+//! `assign/{node}/head`, which commits the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::limits;
 type Values = BTreeMap<String, Value>;
 
 impl Leader {
-    /// Returns the writes for one node, or `None` if its keys are in order.
+    /// Returns the writes for one node, or `None` if its keys are already up to date.
     pub(super) fn plan_node(
         &mut self,
         view: &ClusterView,
@@ -36,8 +37,8 @@ impl Leader {
         }
         let mut writes = differences(&stored, &wanted);
         let changes_instances = instances != node.instances;
-        // If the keys do not match the head, an earlier plan was abandoned and may have changed
-        // instances.
+        // If the node's keys do not match the digest in its `Head`, an earlier series of writes was
+        // interrupted and may have changed instances.
         let is_committed = node.head.as_ref().is_some_and(|head| head.digest == digest(&stored));
         let confirmed = newly_confirmed(node);
         let is_in_use = !instances.is_empty()
@@ -91,8 +92,9 @@ impl Leader {
         for dependency in dependencies {
             let Some(mut state) = self.subscribe(view, name, &dependency) else { continue };
             let key = Key::RemoteDependency(name.clone(), dependency);
-            // A node that is not up gets no updates. A condition that no longer holds is withdrawn,
-            // once, so that the node does not start a dependent because of it when it returns.
+            // Dependency states are not refreshed for a node that is not up, except to clear the
+            // met conditions once one of them is no longer true, so that the node does not start a
+            // dependent because of it when it returns.
             if !node.is_up() {
                 match view.get::<RemoteDependency>(&key) {
                     Some(stored) if stored.met.is_subset(&state.met) => state = stored,
@@ -105,8 +107,8 @@ impl Leader {
     }
 }
 
-/// Returns the writes that turn `stored` into `wanted`. Puts come first, so that an abandoned plan
-/// loses no instance whose ID changes.
+/// Returns the writes that turn `stored` into `wanted`. Puts come first, so that an instance whose
+/// ID changes is not lost if the writes are interrupted.
 fn differences(stored: &Values, wanted: &Values) -> Vec<Entry> {
     let puts = wanted.iter().filter(|(key, value)| stored.get(*key) != Some(*value));
     let deletes = stored.keys().filter(|key| !wanted.contains_key(*key));
@@ -114,14 +116,16 @@ fn differences(stored: &Values, wanted: &Values) -> Vec<Entry> {
     puts.chain(deletes.map(|key| Entry { key: key.clone(), value: None })).collect()
 }
 
-/// Returns the node's last applied change if its head lacks it and an operator has confirmed it.
+/// Returns the node's last applied change if the cluster store has lost that change and an operator
+/// has since run `bargee cluster confirm`.
 fn newly_confirmed(node: &NodeView) -> Option<&Token> {
     let confirmed = node.settings.as_ref()?.confirmed_change.as_ref();
     confirmed.filter(|_| node.needs_confirm() && confirmed == node.applied_change())
 }
 
-/// Drops the change IDs before the acknowledged one, and bounds the rest. A node that stopped
-/// reporting has most likely applied one of the first IDs, and one that returns applies the last.
+/// Drops the change IDs before the one that the node acknowledged. If too many remain, drops from
+/// the middle. A node that stopped reporting has most likely applied one of the first IDs, and one
+/// that returns applies the last.
 fn trim(changes: &mut Vec<Token>, acknowledged: Option<&Token>) {
     let first = changes.iter().position(|change| Some(change) == acknowledged);
     changes.drain(..first.unwrap_or(0));

@@ -64,8 +64,8 @@ impl ClusterView {
         }
     }
 
-    /// Replaces the contents with a new list of the whole store. Returns the keys whose decoded
-    /// value may have changed.
+    /// Replaces the cached contents with a new listing of the whole cluster store. Returns the keys
+    /// whose decoded value may have changed.
     pub fn replace(&mut self, entries: impl IntoIterator<Item = Entry>) -> BTreeSet<Key> {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mut missing: BTreeSet<String> = self.raw.keys().cloned().collect();
@@ -81,8 +81,9 @@ impl ClusterView {
         self.update(missing.into_iter().map(|key| Entry { key, value: None }).chain(entries))
     }
 
-    /// Marks no node down before `until`. Call this after losing the store, because the nodes may
-    /// have lost it too and need time to renew their heartbeats. A node that is down stays down.
+    /// Begins a grace period in which no node is marked down. Call this after an outage of the
+    /// cluster store, because the nodes may have been disconnected too and need time to renew their
+    /// heartbeats. A node that is down stays down.
     pub fn begin_grace(&mut self, until: BootInstant) {
         self.grace_until = Some(until);
     }
@@ -105,14 +106,15 @@ impl ClusterView {
         expired.into_iter().map(Key::Heartbeat).collect()
     }
 
-    /// Applies a list of the store, or changes from its watch. Returns the keys whose decoded value
-    /// may have changed.
+    /// Applies entries from a listing or a watch of the cluster store. Returns the keys whose
+    /// decoded value may have changed.
     pub fn update(&mut self, entries: impl IntoIterator<Item = Entry>) -> BTreeSet<Key> {
         let mut changed = BTreeSet::new();
         let mut objects: BTreeSet<ObjectKey> = BTreeSet::new();
         for Entry { key: text, value } in entries {
             let Some(key) = Key::parse(&text) else {
-                // A node's digest also covers keys that this version does not know.
+                // Keep unknown keys under `assign/{node}/`, because the digest in the node's `Head`
+                // covers them too.
                 if let Some(node) = assignee(&text) {
                     changed.insert(Key::Head(node));
                     set(&mut self.raw, text, value);
@@ -276,7 +278,7 @@ impl ClusterView {
         keys.into_iter().flatten().flatten().filter_map(|key| self.workloads.get(key)).collect()
     }
 
-    /// Returns the manifest of an assignment, which may be older than its workload's.
+    /// Returns the parsed manifest of an assignment, which may be older than the workload's latest.
     pub(super) fn manifest_of(&self, assignment: &Assignment) -> Option<Arc<WorkloadManifest>> {
         match self.workloads.get(&assignment.workload) {
             Some(workload) if workload.stored.manifest == assignment.manifest => {
@@ -325,7 +327,7 @@ impl ClusterView {
     }
 }
 
-/// Returns the node under whose assignments prefix `key` is.
+/// Returns the node name in a key that starts with `assign/{node}/`.
 pub(super) fn assignee(key: &str) -> Option<NodeName> {
     NodeName::parse(key.strip_prefix("assign/")?.split_once('/')?.0).ok()
 }

@@ -10,28 +10,29 @@ use crate::domain::ids::{InstanceId, NodeName, Token};
 /// Everything that the cluster store holds about one node.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct NodeView {
-    /// The operator's settings, if there are any.
+    /// The labels, pool and other settings that an operator has made for the node, if any.
     pub settings: Option<NodeSettings>,
     /// The commit point of the node's assignments.
     pub head: Option<Head>,
     /// The node's assignments and tombstones.
     pub instances: BTreeMap<InstanceId, Instance>,
-    /// The allocation that the leader last stored.
+    /// The node's total allocated resources, as the leader last stored them.
     pub allocation: Option<Allocation>,
     /// The node's heartbeat, until it expires.
     pub heartbeat: Option<Heartbeat>,
-    /// The node's description of itself, if it has ever connected.
+    /// The node's report of its version, capacity and conditions, if it has ever connected.
     pub report: Option<NodeReport>,
     /// The node's reports about its instances.
     pub instance_reports: BTreeMap<InstanceId, InstanceReport>,
-    /// True if the heartbeat expired during the view's current grace period.
+    /// True if the heartbeat expired during the grace period after a cluster store outage, so that
+    /// the node still counts as up.
     pub is_presumed_up: bool,
 }
 
-/// The health of a node. Whether the node is bypassed is a separate setting.
+/// The health of a node. Whether the node is cordoned is a separate setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeState {
-    /// The node has a heartbeat, or is a test node that is not bypassed.
+    /// The node has a heartbeat, or is a test node that is not cordoned.
     Up,
     /// The node's heartbeat has expired.
     Down,
@@ -68,23 +69,24 @@ impl NodeView {
         self.state() == NodeState::Up
     }
 
-    /// Returns true if the node is excluded from new placements.
+    /// Returns true if the node is cordoned, and so gets no new instances.
     pub fn is_bypassed(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.bypass)
     }
 
-    /// Returns true if the node has a heartbeat, or lost it during the current grace period. A test
-    /// node can be up without being connected.
+    /// Returns true if the node has a heartbeat, or lost it during the grace period after a cluster
+    /// store outage. A test node can be up without being connected.
     pub fn is_connected(&self) -> bool {
         self.heartbeat.is_some() || self.is_presumed_up
     }
 
-    /// Returns true if the node has ever connected, and so may have its instances.
+    /// Returns true if the node has ever connected, and so may be running the instances assigned to
+    /// it.
     pub fn has_connected(&self) -> bool {
         self.is_connected() || self.report.is_some()
     }
 
-    /// Returns the last change that the node reports as applied.
+    /// Returns the ID of the last change to its assignments that the node reports as applied.
     pub fn applied_change(&self) -> Option<&Token> {
         self.report.as_ref()?.applied_change.as_ref()
     }
@@ -105,16 +107,18 @@ impl NodeView {
         self.applied_change().is_some() && self.applied_change() == self.changes().last()
     }
 
-    /// Returns true if the node's reports describe assignments from this store's history. After a
-    /// loss of data, the same generation or counter may stand for something else.
+    /// Returns true if the node's reports refer to assignments that the cluster store knows. After
+    /// the store has lost data, a reported generation or request counter may refer to a different
+    /// manifest or request.
     pub fn is_trusted(&self) -> bool {
         let confirmed = self.settings.as_ref().and_then(|node| node.confirmed_change.as_ref());
-        // A confirmed change is in the head, but still belongs to the lost history.
+        // `bargee cluster confirm` adds a change's ID to `Head::changes`, but the assignments of
+        // that change are still lost.
         let is_known = |applied| self.changes().contains(applied) && Some(applied) != confirmed;
         self.is_up_to_date() || self.applied_change().is_some_and(is_known)
     }
 
-    /// Returns the node's report about an instance, if decisions may be based on it.
+    /// Returns the node's report about an instance, or `None` unless [`Self::is_trusted`].
     pub fn trusted_report(&self, id: &InstanceId) -> Option<&InstanceReport> {
         self.instance_reports.get(id).filter(|_| self.is_trusted())
     }
@@ -149,7 +153,7 @@ impl<'a> PlacedInstance<'a> {
         self.instance.assignment()
     }
 
-    /// Returns the instance's status, if decisions may be based on it.
+    /// Returns the instance's reported status, or `None` unless [`NodeView::is_trusted`].
     pub fn trusted_status(&self) -> Option<&'a InstanceStatus> {
         self.node.trusted_report(self.id)?.status.as_ref()
     }

@@ -1,7 +1,8 @@
 //! Syncs the desired state with the assignments that the node receives from its cluster.
 //!
-//! The `plan` module decides what a snapshot of the assignments means. This module decides whether
-//! the snapshot can be trusted, and keeps the status from which the node's reports are built.
+//! The `plan` module turns a snapshot of the assignments into changes to the node's workloads. This
+//! module decides whether the snapshot can be trusted, and keeps the status from which the node's
+//! reports are built.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -31,7 +32,7 @@ pub(crate) struct ClusterSource {
     snapshot: Option<AssignmentSnapshot>,
     /// True if the snapshot has to be compared with the desired state, for the first time or again.
     due: bool,
-    /// The earliest time to sync again after the store failed to commit the changes.
+    /// The earliest time to sync again after the node's local store failed to commit the changes.
     retry_at: Option<BootInstant>,
     status: ClusterNodeStatus,
 }
@@ -49,8 +50,9 @@ impl ClusterSource {
         self.status.clone()
     }
 
-    /// Records the latest snapshot. Returns its states of workloads on other nodes, unless the
-    /// snapshot cannot be trusted.
+    /// Records the latest snapshot of the assignments. Returns the states of dependencies on other
+    /// nodes that it contains, or `None` if the snapshot is empty or the cluster store has lost
+    /// data.
     pub fn on_snapshot(
         &mut self,
         mut snapshot: AssignmentSnapshot,
@@ -97,7 +99,7 @@ impl ClusterSource {
         self.status.connection = Some(connection);
     }
 
-    /// Records that the store has committed `applied` as the last applied change.
+    /// Records that the node's local store has committed `applied` as the last applied change.
     pub fn on_change_applied(&mut self, applied: Option<AppliedChange>) {
         self.status.applied = applied;
     }
@@ -152,7 +154,10 @@ impl ClusterSource {
         let plan::Plan { mut changes, rejections, gone } = plan::plan(cx, resources, snapshot);
         for (instance, rejected @ (key, rejection)) in &rejections {
             if self.status.rejections.get(instance) != Some(rejected) {
-                cx.out.warn(format!("cluster: rejected {key}: {}", rejection.message));
+                cx.out.warn(format!(
+                    "cluster: rejected the assignment of {key}: {}",
+                    rejection.message
+                ));
             }
         }
         self.status.rejections = rejections;
@@ -161,8 +166,9 @@ impl ClusterSource {
             changes.push(PendingChange::SetAppliedChange(Some(latest)));
         }
         if changes.is_empty() {
-            // Acknowledge tombstones only after the commit of their change. That commit undoes an
-            // earlier insert of unknown outcome, which would bring the instance back after a crash.
+            // Report instances as removed only after the change with their tombstones is committed
+            // locally. That commit also undoes any earlier insert whose outcome is unknown, which
+            // could otherwise bring the instance back after a crash.
             self.status.removed = gone;
             return None;
         }
@@ -172,8 +178,8 @@ impl ClusterSource {
     }
 
     /// Returns the latest change in `head`, or `None` if nothing was ever assigned to the node.
-    /// Fails if the store does not know the node's last applied change. The error is a phrase that
-    /// follows "the cluster store".
+    /// Fails if the cluster store does not know the node's last applied change. The error is a
+    /// phrase that follows "the cluster store".
     fn check_head(&self, head: Option<&Head>) -> Result<Option<AppliedChange>, &'static str> {
         match (head, &self.status.applied) {
             (None, None) => Ok(None),

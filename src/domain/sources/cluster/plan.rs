@@ -1,5 +1,5 @@
-//! Decides what a snapshot of the node's assignments means for its workloads: which to create,
-//! update, adopt or remove, and which assignments to reject.
+//! Compares a snapshot of the node's assignments with its workloads, and decides which workloads to
+//! create, update, adopt or remove, and which assignments to reject.
 //!
 //! Only a tombstone removes a workload. Planning is idempotent: once the changes are applied, the
 //! same snapshot yields no further ones, except for assignments that the changes made room for.
@@ -30,7 +30,7 @@ pub(super) struct Plan {
     pub gone: BTreeMap<InstanceId, WorkloadKey>,
 }
 
-/// One assignment, and the part of it that the node has not rejected so far.
+/// An assignment that is being validated, with those of its changes that are not rejected so far.
 struct Candidate<'a> {
     instance: &'a InstanceId,
     assignment: &'a Assignment,
@@ -101,8 +101,8 @@ fn plan_removal(record: &WorkloadRecord, deletion: Deletion) -> Option<PendingCh
     is_new.then(|| PendingChange::Action(record.uid.clone(), action))
 }
 
-/// Returns the cluster workload that an unknown `instance` takes over, or `None` if the instance
-/// needs a new workload. Fails if its name or UID is not available.
+/// Returns the existing cluster workload named `key` that a newly assigned `instance` adopts, or
+/// `None` if a workload must be created. Fails if another workload has the name or the UID.
 fn find_adoptable<'a>(
     cx: &'a Cx,
     snapshot: &AssignmentSnapshot,
@@ -163,7 +163,7 @@ fn find_offenders(
     if let Some((key, message)) = resources.find_memory_shortage(cx, &manifests) {
         return Some((vec![key.clone()], message));
     }
-    // The number of workloads is the only check that can still fail.
+    // The limit on the number of workloads is the only check that can still fail.
     let Err(Rejection::Conflict(message)) = check_workloads(cx, changes) else { return None };
     changes.iter().rev().find_map(|change| match change {
         PendingChange::Insert(record) => Some((vec![record.manifest.key.clone()], message.clone())),
@@ -172,13 +172,17 @@ fn find_offenders(
 }
 
 impl<'a> Candidate<'a> {
-    /// Plans the whole assignment, or rejects it if the node cannot use its manifest.
+    /// Plans the changes that apply the assignment, or rejects it if the node cannot use its
+    /// manifest.
     fn propose(&mut self, cx: &Cx, existing: Option<&'a Workload>, parsed: &ParsedAssignment) {
         self.existing = existing;
         let key = existing.map_or(&self.assignment.workload, Workload::key);
         match (&parsed.manifest, existing) {
             (Ok(manifest), _) if manifest.key != *key => {
-                self.reject_manifest(format!("the manifest is for {}, not {key}", manifest.key));
+                self.reject_manifest(format!(
+                    "the assigned manifest is for {}, not {key}",
+                    manifest.key
+                ));
             }
             (Ok(manifest), None) => self.changes.push(self.insert(cx, manifest)),
             (Ok(manifest), Some(workload)) => {
@@ -192,7 +196,8 @@ impl<'a> Candidate<'a> {
                 }
                 self.plan_controls(workload, self.assignment.generation, self.one_off());
             }
-            // A secret file that is unreadable now does not affect a manifest that is applied.
+            // A secret file that is unreadable now does not matter if the node has already applied
+            // this manifest.
             (Err(_), Some(workload))
                 if *workload.record().manifest.json == *self.assignment.manifest =>
             {
@@ -202,7 +207,7 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Gives up the assignment's new manifest if it has one, and otherwise all of the assignment.
+    /// Rejects the assignment's manifest update if there is one, and otherwise all of its changes.
     fn reject(&mut self, message: String) {
         if matches!(self.changes.first(), Some(PendingChange::UpdateSpec(..))) {
             return self.reject_manifest(message);
@@ -211,8 +216,8 @@ impl<'a> Candidate<'a> {
         self.rejection.get_or_insert(message);
     }
 
-    /// Keeps the workload's current manifest. The lifecycle requests still apply, so that an
-    /// operator can stop the old version.
+    /// Rejects the assigned manifest and keeps the current one. Start and stop requests still
+    /// apply, so that an operator can stop the old version.
     fn reject_manifest(&mut self, message: String) {
         self.changes.clear();
         self.rejection = Some(message);
@@ -233,13 +238,15 @@ impl<'a> Candidate<'a> {
         }))
     }
 
-    /// Adds the changes that carry out the new lifecycle requests, and that record the assignment
-    /// as applied with the manifest of the cluster's `generation`.
+    /// Adds the changes that carry out new start, stop, restart and rebuild requests, and that
+    /// record the assignment as applied. `generation` is the cluster's generation of the manifest
+    /// that the workload will have.
     fn plan_controls(&mut self, workload: &Workload, generation: u64, one_off: Option<OneOffRun>) {
         let record = workload.record();
         let Some(old) = record.assignment.as_deref() else { return };
         let wanted = self.assignment.controls;
-        // The counters of an adopted workload belong to another instance, so none of them is new.
+        // An adopted workload's request counters belong to its previous instance and cannot be
+        // compared, so treat all assigned requests as done.
         let done = if old.instance == *self.instance { old.controls } else { wanted };
         let has_start = wanted.starts > done.starts;
         let stopped_locally = old.stopped_locally && !has_start;

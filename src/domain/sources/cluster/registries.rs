@@ -12,9 +12,9 @@ use crate::domain::spec::{Login, Password, Registries, Registry};
 use crate::domain::state::Cx;
 use crate::limits;
 
-/// Returns the change that leaves the node with the cluster's registries for exactly those hosts
-/// that its cluster workloads use after `changes`. A registry of another source that has the same
-/// name or host takes precedence.
+/// Returns the change that adds and removes cluster-defined registries, so that the node has only
+/// those that its cluster workloads pull from after `changes`. A non-cluster registry that has the
+/// same name or host takes precedence.
 pub(super) fn plan(
     cx: &Cx,
     current: &Registries,
@@ -30,8 +30,8 @@ pub(super) fn plan(
 
     let assignments = || snapshot.assignments.values();
     let assigned = assignments().filter_map(|assignment| assignment.stored.registry.as_ref());
-    // A host that no assignment mentions keeps its registry, for a workload that runs without an
-    // assignment or whose update was rejected.
+    // Keep the registry of a host that no assignment mentions: a workload that is unassigned, or
+    // whose update was rejected, may still pull from it.
     let parsed = assignments().filter_map(|assignment| assignment.manifest.as_ref().ok());
     let mentioned: BTreeSet<&str> = parsed.map(|manifest| host_of(&manifest.spec.image)).collect();
     let kept = current.values().filter(|registry| {

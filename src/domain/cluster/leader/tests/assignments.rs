@@ -1,4 +1,5 @@
-//! Heads, tombstones, repairs, and the loss of data in the store.
+//! Tests how the leader commits assignments, writes tombstones, repairs allocations, and handles
+//! data loss in the cluster store.
 
 use super::*;
 use crate::domain::cluster::assignment::{Allocation, Tombstone};

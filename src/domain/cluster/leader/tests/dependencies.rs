@@ -46,7 +46,7 @@ fn only_the_current_instance_on_a_trusted_node_that_is_up_meets_a_condition() {
     for (index, change) in cases.into_iter().enumerate() {
         let mut cluster = chain();
         change(&mut cluster);
-        // The first plan counts: the dependent's node may act on it before any later one.
+        // Check the leader's first writes: the dependent's node may act on them before later ones.
         let plan = cluster.plan();
         cluster.write(plan.nodes.into_iter().flat_map(|node| node.writes));
         assert_eq!(cluster.met("b", "db"), [], "case {index}");

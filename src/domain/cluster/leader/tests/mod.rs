@@ -1,4 +1,5 @@
-//! Runs the leader against a view that receives its writes, and against nodes that obey at once.
+//! Runs the leader against an in-memory `ClusterView` that receives its writes, and against fake
+//! nodes that apply their assignments at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +56,7 @@ struct Cluster {
     view: ClusterView,
     leader: Leader,
     now: BootInstant,
-    /// The number of IDs that the leader has drawn.
+    /// The number of IDs that the leader has generated.
     ids: u128,
 }
 
@@ -86,7 +87,8 @@ impl Cluster {
         })
     }
 
-    /// Executes plans until there is nothing to write, and checks that a new leader agrees.
+    /// Applies the leader's writes until none are left, and checks that a new leader would have
+    /// nothing to write either.
     fn settle(&mut self) {
         for _ in 0..10 {
             let plan = self.plan();
@@ -242,7 +244,8 @@ impl Cluster {
         self.node(name).head.unwrap()
     }
 
-    /// Returns true if the node's keys match its head, so that the node would act on them.
+    /// Returns true if the node's keys match the digest in its `Head`, so that the node would act
+    /// on them.
     fn is_committed(&self, name: &str) -> bool {
         let prefix = assignments_prefix(&node(name));
         let entries = self.view.entries(&prefix).filter(|(key, _)| !key.ends_with("/head"));
@@ -273,7 +276,7 @@ impl Cluster {
         self.view.get(&Key::RemoteDependency(node(at), key(name)))
     }
 
-    /// Returns the conditions that node `at` is told a dependency meets.
+    /// Returns the conditions that the dependency `name` meets, as the leader wrote them for `at`.
     fn met(&self, at: &str, name: &str) -> Vec<Condition> {
         self.remote(at, name).unwrap().met.into_iter().collect()
     }

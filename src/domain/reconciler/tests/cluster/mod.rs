@@ -19,7 +19,8 @@ mod dependencies;
 mod membership;
 mod reports;
 
-/// The node's part of a cluster store. Each change to the instances gets a new ID.
+/// A fake of one node's assignments in the cluster store. Each change to the instances gets a new
+/// ID.
 #[derive(Clone, Default)]
 struct Cluster(AssignmentSnapshot);
 
