@@ -269,8 +269,15 @@ impl ClusterStore for Process {
 
     fn commit(&self, transaction: &Transaction) -> StoreResult<bool> {
         // Large transactions get faults more often, because they are rare and usually one step of a
-        // change that needs several transactions.
-        let odds = if transaction.writes.len() > 32 { 50 } else { 150 };
+        // change that needs several transactions. Ending the watches makes the other actors list
+        // the store while such a change is half written.
+        let is_large = transaction.writes.len() > 32;
+        if is_large && self.is_alive() && self.cluster().has_fault(4) {
+            self.cluster().log("the store ends all watches".to_owned());
+            self.store.drop_watches();
+            self.pause(&self.cluster(), 1_000);
+        }
+        let odds = if is_large { 50 } else { 150 };
         self.call_with_odds(odds, |cluster| {
             let writer = self.connection.name().to_owned();
             if cluster.has_fault(odds / 2) {
