@@ -42,6 +42,18 @@ impl Cluster {
         found
     }
 
+    /// Waits until the devices have retried the updates that a fault made them roll back. The delay
+    /// is 5 minutes after the first failure, and 10 minutes after the second.
+    pub(super) fn wait_for_update_retries(self: &Arc<Self>) {
+        let has_failed_update = |node: &SimNode| {
+            statuses(&node.world.lock()).any(|status| status.rollout.failed_update.is_some())
+        };
+        let deadline_ms = self.now_ms() + 600_000;
+        while self.nodes.iter().any(has_failed_update) && self.now_ms() < deadline_ms {
+            self.run_for(10_000);
+        }
+    }
+
     /// Checks that all coordinators serve the store's desired state, and that exactly one leads.
     pub(super) fn check_coordinators(&self) {
         let (stored, mut leaders) = (self.view(), 0);

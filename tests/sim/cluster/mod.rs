@@ -192,6 +192,7 @@ impl Cluster {
         // A fault lasts up to 100 s, and a watch that has died silently is noticed after a minute.
         self.run_for(180_000);
         self.check_coordinators();
+        self.wait_for_update_retries();
         self.clean_up();
         self.run_for(130_000);
         self.check_convergence();

@@ -282,7 +282,8 @@ impl Cluster {
     pub(super) fn update_chain_in_place(self: &Arc<Self>) {
         let [db, api, web] = CHAIN;
         let subsets: [&[&str]; 5] = [&[db], &[api], &[db, api], &[db, web], &CHAIN];
-        self.apply(*self.pick(&subsets));
+        let names = *self.pick(&subsets);
+        self.apply(names);
     }
 
     pub(super) fn remove_everything(self: &Arc<Self>) {
