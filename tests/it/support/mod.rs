@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::Command;
@@ -67,7 +69,12 @@ pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(21_000);
     loop {
         let port = NEXT.fetch_add(1, Ordering::Relaxed);
-        if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
+        // An abstract socket reserves the port against other test processes until this one exits.
+        let name = SocketAddr::from_abstract_name(format!("bargee-test-port-{port}")).unwrap();
+        if let Ok(reservation) = UnixDatagram::bind_addr(&name)
+            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+        {
+            std::mem::forget(reservation);
             return port;
         }
     }
