@@ -77,17 +77,16 @@ fn remote_dependent_stops_for_an_update_and_delays_a_removal() {
     let web = service("web", &b).with("dependsOn.db", "running");
     coordinator.deploy_to_cluster(&[service("db", &a), web]);
     coordinator.until_instance("web", RUNNING);
-    let (old_db, first_start) = (a.container("db").id, b.container("web").started_at);
+    let first_start = b.container("web").started_at;
 
     coordinator.deploy_to_cluster(&[service("db", &a).with("env.VERSION", "2")]);
-    let new_db = a.find(&coordinator.until_instance("db", RUNNING).container_id).unwrap();
+    let db = a.until("db", "updated", |db| db.observed_generation == 2);
+    let new_db = a.find(&db.container_id).unwrap();
     let web = until("web to run again", || {
         b.containers().pop().filter(|web| web.is_running() && web.started_at != first_start)
     });
     assert!(new_db.started_at < web.started_at);
-    if let Some(old_db) = a.find(&old_db) {
-        assert!(web.finished_at < old_db.finished_at);
-    }
+    assert!(web.finished_at < new_db.started_at);
 
     coordinator.until_instance("web", RUNNING);
     coordinator.ok(&["rm", "--cluster", "--no-wait", "db"]);
