@@ -1913,6 +1913,7 @@ paths:
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
@@ -1935,6 +1936,7 @@ paths:
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
@@ -3222,6 +3224,14 @@ components:
         nodeOffline:
           type: boolean
           description: True if the instance's node has no heartbeat, so it cannot apply a change.
+        nodeNeverConnected:
+          type: boolean
+          description: True if the instance's node has never connected to the cluster store.
+        needsConfirm:
+          type: boolean
+          description: >-
+            True if the instance's node ignores changes until `bargee cluster confirm`, because the
+            cluster store has lost data.
         rejection:
           type: string
           description: Why the node rejected the workload's latest generation.

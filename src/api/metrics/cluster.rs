@@ -68,7 +68,7 @@ fn node_values(coordinator: &Coordinator) -> Vec<NodeValues> {
         let values = view.nodes().iter().map(|(name, node)| NodeValues {
             name: name.clone(),
             pool: node.settings.as_ref().and_then(|settings| settings.pool.clone()),
-            is_schedulable: node.is_up() && !node.is_bypassed(),
+            is_schedulable: node.is_up() && !node.is_cordoned(),
             resources: resources(node),
         });
         values.collect::<Vec<_>>()

@@ -15,9 +15,10 @@ use crate::api::http::decode;
 use crate::api::http::head::{BodyLength, RequestHead};
 use crate::api::http::response::Reply;
 use crate::api::quota::Permits;
-use crate::api::route::Route;
 use crate::api::route::parse::parse_route;
+use crate::api::route::{Route, UnaryRoute};
 use crate::api::state::ApiState;
+use crate::domain::protocol::Request;
 use crate::domain::status::ReplayProgress;
 use crate::limits;
 use crate::os::log_context;
@@ -108,10 +109,15 @@ impl AdmittedRequest {
 /// replaying its journal of unfinished container operations and `route` has to wait for that.
 fn require_available(state: &ApiState, route: &Route) -> ApiResult<()> {
     if route.needs_node_role() && !has_node_role(state.cluster.as_ref()) {
-        return Err(ApiError::conflict(
-            "this agent has only the coordinator role and runs no workloads; use --cluster, or \
-             send the request to a node",
-        ));
+        let advice = match route {
+            Route::Unary(UnaryRoute::Submit(Request::LeaveCluster)) => {
+                "to take it out of the cluster, stop it"
+            }
+            _ => "use --cluster, or send the request to a node",
+        };
+        return Err(ApiError::conflict(format!(
+            "this agent has only the coordinator role and runs no workloads; {advice}"
+        )));
     }
     match state.backend.status().recovering {
         Some(ReplayProgress { done, total }) if !route.is_allowed_during_recovery() => {

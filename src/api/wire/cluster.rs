@@ -96,9 +96,28 @@ pub struct ClusterInstance {
     /// True if the instance's node has no heartbeat, so it cannot apply a change.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_offline: bool,
+    /// True if the instance's node has never connected to the cluster store.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub node_never_connected: bool,
+    /// True if the instance's node ignores changes until `bargee cluster confirm`, because the
+    /// cluster store has lost data.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub needs_confirm: bool,
     /// Why the node rejected the workload's latest generation.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub rejection: String,
+}
+
+impl ClusterInstance {
+    /// Returns why the instance's node cannot apply a change, as a phrase that follows the node's
+    /// name, or `None` if it can.
+    pub fn node_problem(&self) -> Option<&'static str> {
+        match self.node_offline {
+            true if self.node_never_connected => Some("has never connected"),
+            true => Some("is down"),
+            false => self.needs_confirm.then_some("is waiting for `bargee cluster confirm`"),
+        }
+    }
 }
 
 /// The response when an action on a cluster workload has been stored. The nodes carry it out later.

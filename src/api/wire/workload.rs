@@ -127,7 +127,8 @@ impl Workload {
     /// check.
     pub fn state_and_health(&self) -> String {
         let state = self.full_state();
-        match self.health {
+        // `Unassigned` replaces the container's state, which the health would qualify.
+        match self.health.filter(|_| self.state != State::Unassigned) {
             Some(health) => format!("{state} {health}"),
             None => state,
         }

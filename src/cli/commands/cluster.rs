@@ -5,6 +5,7 @@ use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text::{self, join_nonempty};
 use crate::domain::ids::NodeName;
+use crate::domain::runtime::container::label;
 
 const EXPORT_HELP: &str = "\
 The output is a backup that 'bargee deploy --cluster' accepts. It contains inline environment \
@@ -79,7 +80,7 @@ fn rows(info: &ClusterInfo) -> Vec<(&'static str, String)> {
     let mut rows = vec![
         ("cluster ID", or_none(&info.id)),
         ("store", info.store.clone()),
-        ("identifier", info.identifier.clone()),
+        ("store label", format!("{}={} (on cluster containers)", label::CLUSTER, info.identifier)),
         ("leader", or_none(&info.leader)),
         ("coordinators", or_none(&info.coordinators.join(", "))),
         ("nodes", format!("{}, {} up", info.nodes, info.nodes_up)),

@@ -12,7 +12,7 @@ use crate::cli::error::{CliError, ErrorCollector, Result};
 use crate::cli::scope::Scope;
 use crate::cli::wait::Blocker;
 use crate::cli::wait::instance::{
-    Delivery, Progress, StoredChange, name_of, offline_error, quiesced_error,
+    Delivery, Progress, StoredChange, name_of, quiesced_error, unavailable_error,
 };
 use crate::domain::time::Millis;
 use crate::limits;
@@ -147,7 +147,7 @@ fn wait_for_instances(cx: &mut Context, scope: &Scope, item: &AppliedWorkload) -
     let change = StoredChange { scope, uid: &item.uid, action: "set", accepted_ms };
     let results = change.wait(cx, |cx, instance| match Delivery::of(instance) {
         _ if instance.desired_state == DesiredState::Deleted => Ok(Progress::Unaffected),
-        Delivery::NodeOffline => Err(offline_error(instance, "set")),
+        Delivery::NodeUnavailable => Err(unavailable_error(instance, "set")),
         Delivery::Refused(reason) if instance.state != State::NotScheduled => {
             Err(limits_error(instance, &reason))
         }

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::instance::{Delivery, Progress, describe_state, name_of, offline_error, quiesced_error};
+use super::instance::{
+    Delivery, Progress, describe_node, describe_state, name_of, quiesced_error, unavailable_error,
+};
 use super::{DEPENDENTS_HINT, queued_error};
 use crate::api::wire::{Action, DesiredState, RolloutPhase, State, Substate, Workload};
 use crate::cli::context::Context;
@@ -22,7 +24,7 @@ pub(crate) fn check_action(
         return Ok(Progress::Unaffected);
     }
     match Delivery::of(instance) {
-        Delivery::NodeOffline => return Err(offline_error(instance, action)),
+        Delivery::NodeUnavailable => return Err(unavailable_error(instance, action)),
         _ if action == Action::Remove => return check_removal(cx, instance),
         Delivery::Pending => return Ok(Progress::Waiting),
         // A node that rejected an update still carries out actions on the old container.
@@ -103,13 +105,15 @@ fn check_removal(cx: &mut Context, instance: &Workload) -> Result<Progress> {
     };
     let reason = format!("{} depends on it", name_of(dependent));
     Err(match Delivery::of(dependent) {
-        Delivery::NodeOffline => {
-            queued_error(&name_of(instance), Action::Remove, &format!("{reason} and is down"))
-                .with_hint(
-                    "the removal is stored and continues when the node returns; use `bargee rm \
+        Delivery::NodeUnavailable => queued_error(
+            &name_of(instance),
+            Action::Remove,
+            &format!("{reason}, and {}", describe_node(dependent)),
+        )
+        .with_hint(
+            "the removal is stored and continues when the node returns; use `bargee rm \
                      --force` to ignore dependents",
-                )
-        }
+        ),
         _ => queued_error(&name_of(instance), Action::Remove, &reason).with_hint(DEPENDENTS_HINT),
     })
 }
@@ -122,7 +126,7 @@ fn lasting_dependent(all: &[Workload], key: String) -> Option<&Workload> {
     while let Some(key) = queue.pop() {
         for other in all.iter().filter(|other| needs(other, &key)) {
             if other.desired_state == DesiredState::Running
-                || Delivery::of(other) == Delivery::NodeOffline
+                || Delivery::of(other) == Delivery::NodeUnavailable
             {
                 return Some(other);
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use super::{Blocker, back_off, queued_error};
-use crate::api::wire::{State, Workload};
+use crate::api::wire::{ClusterInstance, State, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
 use crate::cli::scope::Scope;
@@ -20,8 +20,9 @@ pub(crate) enum Delivery {
     Applied,
     /// The node is up but has not reported the change yet, so the status is outdated.
     Pending,
-    /// The node is down, and gets the change when it reconnects.
-    NodeOffline,
+    /// The node is not connected, or is waiting for `bargee cluster confirm`. It gets the change
+    /// afterward.
+    NodeUnavailable,
     /// No node fits the workload, or the node rejected it. Holds the explanation.
     Refused(String),
 }
@@ -31,8 +32,8 @@ impl Delivery {
         let Some(instance) = &workload.cluster else { return Self::Applied };
         if workload.state == State::NotScheduled {
             Self::Refused(describe_state(workload))
-        } else if instance.node_offline {
-            Self::NodeOffline
+        } else if instance.node_problem().is_some() {
+            Self::NodeUnavailable
         } else if !instance.rejection.is_empty() {
             Self::Refused(format!("rejected by the node: {}", instance.rejection))
         } else if instance.pending {
@@ -59,10 +60,26 @@ pub(crate) fn describe_state(workload: &Workload) -> String {
     join_nonempty(&[&workload.full_state(), &workload.state_info], ": ")
 }
 
-/// Returns the error for a change that is stored for an instance whose node is not connected.
-pub(crate) fn offline_error(instance: &Workload, action: impl Display) -> CliError {
-    queued_error(&name_of(instance), action, &format!("node {} is down", instance.node))
-        .with_hint("the change is stored and will be applied when the node returns")
+/// Says why the node of an instance is [`Delivery::NodeUnavailable`], such as `node n1 is down`.
+pub(crate) fn describe_node(instance: &Workload) -> String {
+    let problem = instance.cluster.as_ref().and_then(ClusterInstance::node_problem);
+    format!("node {} {}", instance.node, problem.unwrap_or("is unavailable"))
+}
+
+/// Returns the error for a change that is stored for an instance whose node cannot apply it.
+pub(crate) fn unavailable_error(instance: &Workload, action: impl Display) -> CliError {
+    let hint = match &instance.cluster {
+        Some(ClusterInstance { node_never_connected: true, .. }) => {
+            "the change is stored and will be applied when the node connects; run `bargee node ls` \
+             to check its name"
+        }
+        Some(ClusterInstance { node_offline: false, .. }) => {
+            "the cluster store has lost data; check `bargee ps --cluster`, then run `bargee \
+             cluster confirm`"
+        }
+        _ => "the change is stored and will be applied when the node returns",
+    };
+    queued_error(&name_of(instance), action, &describe_node(instance)).with_hint(hint)
 }
 
 /// Returns the error for a change that is stored for an instance whose node has reconciliation

@@ -1,6 +1,6 @@
 //! Decides from polled statuses whether a deployed workload is ready. Performs no I/O.
 
-use super::instance::{Delivery, node_of, offline_error, quiesced_error};
+use super::instance::{Delivery, node_of, quiesced_error, unavailable_error};
 use crate::api::wire::{
     AppliedWorkload, Change, Dependency, DesiredState, FailedUpdate, Health, PullProgress, Reason,
     RolloutPhase, RuntimeState, State, Substate, Workload,
@@ -127,8 +127,8 @@ impl RolloutWatch {
     /// means that the workload no longer exists.
     pub(crate) fn observe(&mut self, workload: Option<&Workload>, now_ms: u64) {
         self.state = match workload.map(|workload| (workload, Delivery::of(workload))) {
-            Some((instance, Delivery::NodeOffline)) => {
-                WaitState::Queued(offline_error(instance, "deploy"))
+            Some((instance, Delivery::NodeUnavailable)) => {
+                WaitState::Queued(unavailable_error(instance, "deploy"))
             }
             Some((instance, _)) if instance.quiesced => {
                 WaitState::Queued(quiesced_error(instance, "deploy"))

@@ -212,7 +212,7 @@ fn mark_for_removal(
     let key = Key::Object(ObjectKey::Workload(workload));
     let job: Option<ClusterWorkload> = decode(&shared.get(&key)?)?;
     let Some(mut job) = job.filter(|job| job.uid == *uid) else { return Ok(Default::default()) };
-    job.one_off.iter_mut().for_each(|one_off| one_off.auto_remove = true);
+    job.one_off.iter_mut().for_each(|one_off| one_off.abandoned = true);
     let next = ApplyHead::after(previous.as_ref(), shared.platform.token(), false);
     let writes = vec![Entry::json(&key, &job), Entry::json(&Key::ApplyHead, &next)];
     Ok(Transaction { expected: vec![head], writes })

@@ -137,10 +137,11 @@ impl Leases {
 
 fn lose(shared: &Shared, slot: &mut Option<HeldLease>) {
     let Some(lease) = slot.take() else { return };
+    let is_leadership = Key::parse(&lease.fence().key) == Some(Key::Leader);
+    let role = if is_leadership { "the leader" } else { "registered" };
     log::warn!(
-        "cluster: coordinator {} lost its lease on cluster store key {}",
-        shared.address,
-        lease.fence().key
+        "cluster: coordinator {} is no longer {role}: it lost its lease in the cluster store",
+        shared.address
     );
     shared.lock().counters.lost_leases += 1;
 }

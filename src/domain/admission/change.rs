@@ -250,6 +250,9 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
 
 fn set_desired_running(record: &mut WorkloadRecord) {
     allow_fresh_start(record);
+    if let Some(assignment) = &mut record.assignment {
+        assignment.started_locally = !assignment.stopped_for.is_empty();
+    }
     if let Some(exit) = &mut record.runs.last_exit {
         exit.start_requested = true;
     }

@@ -218,9 +218,8 @@ impl Validator<'_> {
         let assignment = workload.record().assignment.as_ref();
         if starts && assignment.is_some_and(|assignment| assignment.controls.stopped) {
             let key = workload.key();
-            return Err(Rejection::Conflict(format!(
-                "{key} is stopped in the cluster; start it with `bargee start --cluster {key}`"
-            )));
+            let advice = cluster_advice(self.cx);
+            return Err(Rejection::Conflict(format!("{key} is stopped in the cluster; {advice}")));
         }
         if let WorkloadAction::Kill(_) = action {
             if workload.stop_state().pending_kill.is_some() {
@@ -259,7 +258,7 @@ impl Validator<'_> {
                 self.manifests_dir
             ),
             None if record.source == Source::Cluster => {
-                format!("{key} is managed by the cluster; repeat the command with `--cluster`")
+                format!("{key} is managed by the cluster; {}", cluster_advice(self.cx))
             }
             None => format!("{key} is managed by source {source}"),
         })
@@ -272,7 +271,7 @@ impl Validator<'_> {
             return Err(Rejection::NotFound(format!("registry {name} not found")));
         };
         if !registry.source.is_editable() {
-            return Err(registry_conflict(&registry));
+            return Err(registry_conflict(self.cx, &registry));
         }
         let host = &registry.host;
         let text = format!("removed registry {name}; pulls from {host} no longer use credentials");
@@ -293,7 +292,7 @@ impl Validator<'_> {
                 None => Change::Created,
                 Some(existing) if *existing == registry => Change::Unchanged,
                 Some(existing) if existing.source != registry.source => {
-                    return Err(registry_conflict(existing));
+                    return Err(registry_conflict(self.cx, existing));
                 }
                 Some(_) => Change::UpdatedInPlace,
             };
@@ -310,12 +309,21 @@ impl Validator<'_> {
     }
 }
 
-fn registry_conflict(existing: &Registry) -> Rejection {
+/// Returns the advice for a local request to change an object that belongs to the cluster.
+fn cluster_advice(cx: &Cx) -> &'static str {
+    match cx.env.cluster_store {
+        Some(_) => "repeat the command with `--cluster`",
+        None => {
+            "this node has no cluster.store, so run `bargee cluster leave` to manage it locally"
+        }
+    }
+}
+
+fn registry_conflict(cx: &Cx, existing: &Registry) -> Rejection {
     let (name, source) = (existing.name.as_str(), existing.source.as_str());
     let file = existing.origin.as_ref().map(|origin| format!(", in {}", origin.file));
     let file = file.unwrap_or_default();
-    let place = if existing.source == Source::Cluster { "with `--cluster`" } else { "there" };
-    Rejection::Conflict(format!(
-        "registry {name} is managed by source {source}{file}; change it {place}"
-    ))
+    let advice =
+        if existing.source == Source::Cluster { cluster_advice(cx) } else { "change it there" };
+    Rejection::Conflict(format!("registry {name} is managed by source {source}{file}; {advice}"))
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::desired::{ClusterRegistry, Controls, Deletion, OneOff};
-use super::transaction::Value;
+use super::desired::{ClusterRegistry, Controls, Deletion, OneOff, Placement};
+use super::transaction::{Value, encode};
 use crate::domain::ids::{InstanceId, Token, Uid, WorkloadKey};
 use crate::domain::spec::{Condition, Port, WorkloadManifest};
 
@@ -33,6 +33,11 @@ pub fn digest<'a>(entries: impl IntoIterator<Item = (&'a String, &'a Value)>) ->
         hasher.update(part);
     }
     hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns a short hash of a placement, by which the leader detects that an operator changed it.
+pub fn placement_digest(placement: &Placement) -> String {
+    Sha256::digest(&*encode(placement)).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// One placement of a workload on a node.
@@ -83,6 +88,9 @@ pub struct Assignment {
     pub generation: u64,
     /// The manifest as [`WorkloadManifest::json`].
     pub manifest: String,
+    /// The [`placement_digest`] of the workload's placement when the leader last found that it
+    /// includes the node. Nodes ignore this field.
+    pub placement: Option<String>,
     /// The registry of the manifest's image, if the cluster defines one.
     pub registry: Option<ClusterRegistry>,
     /// The operator's start, stop, restart and rebuild requests for the instance.

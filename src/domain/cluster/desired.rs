@@ -99,8 +99,12 @@ pub struct Controls {
 pub struct OneOff {
     /// Maximum time that the job may run.
     pub timeout: Option<Millis>,
-    /// If true, the leader removes the job some time after its exit, unless the client does so.
+    /// If true, the leader removes the job and its anonymous volumes some time after its exit,
+    /// unless the client does so.
     pub auto_remove: bool,
+    /// True if the job's client may never have learned that the job was created. The leader then
+    /// removes it some time after its exit, but keeps its volumes unless `auto_remove` is set.
+    pub abandoned: bool,
 }
 
 /// The options of a workload's removal.

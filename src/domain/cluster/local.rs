@@ -54,6 +54,7 @@ pub fn instance_reports(
             met: if rejection.is_some() { BTreeSet::new() } else { instance.met.clone() },
             active: instance.active,
             updating: instance.updating,
+            started_locally: instance.assignment.started_locally,
             details: details(workload),
         });
         let report = InstanceReport { status, rejection, ..empty(&workload.manifest.key) };

@@ -96,6 +96,9 @@ pub struct InstanceStatus {
     pub active: bool,
     /// True if the applied generation needs a new container that has not started yet.
     pub updating: bool,
+    /// True if a user started the instance on its node although the leader had stopped it for a
+    /// dependency's update. That update then does not wait for the instance to stop.
+    pub started_locally: bool,
     /// The workload as the node's API shows it, without the manifest and without the fields that
     /// change continuously. Used only for display, never for the leader's decisions.
     pub details: serde_json::Value,

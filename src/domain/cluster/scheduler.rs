@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::assignment::{Allocation, Instance, Tombstone};
+use super::assignment::{Allocation, Instance, Tombstone, placement_digest};
 use super::desired::{ParsedWorkload, Placement};
 use super::report::NodeReport;
 use super::view::{ClusterView, NodeView};
@@ -30,7 +30,7 @@ pub enum Mismatch {
     /// The node is not up. Ignored for a workload whose placement names the node.
     Down,
     /// The node is cordoned.
-    Bypassed,
+    Cordoned,
     /// The node has an old version of a dependency, whose update waits for other workloads.
     DependencyUpdate,
 }
@@ -45,10 +45,11 @@ impl Mismatch {
             Self::Memory => ("lacks", "lack", "memory"),
             Self::Cpus => ("lacks", "lack", "CPUs"),
             Self::Down => ("is", "are", "down"),
-            Self::Bypassed => ("is", "are", "bypassed"),
+            Self::Cordoned => ("is", "are", "cordoned"),
             Self::DependencyUpdate => ("is", "are", "waiting to update a dependency"),
         };
-        format!("{} {object}", count_of(nodes, singular, plural))
+        let verb = if nodes == 1 { singular } else { plural };
+        format!("{} {verb} {object}", count_of(nodes, "node", "nodes"))
     }
 }
 
@@ -69,9 +70,8 @@ impl fmt::Display for NotScheduled {
                 f.write_str("the cluster has no nodes")
             }
             Self::NoNodeFits(counts) => {
-                let nodes = count_of(counts.values().sum(), "node", "nodes");
                 let reasons = counts.iter().map(|(reason, nodes)| reason.describe(*nodes));
-                write!(f, "{nodes}: {}", reasons.collect::<Vec<_>>().join(", "))
+                write!(f, "{}", reasons.collect::<Vec<_>>().join(", "))
             }
         }
     }
@@ -91,12 +91,18 @@ pub(super) fn selects(workload: &ParsedWorkload, name: &NodeName, node: &NodeVie
     }
 }
 
-/// Returns true if an operator's change has excluded the node from the workload's placement. A node
-/// with no stored settings (labels and pool) is not excluded by a selector, because the cluster
-/// store may have lost them.
+/// Returns true if an operator's change has excluded the node from the workload's placement. The
+/// cluster store may have lost a node's settings (labels and pool), so a selector excludes a node
+/// without them only if the placement has changed since the node was assigned the workload.
 pub(crate) fn excludes(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
-    let is_unknown = has_selector(workload) && node.settings.is_none();
-    !is_unknown && !selects(workload, name, node)
+    let is_placement_changed = || {
+        let current = workload.stored.placement.as_ref().map(placement_digest);
+        let assigned = node.instances.values().filter_map(Instance::assignment);
+        let mut own = assigned.filter(|assigned| assigned.workload == workload.manifest.key);
+        own.any(|assigned| assigned.placement.is_some() && assigned.placement != current)
+    };
+    !selects(workload, name, node)
+        && (!has_selector(workload) || node.settings.is_some() || is_placement_changed())
 }
 
 /// Returns true if the workload is placed by a selector, and so may have several instances.
@@ -161,7 +167,7 @@ impl<'a> NodeLoad<'a> {
         // A joining node writes its heartbeat before the report that the filters above need.
         let is_joining = node.is_connected() && node.report.is_none();
         require(node.is_up() && !is_joining || !has_selector(workload), Mismatch::Down)?;
-        require(!node.is_bypassed(), Mismatch::Bypassed)
+        require(!node.is_cordoned(), Mismatch::Cordoned)
     }
 
     /// Orders nodes by their share of reserved memory, and then by their number of instances.
@@ -204,11 +210,13 @@ pub(super) fn choose_node<'a>(view: &'a ClusterView, job: &ParsedWorkload) -> Op
     Some(best.name)
 }
 
-/// Returns why the workload fits on no node, or `None` if it fits on one. `is_updating` tells
-/// whether a node waits to update one of the workload's dependencies.
+/// Returns why the leader can place no new instance of the workload, or `None` if one fits on a
+/// node. The nodes in `hosts` already have an instance and are skipped. `is_updating` tells whether
+/// a node waits to update one of the workload's dependencies.
 pub(super) fn explain(
     view: &ClusterView,
     workload: &ParsedWorkload,
+    hosts: &BTreeSet<&NodeName>,
     is_updating: impl Fn(&NodeName) -> bool,
 ) -> Option<NotScheduled> {
     let unknown = NodeView::default();
@@ -218,8 +226,10 @@ pub(super) fn explain(
         Some(Placement::Selector { .. }) => view.nodes().iter().collect(),
     };
     let mut counts = BTreeMap::new();
-    for (name, node) in nodes {
-        let result = NodeLoad::new(name, node, node.instances.values()).check(workload);
+    for (name, node) in nodes.into_iter().filter(|(name, _)| !hosts.contains(name)) {
+        // Check the selector first, because adding up a node's load takes much longer.
+        let result = require(selects(workload, name, node), Mismatch::Selector)
+            .and_then(|()| NodeLoad::new(name, node, node.instances.values()).check(workload));
         let result = result.and_then(|()| require(!is_updating(name), Mismatch::DependencyUpdate));
         *counts.entry(result.err()?).or_default() += 1;
     }

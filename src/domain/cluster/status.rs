@@ -13,7 +13,8 @@ use super::view::{ClusterView, NodeState, NodeView, PlacedInstance};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey, format_names};
 use crate::domain::status::State;
 
-/// One instance of a workload, or a workload that has no instance.
+/// One instance of a workload. A summary without a node stands for a workload that has no instance,
+/// or for the instances that the leader has yet to assign.
 #[derive(Clone, PartialEq, Debug)]
 pub struct InstanceSummary<'a> {
     /// The workload's `application/name`.
@@ -40,6 +41,8 @@ pub enum InstanceReason {
     WaitingForLeader,
     /// The node has not reported the instance yet.
     WaitingForNode,
+    /// The node has never connected to the cluster store.
+    NodeNeverConnected,
     /// The node is down.
     AgentDisconnected,
     /// The node has the instance, but the cluster has no assignment or no workload for it.
@@ -64,14 +67,15 @@ impl fmt::Display for InstanceReason {
             Self::NotScheduled(reason) => reason.fmt(f),
             Self::WaitingForLeader => f.write_str("waiting to be assigned to a node"),
             Self::WaitingForNode => f.write_str("waiting for the node to report"),
+            Self::NodeNeverConnected => f.write_str("the node has never connected"),
             Self::AgentDisconnected => f.write_str("the node is down"),
             Self::Unassigned => f.write_str(
                 "the node has this workload without an assignment; deploy it again, or remove it \
                  with `bargee rm --cluster --node NODE`",
             ),
             Self::NeedsConfirm => f.write_str(
-                "the node ignores changes because the cluster store has lost data; see `bargee \
-                 cluster info`",
+                "the node is waiting for `bargee cluster confirm`, because the cluster store has \
+                 lost data",
             ),
             Self::RemovalWaiting(keys) => write!(f, "will be removed after {}", names(keys)),
             Self::StopWaiting(keys) => write!(f, "will be stopped after {}", names(keys)),
@@ -151,22 +155,20 @@ fn summarize<'a>(
     let mut items = Vec::new();
     for (name, node) in view.nodes() {
         let placed = node.instances.iter().map(|(id, instance)| (id, instance.workload()));
-        let unassigned = node.unassigned().map(|(id, report)| (id, &report.workload));
+        let mut unassigned: Vec<_> =
+            node.unassigned().map(|(id, report)| (id, &report.workload)).collect();
+        if !unassigned.is_empty() {
+            // The node adopts an unassigned instance under the assignment that has its name, so
+            // list only the assignment.
+            let assigned = node.instances.values().filter_map(|instance| instance.assignment());
+            let assigned: BTreeSet<_> = assigned.map(|assigned| &assigned.workload).collect();
+            unassigned.retain(|(_, workload)| !assigned.contains(workload));
+        }
         let ids = placed.chain(unassigned).filter(|(_, workload)| is_wanted(workload));
         items.extend(ids.filter_map(|(id, _)| summarize_one(view, holds, name, id)));
     }
     for (workload, record) in view.workloads().iter().filter(|(key, _)| is_wanted(key)) {
-        let mut placed = view.instances_of(workload);
-        let reason = match record.stored.deletion {
-            Some(_) if placed.next().is_none() => InstanceReason::Removing,
-            None if !placed.any(|placed| placed.assignment().is_some()) => {
-                let is_updating =
-                    |node: &NodeName| !holds.held_dependencies(record, node).is_empty();
-                let cause = scheduler::explain(view, record, is_updating);
-                cause.map_or(InstanceReason::WaitingForLeader, InstanceReason::NotScheduled)
-            }
-            _ => continue,
-        };
+        let Some(reason) = unplaced_reason(view, holds, record) else { continue };
         let (record, reason) = (Some(record), Some(reason));
         items.push(InstanceSummary {
             workload,
@@ -179,6 +181,28 @@ fn summarize<'a>(
     }
     items.sort_by_key(|item| (item.workload, item.node));
     items
+}
+
+/// Returns why a workload needs a summary without a node, or `None` if its instances describe it
+/// fully. Instances that the placement excludes do not count, because the leader will remove them.
+fn unplaced_reason(
+    view: &ClusterView,
+    holds: &Holds,
+    record: &ParsedWorkload,
+) -> Option<InstanceReason> {
+    let mut placed = view.instances_of(&record.manifest.key);
+    if record.stored.deletion.is_some() {
+        return placed.next().is_none().then_some(InstanceReason::Removing);
+    }
+    let staying = placed.filter(|placed| {
+        placed.assignment().is_some() && !scheduler::excludes(record, placed.node_name, placed.node)
+    });
+    let hosts: BTreeSet<_> = staying.map(|placed| placed.node_name).collect();
+    let is_updating = |node: &NodeName| !holds.held_dependencies(record, node).is_empty();
+    match scheduler::explain(view, record, &hosts, is_updating) {
+        None => Some(InstanceReason::WaitingForLeader),
+        Some(cause) => hosts.is_empty().then_some(InstanceReason::NotScheduled(cause)),
+    }
 }
 
 fn summarize_one<'a>(
@@ -220,6 +244,9 @@ fn reason(
         return Some(InstanceReason::NeedsConfirm);
     }
     let Some(assignment) = placed.assignment() else { return Some(InstanceReason::Removing) };
+    if node.state() == NodeState::NeverConnected {
+        return Some(InstanceReason::NodeNeverConnected);
+    }
     let waiting = holds.get(&assignment.workload).and_then(|hold| {
         let on_node = |waits: &Waits| waits.get(placed.node_name).cloned();
         (on_node(&hold.removal).map(InstanceReason::RemovalWaiting))

@@ -123,6 +123,11 @@ impl Reconciler {
         }
         match (waiting.first().and_then(|&kind| self.confirm(kind)), kind) {
             (Some(proposal), _) => Ok(proposal),
+            (None, None) if self.cx.out.conditions.contains(ConditionType::ClusterStoreChanged) => {
+                let text = "the cluster store has lost data, which cannot be confirmed on a node; \
+                            run `bargee cluster confirm` on a coordinator";
+                Err(Rejection::Conflict(text.to_owned()))
+            }
             (None, None) => Ok(Response::Done("nothing is waiting for confirmation".into()).into()),
             (None, Some(kind)) => {
                 Err(Rejection::NotFound(format!("no {kind} condition is waiting for confirmation")))
@@ -292,9 +297,15 @@ impl Reconciler {
         // The workload's desired state has changed, so clear its pending waits and retries and plan
         // its next step again.
         dependencies.unindex(cx, uid);
+        let is_user_start = matches!(requester, Requester::Api(..))
+            && matches!(action, Some(WorkloadAction::Start | WorkloadAction::Restart));
         cx.update_and_mark(uid, |workload, _| {
+            let overrides_cluster = is_user_start && workload.is_held_by_cluster_update();
             change_record(workload.committed_record_mut(), change);
             workload.reset_for_new_spec(action);
+            if overrides_cluster {
+                workload.skip_dependency_wait();
+            }
         });
         engine.on_spec_changed(uid);
         dependencies.index(cx, uid);

@@ -20,6 +20,9 @@ pub struct AppliedAssignment {
     pub stopped_for: BTreeSet<WorkloadKey>,
     /// True if a user stopped the workload on the node. The stop holds until an explicit start.
     pub stopped_locally: bool,
+    /// True if a user started the workload on the node despite `stopped_for`. The workload then
+    /// keeps running during the updates of those dependencies.
+    pub started_locally: bool,
 }
 
 /// Identifies the last change to its assignments that the node applied. A cluster store that does

@@ -135,7 +135,20 @@ impl Workload {
 
     /// Returns the dependencies for whose updates the cluster's leader keeps the workload stopped.
     pub fn stopped_for_remote(&self) -> impl Iterator<Item = &WorkloadKey> {
-        self.record.assignment.iter().flat_map(|assignment| &assignment.stopped_for)
+        let assignment = self.record.assignment.iter().filter(|it| !it.started_locally);
+        assignment.flat_map(|assignment| &assignment.stopped_for)
+    }
+
+    /// Returns true if the cluster's leader has stopped the workload for a dependency's update, and
+    /// either that stop is still assigned or the workload still waits for the updated dependency.
+    pub fn is_held_by_cluster_update(&self) -> bool {
+        self.dependencies.awaits_cluster_update
+            || self.record.assignment.as_ref().is_some_and(|it| !it.stopped_for.is_empty())
+    }
+
+    /// Lets the workload start without waiting for its dependencies.
+    pub fn skip_dependency_wait(&mut self) {
+        self.dependencies.admit(self.record.generation);
     }
 
     /// Returns true if the workload must stay stopped while a dependency is updated, on this node

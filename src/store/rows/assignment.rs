@@ -23,12 +23,20 @@ pub struct AssignmentRow {
     stopped_for: BTreeSet<WorkloadKey>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     stopped_locally: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    started_locally: bool,
 }
 
 impl AssignmentRow {
     pub fn from_domain(assignment: &AppliedAssignment) -> Self {
-        let AppliedAssignment { instance, generation, controls, stopped_for, stopped_locally } =
-            assignment.clone();
+        let AppliedAssignment {
+            instance,
+            generation,
+            controls,
+            stopped_for,
+            stopped_locally,
+            started_locally,
+        } = assignment.clone();
         let Controls { stopped, starts, restarts, rebuilds } = controls;
         Self {
             instance,
@@ -39,6 +47,7 @@ impl AssignmentRow {
             rebuilds,
             stopped_for,
             stopped_locally,
+            started_locally,
         }
     }
 
@@ -50,6 +59,7 @@ impl AssignmentRow {
             controls: Controls { stopped, starts, restarts, rebuilds },
             stopped_for: self.stopped_for,
             stopped_locally: self.stopped_locally,
+            started_locally: self.started_locally,
         })
     }
 }

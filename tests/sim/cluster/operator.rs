@@ -252,7 +252,8 @@ impl Cluster {
     /// removes the instances that have no assignment.
     pub(super) fn clean_up(self: &Arc<Self>) {
         for node in &self.nodes {
-            let edit = NodeEdit { bypass: Some(false), ..NodeEdit::default() };
+            // With a second setting, the request also succeeds for a node that was removed.
+            let edit = NodeEdit { bypass: Some(false), test: Some(false), ..NodeEdit::default() };
             let request = ClusterRequest::EditNode(node.name.clone(), edit);
             self.execute("uncordon".to_owned(), request).unwrap();
         }

@@ -31,19 +31,15 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
         id: summary.id.map(|id| untrusted::text(id.as_str())).unwrap_or_default(),
         pending: item.cluster.take().is_some_and(|reported| reported.pending),
         node_offline: node.is_some_and(|node| !node.is_connected()),
+        node_never_connected: node.is_some_and(|node| !node.has_connected()),
+        needs_confirm: node.is_some_and(NodeView::awaits_operator_confirm),
         ..Default::default()
     };
     match summary.record {
         Some(record) => {
             set_desired_state(&mut item, summary, record, role);
             cluster.placement = record.stored.placement.as_ref().map(describe).unwrap_or_default();
-            // If the placement now excludes this node, show the instance as pending even if the
-            // node is down, so that clients wait for the leader to remove it.
-            let is_misplaced = !is_being_removed(summary, node)
-                && (summary.node.zip(node))
-                    .is_some_and(|(name, node)| scheduler::excludes(record, name, node));
-            cluster.pending |= is_misplaced || is_pending(summary, record);
-            cluster.node_offline &= !is_misplaced;
+            cluster.pending |= is_pending(summary, record);
         }
         // The node chooses the ID of an unassigned instance, so it could equal a workload's UID.
         None => item.uid = format!("{}:{}", item.node, cluster.id),
@@ -51,6 +47,8 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
     if is_being_removed(summary, node) {
         cluster.pending = item.desired_state != DesiredState::Deleted;
         item.desired_state = DesiredState::Deleted;
+        // The leader completes the removal without a node that has never connected.
+        cluster.node_offline &= !cluster.node_never_connected;
     } else if let Some(record) = summary.record
         && (cluster.pending || item.desired_state == DesiredState::Unknown)
     {
@@ -123,12 +121,19 @@ fn is_pending(summary: &InstanceSummary, record: &ParsedWorkload) -> bool {
         || status.controls != record.stored.controls_on(node)
 }
 
+/// Returns true if an operator's request removes the instance, even if the leader has not acted on
+/// that request yet.
 fn is_being_removed(summary: &InstanceSummary, node: Option<&NodeView>) -> bool {
     let is_leaving_node = node.zip(summary.id).is_some_and(|(node, id)| {
         matches!(node.instances.get(id), Some(Instance::Tombstone(_)))
             || node.settings.as_ref().is_some_and(|node| node.remove_unassigned.contains(id))
     });
-    is_leaving_node || summary.record.is_some_and(|record| record.stored.deletion.is_some())
+    let is_unwanted = |record: &ParsedWorkload| {
+        let place = summary.node.zip(node);
+        record.stored.deletion.is_some()
+            || place.is_some_and(|(name, node)| scheduler::excludes(record, name, node))
+    };
+    is_leaving_node || summary.record.is_some_and(is_unwanted)
 }
 
 fn set_state(item: &mut wire::Workload, summary: &InstanceSummary) {
@@ -144,7 +149,9 @@ fn set_state(item: &mut wire::Workload, summary: &InstanceSummary) {
     item.reason = match reason {
         InstanceReason::NotScheduled(_) => Reason::NotScheduled,
         InstanceReason::WaitingForLeader => Reason::Queued,
-        InstanceReason::WaitingForNode | InstanceReason::NeedsConfirm => Reason::WaitingForNode,
+        InstanceReason::WaitingForNode
+        | InstanceReason::NodeNeverConnected
+        | InstanceReason::NeedsConfirm => Reason::WaitingForNode,
         InstanceReason::AgentDisconnected => Reason::AgentDisconnected,
         InstanceReason::Unassigned => Reason::Unassigned,
         InstanceReason::RemovalWaiting(_)

@@ -62,7 +62,11 @@ pub fn run(
         manifest,
         placement: placement.unwrap_or(any_node),
         uid: Uid::from_random(bytes),
-        one_off: OneOff { timeout: one_off.timeout, auto_remove: one_off.auto_remove },
+        one_off: OneOff {
+            timeout: one_off.timeout,
+            auto_remove: one_off.auto_remove,
+            abandoned: false,
+        },
     };
     commit(coordinator, ClusterRequest::Run(Box::new(request)))
 }
@@ -96,12 +100,13 @@ fn only_workload(documents: ClusterDocuments) -> ApiResult<(WorkloadManifest, Op
 }
 
 fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply> {
-    let ClusterResponse { workloads, registries, nodes, .. } = coordinator.execute(request)?;
+    let ClusterResponse { workloads, registries, nodes, warnings, .. } =
+        coordinator.execute(request)?;
     let revision = coordinator.read(revision).unwrap_or_default();
     let nodes = nodes.iter().map(|node| wire::AppliedRegistry {
         name: node.name.to_string(),
         change: node.change.into(),
     });
     let applied = changes_to_wire(&Changes { workloads, registries, revision });
-    Ok(Reply::ok(&wire::Applied { nodes: nodes.collect(), ..applied }))
+    Ok(Reply::ok(&wire::Applied { nodes: nodes.collect(), warnings, ..applied }))
 }

@@ -65,8 +65,8 @@ fn follow(
 /// caller should retry only after a 503 error.
 fn open<'a>(client: NodeClient<'a>, target: &Target, one_off_only: bool) -> ApiResult<Attempt<'a>> {
     let item = client.coordinator.read(|view| find_instance(view, target, Role::Admin))??;
-    if item.cluster.as_ref().is_some_and(|instance| instance.node_offline) {
-        return Err(ApiError::conflict(format!("node {} is down", item.node)));
+    if let Some(problem) = item.cluster.as_ref().and_then(|instance| instance.node_problem()) {
+        return Err(ApiError::conflict(format!("node {} {problem}", item.node)));
     }
     match item.reason {
         Reason::RejectedByNode => return Err(ApiError::conflict(item.state_info)),

@@ -92,6 +92,10 @@ pub fn find_instance(view: &ClusterView, target: &Target, role: Role) -> ApiResu
     if items.iter().any(is_kept) {
         items.retain(is_kept);
     }
+    if items.len() > 1 {
+        // Skip the item that stands for the instances that the leader has yet to assign.
+        items.retain(|item| !item.node.is_empty());
+    }
     let nodes: Vec<String> = match <[wire::Workload; 1]>::try_from(items) {
         Ok([only]) => return Ok(only),
         Err(several) => several.into_iter().map(|item| item.node).collect(),

@@ -5,7 +5,7 @@ use crate::api::wire::{ClusterNode, OutputEvent, State, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
 use crate::cli::scope::Scope;
-use crate::cli::wait::instance::{Delivery, offline_error};
+use crate::cli::wait::instance::{Delivery, describe_node, unavailable_error};
 use crate::limits;
 
 /// The outcome of a job whose output stream ended without an exit code.
@@ -29,14 +29,14 @@ pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobE
         };
         match Delivery::of(&job) {
             Delivery::Refused(_) => return Ok(JobEnd::Refused),
-            Delivery::NodeOffline if job.started_at != 0 => {
-                let message = format!("the job's exit code is unknown: node {} is down", job.node);
+            Delivery::NodeUnavailable if job.started_at != 0 => {
+                let message = format!("the job's exit code is unknown: {}", describe_node(&job));
                 return Err(CliError::failed(message).with_hint(format!(
                     "run `bargee inspect --cluster {}` when the node returns",
                     job.key()
                 )));
             }
-            Delivery::NodeOffline => return Err(offline_error(&job, "run")),
+            Delivery::NodeUnavailable => return Err(unavailable_error(&job, "run")),
             Delivery::Pending | Delivery::Applied => {}
         }
         if !has_warned {

@@ -11,9 +11,9 @@ use crate::domain::cluster::desired::{
     ParsedWorkload, Placement,
 };
 use crate::domain::cluster::keys::ObjectKey;
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::cluster::view::{ClusterView, NodeState};
 use crate::domain::dependencies::cycle;
-use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
+use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::{AppliedRegistry, Change, Rejection};
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{OnUpdate, RestartPolicy, WorkloadManifest};
@@ -57,6 +57,7 @@ pub(super) fn apply(
         }
     }
     check_workloads(view, all, &updated)?;
+    proposal.response.warnings = placement_warnings(view, &updated);
     merge_registries(view, &request.documents.registries, &mut proposal)?;
     for (name, settings) in &request.documents.nodes {
         let NodeSettings { labels, pool, bypass, test, .. } = settings.clone();
@@ -67,6 +68,35 @@ pub(super) fn apply(
         proposal.objects.clear();
     }
     Ok(proposal)
+}
+
+/// Returns warnings about workloads that will not run because they have no placement, or because
+/// their node has never connected.
+fn placement_warnings(
+    view: &ClusterView,
+    workloads: &[(ClusterWorkload, &WorkloadManifest)],
+) -> Vec<String> {
+    let is_known = |name: &NodeName| {
+        view.nodes().get(name).is_some_and(|node| node.state() != NodeState::NeverConnected)
+    };
+    let (mut unplaced, mut unknown) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for (workload, manifest) in workloads {
+        match &workload.placement {
+            None => unplaced.push(manifest.key.to_string()),
+            Some(Placement::Node(name)) if !is_known(name) => {
+                unknown.entry(name).or_default().push(manifest.key.to_string());
+            }
+            Some(_) => {}
+        }
+    }
+    let unplaced = (!unplaced.is_empty()).then(|| {
+        let keys = format_names(&unplaced);
+        format!("{keys} will not run without a placement; set spec.placement, --node or --selector")
+    });
+    let unknown = unknown.iter().map(|(name, keys)| {
+        format!("{} will wait for node {name}, which has never connected", format_names(keys))
+    });
+    unplaced.into_iter().chain(unknown).collect()
 }
 
 fn new_uid(inputs: RequestInputs, key: &WorkloadKey) -> Uid {

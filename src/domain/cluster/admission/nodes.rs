@@ -23,6 +23,12 @@ pub(super) fn edit(
     name: &NodeName,
     edit: &NodeEdit,
 ) -> Result<Proposal, Rejection> {
+    // Other settings can prepare a node before it joins, but cordoning an unknown node is a typo.
+    let cordon =
+        edit.bypass.filter(|_| *edit == NodeEdit { bypass: edit.bypass, ..NodeEdit::default() });
+    if cordon.is_some() {
+        find(view, name)?;
+    }
     let mut settings = settings(view, name);
     for (key, value) in &edit.labels {
         let Some(value) = value else {
@@ -37,10 +43,11 @@ pub(super) fn edit(
     settings.pool = edit.pool.clone().unwrap_or(settings.pool);
     settings.bypass = edit.bypass.unwrap_or(settings.bypass);
     settings.test = edit.test.unwrap_or(settings.test);
-    let mut proposal = Proposal::with_message(if view.nodes().contains_key(name) {
-        format!("updated node {name}")
-    } else {
-        format!("created node {name}, which has not connected yet")
+    let mut proposal = Proposal::with_message(match cordon {
+        Some(true) => format!("cordoned node {name}"),
+        Some(false) => format!("uncordoned node {name}"),
+        None if view.nodes().contains_key(name) => format!("updated node {name}"),
+        None => format!("created node {name}, which has not connected yet"),
     });
     proposal.set_node(view, name, &settings)?;
     Ok(proposal)

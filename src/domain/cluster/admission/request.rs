@@ -26,7 +26,8 @@ pub enum ClusterRequest {
     Run(Box<RunRequest>),
     /// Remove a registry definition.
     RemoveRegistry(DnsLabel),
-    /// Change the settings of a node, which need not have connected yet.
+    /// Change the settings of a node, which need not have connected yet. Fails if it only cordons
+    /// or uncordons a node that the cluster does not know.
     EditNode(NodeName, NodeEdit),
     /// Delete everything that the cluster store holds about a node. Its containers keep running.
     RemoveNode {
@@ -123,6 +124,8 @@ pub struct ClusterResponse {
     pub nodes: Vec<AppliedNode>,
     /// A one-sentence summary, or empty if `workloads`, `registries` and `nodes` need none.
     pub message: String,
+    /// Warnings about the placements of an apply that are valid but may be unintended.
+    pub warnings: Vec<String>,
 }
 
 /// The effect of a request on one node's settings.

@@ -153,6 +153,8 @@ fn assess<'a>(
         || on_update == OnUpdate::Restart && !is_job
         || placed.trusted_status().is_some_and(|status| status.updating)
         || replaces_container(view, dependent, assignment);
-    let is_active = placed.may_be_active() || !placed.node.is_up_to_date();
+    let is_overridden =
+        was_told_to_stop && placed.trusted_status().is_some_and(|status| status.started_locally);
+    let is_active = placed.may_be_active() && !is_overridden || !placed.node.is_up_to_date();
     Some(Affected { placed, may_stop, was_told_to_stop, is_active })
 }

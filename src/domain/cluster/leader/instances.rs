@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::domain::cluster::assignment::{Allocation, Assignment, Instance, Tombstone};
+use crate::domain::cluster::assignment::{
+    Allocation, Assignment, Instance, Tombstone, placement_digest,
+};
 use crate::domain::cluster::dependencies::Holds;
 use crate::domain::cluster::desired::{Deletion, ParsedWorkload};
 use crate::domain::cluster::scheduler::{self, NodeLoad};
@@ -102,6 +104,9 @@ impl InstancePlanner<'_> {
         let keeps_manifest =
             deletion.is_some() || hold.is_some_and(|hold| hold.update.contains_key(self.name));
         let mut new = if keeps_manifest { old.clone() } else { self.assign(workload) };
+        if deletion.is_none() {
+            new.placement = workload.stored.placement.as_ref().map(placement_digest);
+        }
         new.controls = match hold.is_some_and(|hold| hold.stop.contains_key(self.name)) {
             true => old.controls,
             false => workload.stored.controls_on(self.name),
@@ -137,6 +142,7 @@ impl InstancePlanner<'_> {
             uid: stored.uid.clone(),
             generation: stored.generation,
             manifest: stored.manifest.clone(),
+            placement: stored.placement.as_ref().map(placement_digest),
             registry: registries.find(|registry| registry.host == host).cloned(),
             controls: stored.controls_on(self.name),
             stopped_for: BTreeSet::new(),

@@ -42,7 +42,8 @@ impl Leader {
             }
             let mut edited = without_stale_controls(view, workload);
             if is_expired {
-                edited.deletion = Some(Deletion { force: false, volumes: true });
+                let volumes = stored.one_off.is_some_and(|job| job.auto_remove);
+                edited.deletion = Some(Deletion { force: false, volumes });
             }
             // Store the job's node as its placement, so that no later leader chooses another one.
             // Place one job per round, and not on a node whose instances are about to change,
@@ -64,12 +65,13 @@ impl Leader {
         writes
     }
 
-    /// Starts the retention timer of a finished `--rm` job. Returns true once the timer has expired
-    /// and the job must be removed.
+    /// Starts the retention timer of a finished `--rm` or abandoned job. Returns true once the
+    /// timer has expired and the job must be removed.
     fn is_expired(&mut self, view: &ClusterView, key: &WorkloadKey, now: BootInstant) -> bool {
         let stored = view.workloads().get(key).map(|workload| &workload.stored);
         let job = stored.filter(|stored| stored.deletion.is_none()).and_then(|job| job.one_off);
-        if !(job.is_some_and(|job| job.auto_remove) && view.instances_of(key).any(has_finished)) {
+        let is_temporary = job.is_some_and(|job| job.auto_remove || job.abandoned);
+        if !(is_temporary && view.instances_of(key).any(has_finished)) {
             self.auto_remove_at.remove(key);
             return false;
         }

@@ -6,6 +6,7 @@ use crate::domain::cluster::assignment::{Allocation, Assignment, Head, Instance}
 use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::cluster::report::{Heartbeat, InstanceReport, InstanceStatus, NodeReport};
 use crate::domain::ids::{InstanceId, NodeName, Token};
+use crate::domain::status::ConditionType;
 
 /// Everything that the cluster store holds about one node.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -70,7 +71,7 @@ impl NodeView {
     }
 
     /// Returns true if the node is cordoned, and so gets no new instances.
-    pub fn is_bypassed(&self) -> bool {
+    pub fn is_cordoned(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.bypass)
     }
 
@@ -95,6 +96,17 @@ impl NodeView {
     /// its assignments until an operator runs `bargee cluster confirm`.
     pub fn needs_confirm(&self) -> bool {
         self.applied_change().is_some_and(|applied| !self.changes().contains(applied))
+    }
+
+    /// Returns true if the node itself reports that it ignores its assignments, and no operator has
+    /// run `bargee cluster confirm` for it yet. Unlike [`Self::needs_confirm`], this is false while
+    /// the leader carries out a confirmation.
+    pub fn awaits_operator_confirm(&self) -> bool {
+        let confirmed = self.settings.as_ref().and_then(|node| node.confirmed_change.as_ref());
+        let mut conditions = self.report.iter().flat_map(|report| &report.conditions);
+        self.needs_confirm()
+            && confirmed != self.applied_change()
+            && conditions.any(|it| it.kind == ConditionType::ClusterStoreChanged.to_string())
     }
 
     /// Returns true if the node can be expected to act on a change to its assignments.

@@ -96,7 +96,7 @@ fn replace_deletes_the_keys_that_the_list_lacks() {
 }
 
 #[test]
-fn test_node_is_up_without_a_heartbeat_unless_it_is_bypassed() {
+fn test_node_is_up_without_a_heartbeat_unless_it_is_cordoned() {
     use NodeState::*;
     let cases = [
         (json!({}), [NeverConnected, Up, Down]),

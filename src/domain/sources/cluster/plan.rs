@@ -231,7 +231,7 @@ impl<'a> Candidate<'a> {
         let (uid, now_ms) = (Uid::new(self.instance.as_str()), cx.env.now.wall_ms);
         let is_stopped = self.assignment.controls.stopped;
         PendingChange::Insert(Box::new(WorkloadRecord {
-            assignment: Some(Box::new(self.applied(self.assignment.generation, false))),
+            assignment: Some(Box::new(self.applied(self.assignment.generation))),
             one_off: self.one_off(),
             desired: if is_stopped { Desired::Stopped } else { Desired::Running },
             ..WorkloadRecord::new(uid, Source::Cluster, manifest.clone(), now_ms)
@@ -261,7 +261,13 @@ impl<'a> Candidate<'a> {
         for (_, action) in actions.into_iter().filter(|(is_due, _)| *is_due) {
             self.changes.push(PendingChange::Action(record.uid.clone(), action));
         }
-        let applied = self.applied(generation, stopped_locally);
+        // A local start overrides only the stops that were in effect when the user requested it.
+        let stopped_for = &self.assignment.stopped_for;
+        let started_locally = old.started_locally
+            && !stopped_for.is_empty()
+            && stopped_for.is_subset(&old.stopped_for);
+        let applied =
+            AppliedAssignment { stopped_locally, started_locally, ..self.applied(generation) };
         let options = |job: Option<OneOffRun>| job.map(|job| (job.auto_remove, job.timeout));
         let has_changed = applied != *old || options(one_off) != options(record.one_off);
         if has_changed || !self.changes.is_empty() {
@@ -269,13 +275,14 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    fn applied(&self, generation: u64, stopped_locally: bool) -> AppliedAssignment {
+    fn applied(&self, generation: u64) -> AppliedAssignment {
         AppliedAssignment {
             instance: self.instance.clone(),
             generation,
             controls: self.assignment.controls,
             stopped_for: self.assignment.stopped_for.clone(),
-            stopped_locally,
+            stopped_locally: false,
+            started_locally: false,
         }
     }
 

@@ -212,7 +212,7 @@ impl Cluster {
     }
 
     /// Writes a report in which `node` runs a workload instance that is not assigned to it.
-    fn report_unassigned(&self, node: &str, id: &str, workload: &str) {
+    pub fn report_unassigned(&self, node: &str, id: &str, workload: &str) {
         let (workload, status) = (WorkloadKey::parse(workload).unwrap(), Some(running(1)));
         let report = InstanceReport { workload, status, rejection: None, removed: false };
         let key = Key::InstanceReport(node_name(node), InstanceId::new(id));

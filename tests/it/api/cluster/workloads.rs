@@ -31,7 +31,7 @@ fn list_has_one_item_per_instance_and_follows_the_reports() {
 #[test]
 fn workload_without_a_placement_is_not_scheduled() {
     let cluster = Cluster::with_nodes(&["n1"]);
-    cluster.deploy("web", "");
+    assert_eq!(cluster.deploy("web", "")["warnings"].as_array().unwrap().len(), 1);
     let fields = ["/node", "/state", "/reason", "/desiredState"];
     assert_eq!(
         cluster.list("/ms", &fields),
@@ -78,12 +78,13 @@ fn action_is_pending_until_its_node_reports_it() {
 }
 
 #[test]
-fn instance_is_pending_as_soon_as_its_placement_excludes_its_node() {
+fn instance_is_leaving_as_soon_as_its_placement_excludes_its_node() {
     let cluster = Cluster::with_nodes(&["n1", "n2"]);
     cluster.deploy("web", "node=n1");
     cluster.report("n1", |_| {});
     cluster.call("POST", "/deploy/microservices:apply?node=n2", &manifest("web", ""));
-    assert_eq!(cluster.list("/ms", &PROGRESS), json!([["n1", "Running", true]]));
+    let items = cluster.list("/ms", &["/node", "/desiredState", "/cluster/pending"]);
+    assert_eq!(items, json!([["", "running", true], ["n1", "deleted", true]]));
     cluster.settle();
     assert_eq!(cluster.list("/ms", &["/desiredState"]), json!([["deleted"], ["running"]]));
     assert_eq!(cluster.get("/ms/web")["node"], "n2");

@@ -17,7 +17,7 @@ fn node_settings_can_be_changed_and_listed() {
         "node label n1 pool=edge",
         "node update n1 --pool edge",
         "node update n3 --pool lab --test",
-        "node cordon n1 n3",
+        "node cordon n1 n3 n4",
         "node ls",
         "pool ls",
         "node inspect n1 n4",

@@ -2,7 +2,8 @@
 
 use std::thread;
 
-use bargee::domain::cluster::report::{AssignmentRejection, InstanceReport};
+use bargee::domain::cluster::report::{AssignmentRejection, InstanceReport, ReportedCondition};
+use bargee::domain::ids::Token;
 use insta::assert_snapshot;
 use serde_json::json;
 
@@ -38,6 +39,43 @@ fn deploy_follows_a_workload_that_moves() {
     cluster.report("n1", obey);
     cluster.expire_heartbeat("n1");
     assert_snapshot!(deploy(terminal(&cluster, &["n2"], |_| {}), "", "--node n2 --wait"));
+}
+
+#[test]
+fn deploy_waits_for_the_new_placement_before_the_leader_has_acted() {
+    for (old, new) in [("typo", "--node n2"), ("n1", "--node n2"), ("n1", "--selector site=oslo")] {
+        let cluster = Cluster::with_nodes(BOTH);
+        cluster.deploy("web", &format!("node={old}"));
+        cluster.report("n1", obey);
+        let output = deploy(terminal(&cluster, BOTH, |_| {}), "", &format!("{new} --wait"));
+        assert!(output.contains("on n2: ready") && !output.contains("[exit"), "{output}");
+    }
+}
+
+#[test]
+fn rm_does_not_need_a_node_that_has_never_connected() {
+    let cluster = Cluster::with_nodes(&[]);
+    cluster.deploy("web", "node=typo");
+    let output = terminal(&cluster, &[], |_| {}).run("rm --cluster web");
+    assert_eq!(output.exit, 0, "{output:?}");
+}
+
+#[test]
+fn commands_point_to_cluster_confirm_after_a_loss_of_data() {
+    let cluster = Cluster::with_nodes(&["n1"]);
+    cluster.report_unassigned("n1", "old", "shop/web");
+    cluster.edit_node_report("n1", |report| {
+        report.applied_change = Some(Token::new("lost"));
+        let kind = "ClusterStoreChanged".to_owned();
+        report.conditions = vec![ReportedCondition { kind, message: String::new() }];
+    });
+    let run = |nodes, commands: &[&str]| terminal(&cluster, nodes, |_| {}).transcript(commands);
+    let transcripts = [
+        deploy(terminal(&cluster, &[], |_| {}), "", "--node n1 --wait"),
+        run(&[][..], &["ps --cluster", "stop --cluster web"]),
+        run(&["n1"][..], &["cluster confirm", "start --cluster web"]),
+    ];
+    assert_snapshot!(transcripts.join("\n"));
 }
 
 #[test]

@@ -117,7 +117,7 @@ fn interrupt(cluster: &Cluster, scenario: &Scenario, fault: Fault, write: usize)
     if let Some(job) = workloads.get(&key("job")) {
         // The cluster must remove a `bargee run` job itself only if the client got an error,
         // because that client does not know that the job exists.
-        assert_eq!(job.one_off.unwrap().auto_remove, result.is_err(), "{context}");
+        assert_eq!(job.one_off.unwrap().abandoned, result.is_err(), "{context}");
     }
     was_interrupted()
 }

@@ -99,14 +99,17 @@ fn delayed_commit_of_a_discarded_apply_has_no_effect() {
 
     // The delayed commit reaches the store after the journal replay has decided to discard the
     // apply, but before it has deleted the staged workloads.
-    let store = Arc::clone(&cluster.store);
+    let (store, results) = (Arc::clone(&cluster.store), Arc::new(Mutex::new(Vec::new())));
+    let recorded = Arc::clone(&results);
     a.store.set_hook(move |call, _| {
         if matches!(call, Call::List(prefix) if prefix.starts_with("staged/")) {
-            assert_eq!(store.commit(&delayed.lock()), Ok(false));
+            recorded.lock().push(store.commit(&delayed.lock()));
         }
         Ok(())
     });
     cluster.settle(&[&a]);
+    results.lock().dedup();
+    assert_eq!(*results.lock(), [Ok(false)]);
     assert!(cluster.workloads().is_empty());
 }
 

@@ -17,7 +17,7 @@ fn unfit(mismatch: Mismatch) -> Option<InstanceReason> {
 
 fn run(cluster: &mut Cluster, name: &str, auto_remove: bool) {
     cluster.deploy(name, everywhere(), "restart: {policy: never}");
-    cluster.edit(name, |record| record.one_off = Some(OneOff { timeout: None, auto_remove }));
+    cluster.edit(name, |record| record.one_off = Some(OneOff { auto_remove, ..OneOff::default() }));
 }
 
 #[test]
@@ -36,6 +36,24 @@ fn selector_follows_labels_and_pool() {
     cluster.edit_settings("b", |node| node.pool = pool);
     cluster.settle();
     assert_eq!([cluster.instances("a"), cluster.instances("b")], [["-web"], ["web"]]);
+}
+
+#[test]
+fn node_without_settings_loses_an_instance_only_to_a_changed_placement() {
+    let mut cluster = Cluster::new(&["a"]);
+    let labels: BTreeMap<_, _> = [("site".to_owned(), "oslo".to_owned())].into();
+    let in_oslo = Some(Placement::Selector { labels: labels.clone(), pool: None });
+    cluster.edit_settings("a", |node| node.labels = labels);
+    cluster.deploy("kept", on("a"), "");
+    cluster.deploy("moved", on("a"), "");
+    cluster.sync("a");
+    cluster.deploy("kept", in_oslo.clone(), "");
+    cluster.sync("a");
+    cluster.write([Entry::absent(&settings_key("a"))]);
+    cluster.deploy_image("kept", in_oslo.clone(), "image:2", "");
+    cluster.deploy("moved", in_oslo, "");
+    cluster.settle();
+    assert_eq!(cluster.instances("a"), ["-moved", "kept"]);
 }
 
 #[test]
@@ -77,7 +95,7 @@ fn not_scheduled_counts_nodes_by_reason() {
     cluster.deploy("unplaced", None, "");
     cluster.settle();
     let reason = cluster.status("web").1.unwrap();
-    assert_eq!(reason.to_string(), "3 nodes: 2 lack memory, 1 is bypassed");
+    assert_eq!(reason.to_string(), "2 nodes lack memory, 1 node is cordoned");
     let no_placement = InstanceReason::NotScheduled(NotScheduled::NoPlacement);
     assert_eq!(cluster.status("unplaced").1, Some(no_placement));
 
@@ -98,14 +116,14 @@ fn filters_do_not_apply_to_existing_instances() {
 }
 
 #[test]
-fn bypassed_node_is_assigned_a_workload_that_it_already_runs() {
+fn cordoned_node_is_assigned_a_workload_that_it_already_runs() {
     let mut cluster = Cluster::new(&["a"]);
     cluster.deploy("other", on("a"), "");
     cluster.sync("a");
     cluster.edit_settings("a", |node| node.bypass = true);
     cluster.deploy("web", on("a"), "");
     cluster.settle();
-    assert_eq!(cluster.status("web").1, unfit(Mismatch::Bypassed));
+    assert_eq!(cluster.status("web").1, unfit(Mismatch::Cordoned));
     cluster.report_unassigned("a", "web");
     cluster.settle();
     assert_eq!(cluster.instances("a"), ["other", "web"]);
@@ -215,4 +233,19 @@ fn finished_job_is_removed_after_its_retention_if_requested() {
     cluster.now = deadline;
     cluster.settle();
     assert_eq!(cluster.instances("a"), ["-removed", "kept"]);
+}
+
+#[test]
+fn abandoned_job_loses_its_volumes_only_if_the_user_asked_for_removal() {
+    for auto_remove in [false, true] {
+        let mut cluster = Cluster::new(&["a"]);
+        run(&mut cluster, "job", auto_remove);
+        cluster.edit("job", |job| job.one_off.as_mut().unwrap().abandoned = true);
+        cluster.sync("a");
+        cluster.succeed("a", "job");
+        cluster.now = cluster.now + Millis(limits::ONE_OFF_RETENTION_MS);
+        cluster.settle();
+        let expected = Deletion { force: false, volumes: auto_remove };
+        assert_eq!(cluster.record("job").unwrap().deletion, Some(expected));
+    }
 }

@@ -194,3 +194,22 @@ fn chain_that_is_updated_in_one_apply_converges_on_any_nodes() {
         }
     }
 }
+
+#[test]
+fn update_does_not_wait_for_a_dependent_that_a_user_started_on_its_node() {
+    let mut cluster = Cluster::new(&["a", "b"]);
+    cluster.deploy("db", on("a"), "");
+    cluster.deploy("web", on("b"), "dependsOn: {db: running}");
+    cluster.sync_all();
+    cluster.deploy_image("db", on("a"), "image:2", "");
+    cluster.settle();
+    let latest = cluster.head("b").changes.pop();
+    cluster.edit_report("b", |report| report.applied_change = latest);
+    cluster.settle();
+    assert_eq!(cluster.assignment("a", "db").generation, 1);
+    cluster.edit_instance_report("b", "web", |report| {
+        report.status.as_mut().unwrap().started_locally = true;
+    });
+    cluster.settle();
+    assert_eq!(cluster.assignment("a", "db").generation, 2);
+}

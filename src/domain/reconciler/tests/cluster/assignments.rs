@@ -102,7 +102,7 @@ fn unknown_instance_adopts_the_workload_of_its_name_without_a_restart() {
 #[test]
 fn job_times_out_but_is_left_for_the_leader_to_remove() {
     let (mut world, mut cluster) = node_with(&[]);
-    let job = OneOff { timeout: Some(Millis(5_000)), auto_remove: true };
+    let job = OneOff { timeout: Some(Millis(5_000)), auto_remove: true, abandoned: false };
     cluster.assign(&workload_with_policy("job", RestartPolicy::Never));
     cluster.edit("job", |assignment| assignment.one_off = Some(job)).send(&mut world);
     world.advance(2 * ONE_OFF_RETENTION_MS);

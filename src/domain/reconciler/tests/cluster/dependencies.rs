@@ -58,6 +58,27 @@ fn workload_stopped_for_an_update_waits_for_the_updated_dependency() {
 }
 
 #[test]
+fn local_start_overrides_the_stop_for_one_update() {
+    for is_released in [false, true] {
+        let (mut world, mut cluster) = web_with_remote_db();
+        cluster.edit("web", |it| it.stopped_for = [key("db")].into());
+        cluster.remote("db", &[]).send(&mut world);
+        if is_released {
+            cluster.edit("web", |it| it.stopped_for.clear()).send(&mut world);
+        }
+        world.request_action("web", WorkloadAction::Start);
+        assert_eq!(world.state("web"), State::RunningOk);
+        world.crash_and_restart();
+        cluster.send(&mut world);
+        assert_eq!(world.reported("web").started_locally, !is_released);
+        cluster.edit("web", |it| it.stopped_for.clear()).send(&mut world);
+        assert_eq!((world.state("web"), world.call_count("start")), (State::RunningOk, 2));
+        cluster.edit("web", |it| it.stopped_for = [key("db")].into()).send(&mut world);
+        assert_eq!(world.running_count(), 0);
+    }
+}
+
+#[test]
 fn stop_for_an_update_survives_a_reboot() {
     let (mut world, mut cluster) = web_with_remote_db();
     cluster.edit("web", |it| it.stopped_for = [key("db")].into()).send(&mut world);

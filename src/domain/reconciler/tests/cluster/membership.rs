@@ -35,6 +35,8 @@ fn wiped_restored_or_foreign_store_changes_nothing() {
         other.remote("db", &[Condition::Running]).send(&mut world);
         assert_eq!(conditions(&world), [ConditionType::ClusterStoreChanged]);
         assert!(world.node_report().conditions[0].message.contains("bargee cluster confirm"));
+        let response = world.send_request(Request::Confirm(None));
+        assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");
         assert_eq!(world.store.durable, before);
         assert_eq!(world.state("web"), State::PendingWaitingToStart);
         cluster.send(&mut world);

@@ -51,6 +51,7 @@ impl Cluster {
             uid: Uid::new("cluster-uid"),
             generation: 0,
             manifest: manifest.json.to_string(),
+            placement: None,
             registry: None,
             controls: Controls::default(),
             stopped_for: Default::default(),
@@ -171,12 +172,16 @@ impl World {
         reports.filter(|(_, one)| one.rejection.is_some()).map(|(id, _)| id.to_string()).collect()
     }
 
-    /// Asserts that the node rejects `request` with a conflict that points to `--cluster`.
+    /// Asserts that the node rejects `request` with a conflict that points to `--cluster`, or to
+    /// `cluster leave` if the node has no cluster store configured.
     #[track_caller]
     fn assert_needs_cluster_flag(&mut self, request: Request) {
-        match self.send_request(request) {
-            Response::Rejected(Rejection::Conflict(text)) if text.contains("--cluster") => {}
-            other => panic!("{other:?}"),
+        for (store, advice) in [(Some("store"), "--cluster"), (None, "cluster leave")] {
+            self.reconciler.cx.env.cluster_store = store.map(Into::into);
+            match self.send_request(request.clone()) {
+                Response::Rejected(Rejection::Conflict(text)) if text.contains(advice) => {}
+                other => panic!("{other:?}"),
+            }
         }
     }
 }
