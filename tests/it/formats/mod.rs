@@ -3,6 +3,7 @@
 //! The expected values come from an older agent (see `tests/fixtures/README.md`) and must not be
 //! updated. Rewording one of the agent's messages does not affect them.
 
+mod cluster_node;
 mod data_dir;
 mod labels;
 mod round_trip;
@@ -29,10 +30,15 @@ impl DataDir {
         Self(tempfile::tempdir().unwrap())
     }
 
-    /// Returns a temporary copy of the fixture data directory that is committed to the repository.
+    /// Returns a temporary copy of the fixture data directory with schema version 10.
     fn from_fixture() -> Self {
+        Self::copy_of("data-dir-v10")
+    }
+
+    /// Returns a temporary copy of a data directory in `tests/fixtures`.
+    fn copy_of(name: &str) -> Self {
         let copy = Self::empty();
-        for entry in fs::read_dir(fixture_path("data-dir-v10")).unwrap().map(Result::unwrap) {
+        for entry in fs::read_dir(fixture_path(name)).unwrap().map(Result::unwrap) {
             fs::copy(entry.path(), copy.0.path().join(entry.file_name())).unwrap();
         }
         copy
