@@ -46,6 +46,7 @@ fn run_command() -> Outcome {
         env: environment().collect(),
         clock: &SystemClock,
         load_config: &load_config,
+        check_config: &check_config,
     };
     cli::run(env::args_os().skip(1).collect(), &mut io)
 }
@@ -60,9 +61,19 @@ fn environment() -> impl Iterator<Item = (String, String)> {
 
 fn load_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {
     let (config, warnings) = config::load(file, environment(), &Flags::default())?;
+    Ok(describe_config(config, warnings))
+}
+
+fn check_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {
+    let (config, mut warnings) = config::load(file, environment(), &Flags::default())?;
+    warnings.extend(agent::check_config_files(&config)?);
+    Ok(describe_config(config, warnings))
+}
+
+fn describe_config(config: Config, warnings: Vec<String>) -> LoadedConfig {
     let setting = |(key, value, source): (&str, _, _)| Setting { key: key.into(), value, source };
     let settings = config.entries().into_iter().map(setting).collect();
-    Ok(LoadedConfig { socket: config.api_socket.value, settings, warnings })
+    LoadedConfig { socket: config.api_socket.value, settings, warnings }
 }
 
 fn run_agent(flags: &AgentFlags, service_manager: &ServiceManager) -> Exit {

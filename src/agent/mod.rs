@@ -23,10 +23,12 @@ use crate::os::signal::{SIGINT, SIGQUIT, SIGTERM};
 use crate::os::{clock, descriptors, signal};
 use crate::{limits, store};
 
+pub use config_files::check_config_files;
 pub use engine::migration::{MIGRATION_FAILURES_VAR, migration_failures};
 pub use shutdown::signals::ExitReason;
 
 mod cluster;
+mod config_files;
 mod context;
 mod credentials;
 mod engine;

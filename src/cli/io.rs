@@ -29,6 +29,9 @@ pub struct Io<'a> {
     pub clock: &'a dyn Clock,
     /// Loads the given or the default config file, or returns every error in it.
     pub load_config: &'a LoadConfig<'a>,
+    /// Loads the agent's configuration, and also checks the credentials, tokens and certificates
+    /// that it names.
+    pub check_config: &'a LoadConfig<'a>,
 }
 
 type LoadConfig<'a> = dyn Fn(Option<&Path>) -> Result<LoadedConfig, Vec<String>> + 'a;

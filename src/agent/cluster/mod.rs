@@ -48,6 +48,9 @@ impl Roles {
         let cluster = &config.cluster;
         let Some(options) = store_options(cluster)? else { return Ok(Self::default()) };
         let store = store::connect(&options).map_err(config_error)?;
+        if let Some(warning) = credentials_warning(cluster) {
+            log::warn!("{warning}");
+        }
         let (platform, timing) = (Arc::new(SystemPlatform::new()?), timing()?);
         let bound = server.network.as_ref().map(TcpListener::local_addr).transpose()?;
         let address =
@@ -122,6 +125,26 @@ impl RoleThreads {
             log::warn!("timed out unregistering the coordinator; its registration will expire");
         }
     }
+}
+
+/// Fails if the cluster store's credentials or certificates cannot be loaded. Does not contact the
+/// store.
+pub fn check_files(cluster: &ClusterConfig) -> Result<(), AgentError> {
+    let Some(options) = store_options(cluster)? else { return Ok(()) };
+    store::connect(&options).map(drop).map_err(config_error)
+}
+
+/// Returns a warning if other users can access the cluster store's credentials file.
+pub fn credentials_warning(cluster: &ClusterConfig) -> Option<String> {
+    let path = cluster.store.value.as_ref().and(cluster.credentials_file.value.as_ref())?;
+    let mode = fs::metadata(path).ok()?.mode() & 0o777;
+    (mode & 0o077 != 0).then(|| {
+        format!(
+            "cluster.credentialsFile: {} has mode {mode:o}, so other users can access it; run \
+             chmod 600 on it",
+            path.display()
+        )
+    })
 }
 
 fn store_options(cluster: &ClusterConfig) -> Result<Option<StoreOptions>, AgentError> {

@@ -7,11 +7,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
+use rustls::ServerConfig;
+
 use super::tokens::Tokens;
 use crate::agent::AgentError;
 use crate::api::ServerOptions;
 use crate::api::auth::AccessControl;
-use crate::config::Config;
+use crate::config::{AccessConfig, Config};
 use crate::os::{group, tcp, tls};
 
 /// Binds the API's Unix socket. If `api.listen` is set, also loads the tokens and the TLS
@@ -31,10 +33,7 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     let (mut network, mut tls) = (None, None);
     if let Some(address) = settings.listen.value {
         tokens.load(settings).map_err(AgentError::Config)?;
-        if let (Some(cert), Some(key)) = (&settings.cert_file.value, &settings.key_file.value) {
-            let failed = |error| AgentError::Config(format!("api.certFile, api.keyFile: {error}"));
-            tls = Some(tls::server_config(cert, key).map_err(failed)?);
-        }
+        tls = load_certificate(settings)?;
         let failed = |error| format!("api.listen: failed to listen on {address}: {error}");
         let listener = tcp::listen(address).map_err(|error| AgentError::Config(failed(error)))?;
         log::info!("API listening on TCP address {}", listener.local_addr()?);
@@ -43,6 +42,13 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     let local = bind_unix_socket(&config.api_socket.value, group)?;
     let (private_dir, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
     Ok((ServerOptions { local, network, tls, private_dir, access, debug, cluster: None }, tokens))
+}
+
+/// Returns the TLS settings of the API's TCP listener, or `None` if it serves plain HTTP.
+pub fn load_certificate(settings: &AccessConfig) -> Result<Option<Arc<ServerConfig>>, AgentError> {
+    let files = settings.cert_file.value.as_deref().zip(settings.key_file.value.as_deref());
+    let failed = |error| AgentError::Config(format!("api.certFile, api.keyFile: {error}"));
+    files.map(|(cert, key)| tls::server_config(cert, key).map_err(failed)).transpose()
 }
 
 /// Binds the API's Unix socket, accessible to its owner and group. A stale socket left by a dead

@@ -74,6 +74,18 @@ impl Tokens {
     }
 }
 
+/// Checks the API token files that exist, without creating the missing ones.
+pub fn check_files(config: &config::AccessConfig) -> Result<(), String> {
+    let check = |key: &str, path: &Path| match open::file(path).and_then(read) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(format!("{key}: {}: {error}", path.display()))
+        }
+        _ => Ok(()),
+    };
+    check("api.tokenFile", &config.token_file.value)?;
+    check("api.readTokenFile", &config.read_token_file.value)
+}
+
 /// Generates an API token.
 pub fn random_token() -> io::Result<String> {
     let mut bytes = [0; TOKEN_BYTES];

@@ -19,7 +19,11 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn run(self, global: &GlobalArgs, io: &mut Io) -> Result {
-        let config = global.load_config(io).map_err(|errors| {
+        let config = match self {
+            Self::Check => (io.check_config)(global.config.as_deref()),
+            Self::Show => global.load_config(io),
+        };
+        let config = config.map_err(|errors| {
             for error in errors {
                 CliError::failed(error).report(io.stderr);
             }

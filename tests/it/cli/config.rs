@@ -1,6 +1,11 @@
 //! Tests of the `bargee config` command.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use bargee::agent::check_config_files;
 use bargee::cli::Setting;
+use bargee::config::{self, Flags};
 use insta::assert_snapshot;
 
 use crate::cli::terminal::Terminal;
@@ -19,4 +24,22 @@ fn check_and_show() {
         "config show -o yaml",
         "config check --config /x",
     ]));
+}
+
+#[test]
+fn check_reads_the_credentials_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, credentials) = (directory.path().join("c.yaml"), directory.path().join("secret"));
+    let cluster = format!("{{store: 'etcd://a:1', credentialsFile: '{}'}}", credentials.display());
+    fs::write(&file, format!("node: a\ncluster: {cluster}")).unwrap();
+    let (config, _) = config::load(Some(&file), std::iter::empty(), &Flags::default()).unwrap();
+    let count_problems = |text: &str, mode| {
+        fs::write(&credentials, text).unwrap();
+        fs::set_permissions(&credentials, Permissions::from_mode(mode)).unwrap();
+        check_config_files(&config).map(|warnings| warnings.len()).map_err(|errors| errors.len())
+    };
+    assert!(check_config_files(&config).is_err(), "the file is missing");
+    assert_eq!(count_problems("no password", 0o600), Err(1));
+    assert_eq!(count_problems("a:b", 0o644), Ok(1));
+    assert_eq!(count_problems("a:b", 0o600), Ok(0));
 }

@@ -127,6 +127,7 @@ impl<'a> Terminal<'a> {
             env: self.env.clone(),
             clock: &self.clock,
             load_config: &load_config,
+            check_config: &load_config,
         };
         cli::run(command.split_whitespace().map(Into::into).collect(), &mut io)
     }

@@ -1,0 +1,22 @@
+//! Checks the credentials, tokens and certificates that the configuration names, for
+//! `bargee config check`.
+
+use super::server::{listeners, tokens};
+use super::{AgentError, cluster};
+use crate::config::Config;
+
+/// Reads the files that the agent reads when it starts, and changes nothing. Returns warnings, or
+/// an error for each problem that would prevent the agent from starting.
+pub fn check_config_files(config: &Config) -> Result<Vec<String>, Vec<String>> {
+    let mut results = vec![cluster::check_files(&config.cluster)];
+    if config.access.listen.value.is_some() {
+        results.push(tokens::check_files(&config.access).map_err(AgentError::Config));
+        results.push(listeners::load_certificate(&config.access).map(drop));
+    }
+    let errors: Vec<_> =
+        results.into_iter().filter_map(Result::err).map(|e| e.to_string()).collect();
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    Ok(cluster::credentials_warning(&config.cluster).into_iter().collect())
+}
