@@ -1,6 +1,7 @@
 //! The interface to the cluster store, and its implementations for etcd and Redis.
 
 mod etcd;
+mod hints;
 mod options;
 mod redis;
 
@@ -116,7 +117,12 @@ impl Watch {
                         recv(stopped) -> _ => return,
                     },
                     Err(_) if stopped.try_recv() == Err(TryRecvError::Disconnected) => return,
-                    Err(error) => return log::info!("watch of the cluster store ended: {error}"),
+                    // A watch also ends when it falls behind a store that is reachable.
+                    Err(
+                        ClusterStoreError::Unreachable(cause)
+                        | ClusterStoreError::Denied(cause)
+                        | ClusterStoreError::Rejected(cause),
+                    ) => return log::info!("watch of the cluster store ended: {cause}"),
                 }
             }
         };

@@ -105,6 +105,12 @@ pub fn explain(error: &impl Display) -> String {
     }
 }
 
+/// Returns true if the text of a connection error says that the server's certificate comes from a
+/// CA that the client does not trust.
+pub fn is_unknown_ca(error: &str) -> bool {
+    error.contains("UnknownIssuer")
+}
+
 impl ClientOptions {
     /// Returns the certificates of the system's trust store and of `ca_file`. Errors in the trust
     /// store are ignored, because many devices have none and need only `ca_file`.

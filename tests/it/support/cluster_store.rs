@@ -151,15 +151,16 @@ impl StoreServer {
 
     /// Makes the store require a password, and returns the administrator's credentials.
     pub fn enable_auth(&mut self) -> Credentials {
-        let user = if self.kind == StoreKind::Etcd { "root" } else { "default" };
-        let credentials = Credentials { user: user.to_owned(), password: "secret".to_owned() };
+        let credentials = Credentials { user: "root".to_owned(), password: "secret".to_owned() };
         if self.kind == StoreKind::Etcd {
             self.run("user add root:secret");
             self.run("auth enable");
             self.credentials = Some(credentials.clone());
         } else {
-            self.run("ACL SETUSER default resetpass >secret");
+            self.run("ACL SETUSER root on >secret ~* &* +@all");
             self.credentials = Some(credentials.clone());
+            // Redis loads its append-only file with the permissions of the default user.
+            self.run("ACL SETUSER default reset off ~* &* +@all");
             self.run("ACL SAVE");
         }
         credentials

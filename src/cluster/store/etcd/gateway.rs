@@ -1,7 +1,7 @@
 //! Sends requests to etcd's JSON gateway: authenticates, and fails over between the members.
 
 use std::io::ErrorKind;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -12,7 +12,7 @@ use ureq::{Agent, Body, Timeout};
 
 use super::wire::Authenticated;
 use crate::cluster::store::{
-    ClusterStoreError, ConnectError, Credentials, StoreOptions, StoreResult,
+    ClusterStoreError, ConnectError, Credentials, StoreKind, StoreOptions, StoreResult, hints,
 };
 use crate::limits::CLUSTER_STORE_TIMEOUT_MS;
 use crate::os::tls;
@@ -43,6 +43,8 @@ pub struct Gateway {
     credentials: Option<Credentials>,
     /// The token from the last authentication. It is empty if etcd has authentication disabled.
     token: Mutex<Option<String>>,
+    /// True once the client has logged that etcd has authentication disabled, until it is enabled.
+    has_warned: AtomicBool,
 }
 
 /// Why a request to one member failed.
@@ -86,6 +88,7 @@ impl Gateway {
             stream_config: config().timeout_recv_response(Some(timeout)).build(),
             credentials: options.credentials.clone(),
             token: Mutex::new(None),
+            has_warned: AtomicBool::new(false),
         })
     }
 
@@ -127,10 +130,11 @@ impl Gateway {
             let member = &self.members[index];
             let (cause, may_continue) = match self.send_authenticated(member, &attempt) {
                 Ok(response) => return Ok(response),
+                Err(
+                    Failure::Unauthenticated(cause)
+                    | Failure::Final(ClusterStoreError::Denied(cause)),
+                ) => return Err(hints::denied(self.credentials.as_ref(), &cause)),
                 Err(Failure::Final(error)) => return Err(error),
-                Err(Failure::Unauthenticated(cause)) => {
-                    return Err(ClusterStoreError::Denied(cause));
-                }
                 Err(Failure::NotProcessed(cause)) => (cause, true),
                 Err(Failure::UnknownOutcome(cause)) => (cause, resend == Resend::Allowed),
             };
@@ -158,6 +162,14 @@ impl Gateway {
         match known.map(|token| attempt(member, &token)) {
             None | Some(Err(Failure::Unauthenticated(_))) => {
                 let token = self.authenticate(member)?;
+                let had_warned = self.has_warned.swap(token.is_empty(), Ordering::Relaxed);
+                if token.is_empty() && !had_warned {
+                    log::warn!(
+                        "cluster.credentialsFile is set, but etcd has authentication disabled, so \
+                         anyone who reaches etcd controls the cluster; if etcd lost its data, \
+                         create its users again and run 'etcdctl auth enable'"
+                    );
+                }
                 *self.token.lock() = Some(token.clone());
                 attempt(member, &token)
             }
@@ -197,7 +209,8 @@ fn post(
     if !token.is_empty() {
         builder = builder.header("Authorization", token);
     }
-    let response = builder.send(request.to_string()).map_err(classify_transport)?;
+    let response =
+        builder.send(request.to_string()).map_err(|error| classify_transport(member, &error))?;
     match response.status().as_u16() {
         200 => Ok(response.into_body()),
         status => Err(classify_status(status, &read(response.into_body())?)),
@@ -214,17 +227,24 @@ fn decode<T: DeserializeOwned>(body: Body) -> Result<T, Failure> {
         .map_err(|error| Failure::UnknownOutcome(format!("failed to decode the response: {error}")))
 }
 
-fn classify_transport(error: ureq::Error) -> Failure {
+fn classify_transport(member: &str, error: &ureq::Error) -> Failure {
     use ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
-    let is_unsent = match &error {
+    let is_unsent = match error {
         ureq::Error::Timeout(phase) => matches!(phase, Timeout::Resolve | Timeout::Connect),
         ureq::Error::Io(error) => {
             matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable)
         }
         other => matches!(other, ureq::Error::HostNotFound | ureq::Error::ConnectionFailed),
     };
-    let cause = tls::explain(&error);
-    if is_unsent { Failure::NotProcessed(cause) } else { Failure::UnknownOutcome(cause) }
+    let cause = tls::explain(error);
+    if is_unsent {
+        Failure::NotProcessed(cause)
+    } else if matches!(error, ureq::Error::Timeout(_)) {
+        Failure::UnknownOutcome(cause)
+    } else {
+        let uses_tls = member.starts_with("https:");
+        Failure::UnknownOutcome(hints::explain_connection(StoreKind::Etcd, uses_tls, &cause))
+    }
 }
 
 /// Classifies an error response. etcd uses one status for unrelated errors, so its own clients also
@@ -233,6 +253,11 @@ fn classify_status(status: u16, body: &[u8]) -> Failure {
     let error: Json = serde_json::from_slice(body).unwrap_or_default();
     let message = match error["message"].as_str().or(error["error"]["message"].as_str()) {
         Some(message) => message.to_owned(),
+        None if status == 404 => {
+            let cause = "HTTP 404; check that this is the client port of etcd 3.4 or later \
+                         (usually 2379), not its peer port, and that its gRPC gateway is enabled";
+            return Failure::NotProcessed(cause.to_owned());
+        }
         None => format!("HTTP {status}: {:.200}", String::from_utf8_lossy(body).trim()),
     };
     let says = |text: &str| message.contains(text);

@@ -12,7 +12,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::cluster::store::{
-    ClusterStoreError, ConnectError, Credentials, StoreOptions, StoreResult,
+    ClusterStoreError, ConnectError, Credentials, StoreKind, StoreOptions, StoreResult, hints,
 };
 use crate::limits::CLUSTER_STORE_TIMEOUT_MS;
 use crate::os::tls;
@@ -21,6 +21,18 @@ const TIMEOUT: Duration = Duration::from_millis(CLUSTER_STORE_TIMEOUT_MS);
 const LIBRARY: &str = include_str!("functions.lua");
 /// The start of the name of each function in [`LIBRARY`].
 const FUNCTION_PREFIX: &str = "bargee_v1_";
+/// The first Redis version that ignores ACLs when it loads its append-only file (Redis pull request
+/// 14545). Valkey always reports itself as Redis 7.2.
+const AOF_IGNORES_ACL_SINCE: [u32; 2] = [8, 6];
+/// Each command with which [`LIBRARY`] writes, and example arguments that follow its key.
+const WRITE_COMMANDS: [(&str, &[&str]); 6] = [
+    ("HSET", &["a", "1"]),
+    ("HDEL", &["a"]),
+    ("ZADD", &["1", "a"]),
+    ("ZREM", &["a"]),
+    ("XADD", &["*", "a", "1"]),
+    ("UNLINK", &[]),
+];
 
 /// The settings for opening a [`Connection`].
 pub struct Server {
@@ -45,7 +57,7 @@ impl Server {
         })
     }
 
-    /// Connects, authenticates and selects the database.
+    /// Connects, authenticates, selects the database, and rejects settings that lose data.
     pub fn connect(&self) -> StoreResult<Connection> {
         let mut connection = self.open().map_err(|error| {
             unreachable(format!("failed to connect to {}: {error}", self.address))
@@ -55,19 +67,49 @@ impl Server {
         if let Some(Credentials { user, password }) = &self.credentials {
             hello.arg("AUTH").arg(user).arg(password);
         }
-        connection.query::<()>(&hello)?;
+        connection.query::<()>(&hello).map_err(|error| match error {
+            ClusterStoreError::Unreachable(cause) => {
+                let cause = hints::explain_connection(StoreKind::Redis, self.tls.is_some(), &cause);
+                ClusterStoreError::Unreachable(format!("{}: {cause}", self.address))
+            }
+            other => other,
+        })?;
         if self.database != 0 {
             connection.query::<()>(cmd("SELECT").arg(self.database))?;
         }
-        match connection.query::<String>(cmd("INFO").arg("memory")) {
-            Ok(info) if !info.contains("maxmemory_policy:noeviction") => {
-                let cause = "Redis may evict keys; set its maxmemory-policy to noeviction";
-                Err(ClusterStoreError::Rejected(cause.to_owned()))
+        let info: String =
+            match connection.query(cmd("INFO").arg(&["server", "memory", "persistence"])) {
+                // A node's user may not run INFO.
+                Err(ClusterStoreError::Denied(_)) => return Ok(connection),
+                info => info?,
+            };
+        let cause = if !info.contains("maxmemory_policy:noeviction") {
+            "Redis may evict keys; set its maxmemory-policy to noeviction"
+        } else if loads_aof_as_default_user(&info)
+            && self.is_default_user_denied(&mut connection)?
+        {
+            "Redis would lose the cluster's data at its next restart, because it loads its \
+             append-only file with the permissions of its default user; put 'user default off ~* \
+             &* +@all' in its ACL file and run ACL LOAD"
+        } else {
+            return Ok(connection);
+        };
+        Err(ClusterStoreError::Rejected(cause.to_owned()))
+    }
+
+    /// Returns true if Redis reports that its default user may not write the cluster's keys.
+    fn is_default_user_denied(&self, connection: &mut Connection) -> StoreResult<bool> {
+        let key = format!("{}:values:", self.namespace);
+        for (command, args) in WRITE_COMMANDS {
+            let dry_run = ["DRYRUN", "default", command, &key];
+            match connection.query::<String>(cmd("ACL").arg(&dry_run).arg(args)) {
+                Ok(verdict) if verdict != "OK" => return Ok(true),
+                Err(error @ ClusterStoreError::Unreachable(_)) => return Err(error),
+                // A hosted Redis may not offer the ACL command.
+                Ok(_) | Err(_) => {}
             }
-            // A node's user may not run INFO.
-            Ok(_) | Err(ClusterStoreError::Denied(_)) => Ok(connection),
-            Err(error) => Err(error),
         }
+        Ok(false)
     }
 
     fn open(&self) -> io::Result<Connection> {
@@ -90,8 +132,17 @@ impl Server {
             }
         };
         let (socket, namespace) = (Arc::new(socket), self.namespace.clone());
-        Ok(Connection { namespace, socket, stream, parser: Parser::new(), pushes: Vec::new() })
+        let (credentials, parser) = (self.credentials.clone(), Parser::new());
+        Ok(Connection { namespace, credentials, socket, stream, parser, pushes: Vec::new() })
     }
+}
+
+/// Returns true if the output of `INFO` describes a server that, when it restarts, silently skips
+/// the transactions in its append-only file that its default user may not run.
+fn loads_aof_as_default_user(info: &str) -> bool {
+    let version = info.lines().find_map(|line| line.strip_prefix("redis_version:"));
+    let numbers = version.unwrap_or_default().split('.').map_while(|part| part.parse::<u32>().ok());
+    info.contains("aof_enabled:1") && numbers.lt(AOF_IGNORES_ACL_SINCE)
 }
 
 trait Stream: Read + Write + Send {}
@@ -117,6 +168,7 @@ impl Read for Uninterrupted<'_> {
 pub struct Connection {
     /// See [`Server::namespace`].
     pub namespace: String,
+    credentials: Option<Credentials>,
     socket: Arc<TcpStream>,
     stream: Box<dyn Stream>,
     parser: Parser,
@@ -196,7 +248,9 @@ impl Connection {
         loop {
             match self.receive(timeout) {
                 Ok(Reply::Push { data, .. }) => self.pushes.push(data),
-                Ok(Reply::ServerError(error)) => return Err(classify(&error)),
+                Ok(Reply::ServerError(error)) => {
+                    return Err(classify(&error, self.credentials.as_ref()));
+                }
                 Ok(reply) => return decode(reply),
                 Err(error) if error.is_timeout() => {
                     return Err(unreachable("Redis did not reply in time"));
@@ -219,10 +273,10 @@ pub fn decode<T: FromRedisValue>(reply: Reply) -> StoreResult<T> {
     })
 }
 
-fn classify(error: &redis::ServerError) -> ClusterStoreError {
+fn classify(error: &redis::ServerError, credentials: Option<&Credentials>) -> ClusterStoreError {
     let cause = format!("{} {}", error.code(), error.details().unwrap_or_default());
     match error.code() {
-        "NOAUTH" | "WRONGPASS" | "NOPERM" => ClusterStoreError::Denied(cause),
+        "NOAUTH" | "WRONGPASS" | "NOPERM" => hints::denied(credentials, &cause),
         "LOADING" | "BUSY" | "MASTERDOWN" | "READONLY" => ClusterStoreError::Unreachable(cause),
         _ => ClusterStoreError::Rejected(cause),
     }
@@ -230,4 +284,18 @@ fn classify(error: &redis::ServerError) -> ClusterStoreError {
 
 fn unreachable(cause: impl Display) -> ClusterStoreError {
     ClusterStoreError::Unreachable(tls::explain(&cause))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_old_versions_with_an_append_only_file_depend_on_the_default_user() {
+        let is_affected = |version: &str, aof: u8| {
+            loads_aof_as_default_user(&format!("redis_version:{version}\r\naof_enabled:{aof}\r\n"))
+        };
+        assert!(is_affected("7.0.15", 1) && is_affected("8.4.2", 1));
+        assert!(!is_affected("7.0.15", 0) && !is_affected("8.6.0", 1) && !is_affected("8.10.1", 1));
+    }
 }

@@ -183,6 +183,41 @@ fn redis_needs_noeviction_and_a_coordinator_to_load_the_functions() {
 
 #[test]
 #[ignore = "test.sh cluster"]
+fn redis_needs_a_default_user_that_can_load_the_append_only_file() {
+    let mut server = StoreServer::start(StoreKind::Redis);
+    server.enable_auth();
+    // Redis wraps the two writes in MULTI and EXEC, which it checks against the default user.
+    write(&*server.client(), &[put("a", "1"), put("b", "1")]);
+    server.restart();
+    assert_eq!(server.client().list("").unwrap(), [put("a", "1"), put("b", "1")]);
+    for rules in ["reset", "~* +@all -xadd", "resetkeys ~other:* +@all"] {
+        server.run(&format!("ACL SETUSER default {rules}"));
+        assert_rejected(server.client().get("a"));
+    }
+    server.run("CONFIG SET appendonly no");
+    assert_eq!(server.client().get("a"), Ok(Some(value("1"))));
+}
+
+#[test]
+#[ignore = "test.sh cluster"]
+fn errors_name_the_address_or_the_account_and_the_likely_cause() {
+    run_each_in_parallel(&KINDS, |kind| {
+        let mut server = StoreServer::start_tls(*kind);
+        server.enable_auth();
+        let error = |store: Arc<dyn ClusterStore>| store.get("meta").unwrap_err().to_string();
+        let plain = error(client_at(&server, &server.url().replacen("s://", "://", 1)));
+        let advice = format!("use {kind}s://");
+        assert!(plain.contains("127.0.0.1:") && plain.contains(&advice), "{plain}");
+        let tls = ClientOptions { cert_file: None, key_file: None, ..server.options().tls };
+        let anonymous = error(connect(&StoreOptions { tls, ..server.options() }).unwrap());
+        assert!(anonymous.contains("cluster.certFile"), "{anonymous}");
+        let denied = error(client_as(&server, Some(create_user(&server, "pass"))));
+        assert!(denied.contains("account n@/bargee"), "{denied}");
+    });
+}
+
+#[test]
+#[ignore = "test.sh cluster"]
 fn redis_node_cannot_disturb_a_coordinator_with_raw_commands() {
     let mut server = StoreServer::start(StoreKind::Redis);
     server.enable_auth();

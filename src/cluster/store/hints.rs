@@ -1,0 +1,37 @@
+//! Adds the likely cause to errors of the etcd and Redis clients.
+
+use super::{ClusterStoreError, Credentials, StoreKind};
+use crate::os::tls;
+
+/// Adds advice to the `cause` of a connection that the server accepted but did not respond on. A
+/// server that expects another protocol usually closes the connection without an explanation.
+pub fn explain_connection(kind: StoreKind, uses_tls: bool, cause: &str) -> String {
+    let advice = if cause.contains("CertificateRequired") || cause.contains("BadCertificate") {
+        "set cluster.certFile and cluster.keyFile to a client certificate that the store trusts"
+            .to_owned()
+    } else if tls::is_unknown_ca(cause) {
+        "check cluster.caFile".to_owned()
+    } else if cause.contains("invalid peer certificate") {
+        return cause.to_owned();
+    } else if uses_tls {
+        format!(
+            "if this persists, check that this is the {kind} client port, use {kind}:// if it has \
+             no TLS, and set cluster.certFile if it requires a client certificate"
+        )
+    } else {
+        format!(
+            "if this persists, check that this is the {kind} client port, and use {kind}s:// if it \
+             requires TLS"
+        )
+    };
+    format!("{cause}; {advice}")
+}
+
+/// Returns the error for denied access. It names the account, so that the operator can recognize
+/// the credentials of another node.
+pub fn denied(credentials: Option<&Credentials>, cause: &str) -> ClusterStoreError {
+    ClusterStoreError::Denied(match credentials {
+        Some(Credentials { user, .. }) => format!("account {user}: {cause}"),
+        None => format!("no credentials are configured: {cause}"),
+    })
+}
