@@ -77,7 +77,9 @@ fn membership(cluster: &ClusterOptions, status: &NodeStatus) -> wire::ClusterMem
         Some(ClusterConnection::Unreachable(cause) | ClusterConnection::AccessDenied(cause)) => {
             Some(cause.clone())
         }
-        Some(ClusterConnection::NameInUse) => Some("another agent uses this node's name".into()),
+        Some(ClusterConnection::NameInUse) => {
+            Some("node name is in use; normal for up to 40s after a reboot".into())
+        }
         None => cluster.is_node.then(|| "the node has not connected yet".into()),
     };
     let error =

@@ -8,8 +8,10 @@ use std::path::PathBuf;
 use crate::api::wire::{ErrorDetail, NameMatch, RecoveryProgress};
 use crate::cli::error::{CliError, Exit};
 use crate::os::http::remote::RemoteUrl;
+use crate::os::tls;
 
 const START_HINT: &str = "start the agent with `systemctl start bargee` or `bargee agent`";
+const CA_HINT: &str = "pass the CA of the agent's certificate with --ca-file or BARGEE_CA_FILE";
 const REMOTE_HINT: &str = "check that the agent is running with api.listen set, and that the URL \
      uses https:// if the agent has api.certFile and http:// otherwise";
 
@@ -54,9 +56,9 @@ impl ApiError {
     /// Returns the error for when no `--host` address accepted a connection. `failures` has one
     /// message for each address.
     pub(super) fn no_remote_reachable(failures: &[String]) -> Self {
-        Self::NoResponse(
-            CliError::new(Exit::Unreachable, failures.join("; ")).with_hint(REMOTE_HINT),
-        )
+        let message = failures.join("; ");
+        let hint = if tls::is_unknown_ca(&message) { CA_HINT } else { REMOTE_HINT };
+        Self::NoResponse(CliError::new(Exit::Unreachable, message).with_hint(hint))
     }
 
     pub(super) fn connection(address: &Address, error: &ureq::Error) -> Self {
@@ -135,6 +137,13 @@ fn io_error_kind(error: &ureq::Error) -> Option<ErrorKind> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unknown_ca_points_to_the_ca_file_option() {
+        let cause = rustls::Error::from(rustls::CertificateError::UnknownIssuer).to_string();
+        let error = CliError::from(ApiError::no_remote_reachable(&[cause]));
+        assert_eq!(error.hint.as_deref(), Some(CA_HINT));
+    }
 
     /// Checks the exit codes for socket errors. The errors are synthetic because tests may run as
     /// root, which is never denied access to the socket.

@@ -108,7 +108,7 @@ impl CoordinatorLoop {
         let deadline = shared.now() + Millis(limits::CLUSTER_SHUTDOWN_WAIT_MS);
         shared.lock().leader = None;
         let previous = shared.lock().not_serving.replace(NotServing::ShuttingDown);
-        if !matches!(previous, Some(NotServing::Store(_)))
+        if !matches!(previous, Some(NotServing::Store(_) | NotServing::Behind(_)))
             && let Err(error) = self.leases.release(shared)
         {
             log::warn!(
@@ -179,7 +179,7 @@ impl CoordinatorLoop {
             log::log!(level, "cluster: not serving requests: {reason}");
         }
         match reason {
-            NotServing::Store(_) => self.mirror.close(shared),
+            NotServing::Store(_) | NotServing::Behind(_) => self.mirror.close(shared),
             NotServing::Replaying => {}
             // Errors are ignored, because a lease that is no longer renewed expires anyway.
             _ => drop(self.leases.release(shared)),

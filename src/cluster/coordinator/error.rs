@@ -12,6 +12,9 @@ pub enum NotServing {
     /// A call to the cluster store failed.
     #[error(transparent)]
     Store(#[from] ClusterStoreError),
+    /// The coordinator's cached copy of the cluster store is outdated, for the given reason.
+    #[error("coordinator is catching up with the cluster store: {0}")]
+    Behind(&'static str),
     /// The cluster store has a key layout that this version does not know.
     #[error("cluster store was created by a newer version of bargee; upgrade this coordinator")]
     NewerSchema,

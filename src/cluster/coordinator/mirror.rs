@@ -1,8 +1,9 @@
 //! Keeps a coordinator's cached copy of the cluster store (the view) up to date, and replaces a
 //! watch that has ended or died silently.
 
+use super::error::NotServing;
 use super::shared::Shared;
-use crate::cluster::store::{ClusterStoreError, StoreResult, Watch};
+use crate::cluster::store::Watch;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::transaction::{Entry, Transaction};
 use crate::domain::time::{BootInstant, Millis};
@@ -26,7 +27,7 @@ pub(super) struct Mirror {
 impl Mirror {
     /// Lists and watches the cluster store again unless the current watch is alive. Returns true if
     /// it opened a new watch.
-    pub fn maintain(&mut self, shared: &Shared) -> StoreResult<bool> {
+    pub fn maintain(&mut self, shared: &Shared) -> Result<bool, NotServing> {
         if self.is_alive(shared) {
             return Ok(false);
         }
@@ -34,9 +35,7 @@ impl Mirror {
         self.close(shared);
         // Without this, a store that ends every watch at once would be listed in a busy loop.
         if had_watch && self.replaced_at.replace(now).is_some_and(|at| now < at + MAX_WATCH_LAG) {
-            return Err(ClusterStoreError::Unreachable(
-                "the watch for changes keeps disconnecting".to_owned(),
-            ));
+            return Err(NotServing::Behind("its watch for changes keeps disconnecting"));
         }
         let Watch { initial, changes, guard } = shared.store.watch("")?;
         self.guard = Some(guard);

@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::error::{NotServing, WriteError};
 use crate::cluster::Platform;
-use crate::cluster::store::{ClusterStore, ClusterStoreError, StoreResult};
+use crate::cluster::store::{ClusterStore, StoreResult};
 use crate::domain::cluster::events::EventLog;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::leader::Leader;
@@ -170,8 +170,7 @@ impl Shared {
     /// Makes the coordinator refuse API requests until it has listed the cluster store again,
     /// because its cached copy lacks a committed change.
     pub fn distrust_view(&self) -> NotServing {
-        let cause = "the coordinator has not received the latest committed change".to_owned();
-        let reason = NotServing::Store(ClusterStoreError::Unreachable(cause));
+        let reason = NotServing::Behind("it has not received the latest committed change");
         let reason = self.lock().not_serving.get_or_insert(reason).clone();
         self.reopen_watch();
         reason

@@ -25,7 +25,7 @@ use crate::limits;
 use crate::os::clock;
 use crate::os::http::remote::{Remote, RemoteUrl};
 use crate::os::http::unix::Endpoint;
-use crate::os::tls::ClientOptions;
+use crate::os::tls::{self, ClientOptions};
 
 /// An HTTP client with which a coordinator calls the APIs of nodes while it serves one request.
 #[derive(Clone, Copy)]
@@ -152,7 +152,11 @@ fn node_api(view: &ClusterView, name: &NodeName) -> ApiResult<NodeApi> {
 }
 
 fn failed(node: &NodeName, cause: &dyn std::fmt::Display) -> ApiError {
-    ApiError::unavailable(untrusted::text(&format!("failed to reach node {node}: {cause}")))
+    let mut message = untrusted::text(&format!("failed to reach node {node}: {cause}"));
+    if tls::is_unknown_ca(&message) {
+        message += "; add the CA of the node's api.certFile to the coordinator's cluster.caFile";
+    }
+    ApiError::unavailable(message)
 }
 
 /// Reads an HTTP status line and headers, and returns the status and the length of the body.

@@ -79,6 +79,8 @@ pub(super) fn remove(
         proposal.response.message +=
             &format!("; it stays listed because the placement of {placed} names it");
     }
+    proposal.response.message +=
+        "; its agent joins again whenever it runs, unless you revoke its cluster store account";
     proposal.objects.insert(ObjectKey::Node(name.clone()), None);
     Ok(proposal)
 }

@@ -70,18 +70,22 @@ impl ClusterSource {
             ClusterConnection::Connected => None,
             ClusterConnection::Unreachable(cause) => Some((
                 ClusterStoreUnavailable,
-                format!("the cluster store is unreachable; workloads keep running: {cause}"),
+                format!("the cluster store is unavailable; workloads keep running: {cause}"),
             )),
             ClusterConnection::AccessDenied(cause) => Some((
                 ClusterStoreUnavailable,
-                format!("the cluster store denied access; check cluster.credentialsFile: {cause}"),
+                format!(
+                    "the cluster store denied access; check that cluster.credentialsFile holds the \
+                     current credentials of node {}: {cause}",
+                    cx.env.node
+                ),
             )),
             ClusterConnection::NameInUse => Some((
                 NodeNameInUse,
                 format!(
-                    "another agent uses the node name {} in the cluster, so this agent keeps its \
-                     workloads as they are; after a reboot this clears within a minute, otherwise \
-                     give each device its own name",
+                    "the node name {} is in use in the cluster, so this agent keeps its workloads \
+                     as they are; this is normal for up to 40 seconds after a reboot; if it lasts, \
+                     another device has the same name",
                     cx.env.node
                 ),
             )),

@@ -122,7 +122,7 @@ fn request_is_not_answered_from_a_stale_view() {
     b.tick();
     a.handle.execute(apply(&fleet(0..1, 16))).unwrap();
     let result = b.handle.execute(apply(&fleet(0..1, 8)));
-    assert!(matches!(result, Err(ClusterError::NotServing(NotServing::Store(_)))), "{result:?}");
+    assert!(matches!(result, Err(ClusterError::NotServing(NotServing::Behind(_)))), "{result:?}");
     b.tick();
     assert_eq!(b.handle.execute(apply(&fleet(0..1, 8))).unwrap().workloads[0].generation, 3);
 }
