@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,6 +41,8 @@ pub struct Gateway {
     current: AtomicUsize,
     agent: Agent,
     stream_config: Config,
+    /// The HTTP client of each open stream, with the base URL of the member that serves it.
+    streams: Mutex<Vec<(String, Weak<Agent>)>>,
     credentials: Option<Credentials>,
     /// The token from the last authentication. It is empty if etcd has authentication disabled.
     token: Mutex<Option<String>>,
@@ -86,6 +89,7 @@ impl Gateway {
             current: AtomicUsize::new(0),
             agent: Agent::new_with_config(config().timeout_global(Some(timeout)).build()),
             stream_config: config().timeout_recv_response(Some(timeout)).build(),
+            streams: Mutex::default(),
             credentials: options.credentials.clone(),
             token: Mutex::new(None),
             has_warned: AtomicBool::new(false),
@@ -105,12 +109,26 @@ impl Gateway {
     }
 
     /// Calls a streaming etcd method, such as `watch`. Shutting down the returned HTTP client
-    /// interrupts a read of the body.
-    pub fn stream(&self, method: &str, request: &Json) -> StoreResult<(Agent, Body)> {
-        let agent = Agent::new_with_config(self.stream_config.clone());
-        let attempt = |member: &str, token: &str| post(&agent, member, token, method, request);
-        let body = self.send(Resend::Allowed, attempt)?;
+    /// interrupts a read of the body, and so does a failover away from the stream's member.
+    pub fn stream(&self, method: &str, request: &Json) -> StoreResult<(Arc<Agent>, Body)> {
+        let agent = Arc::new(Agent::new_with_config(self.stream_config.clone()));
+        let (member, body) = self.send(Resend::Allowed, |member, token| {
+            Ok((member.to_owned(), post(&agent, member, token, method, request)?))
+        })?;
+        let mut streams = self.streams.lock();
+        streams.retain(|(_, agent)| agent.strong_count() > 0);
+        streams.push((member, Arc::downgrade(&agent)));
         Ok((agent, body))
+    }
+
+    /// Ends the streams that an etcd member serves. A member that hangs keeps its connections open,
+    /// so its watches would otherwise look idle while the other members accept changes.
+    fn end_streams(&self, member: &str) {
+        let streams = self.streams.lock();
+        let served = streams.iter().filter(|(url, _)| url == member);
+        for agent in served.filter_map(|(_, agent)| agent.upgrade()) {
+            Agent::clone(&agent).shutdown();
+        }
     }
 
     /// Returns true if etcd enforces the permissions of users. etcd 3.4 has no method for this.
@@ -140,6 +158,9 @@ impl Gateway {
             };
             causes.push(format!("{member}: {cause}"));
             self.current.store((index + 1) % count, Ordering::Relaxed);
+            if count > 1 {
+                self.end_streams(member);
+            }
             // An auth token names a position in etcd's log. After a restore from a backup, etcd
             // waits for that position instead of rejecting the token.
             *self.token.lock() = None;

@@ -145,7 +145,7 @@ impl ClusterStore for EtcdStore {
         let (agent, body) = self.gateway.stream("watch", &json!({"create_request": request}))?;
         let (mut lines, root) = (BufReader::new(body.into_reader()), self.root.clone());
         let next = move || next_batch(&mut lines, &root, revision);
-        Watch::spawn(initial, next, move || agent.clone().shutdown())
+        Watch::spawn(initial, next, move || ureq::Agent::clone(&agent).shutdown())
     }
 
     fn create_node_user(&self, node: &NodeName, password: &str) -> StoreResult<String> {

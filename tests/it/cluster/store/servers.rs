@@ -127,6 +127,29 @@ fn etcd_resends_a_read_but_not_a_write_whose_reply_is_lost() {
 
 #[test]
 #[ignore = "test.sh cluster"]
+fn etcd_failover_ends_the_watch_on_a_member_that_keeps_it_open() {
+    let server = StoreServer::start(StoreKind::Etcd);
+    let member = TcpListener::bind("127.0.0.1:0").unwrap();
+    let real = server.url().replace("127.0.0.1", "localhost");
+    let store = client_at(&server, &format!("{real},{}", member.local_addr().unwrap()));
+    // The fake member serves an empty list and a watch that stays silent, and then stops listening.
+    let serve = thread::spawn(move || {
+        let page = r#"{"header":{"revision":"1"}}"#;
+        [format!("Content-Length: {}\r\n\r\n{page}", page.len()), "\r\n".to_owned()].map(|rest| {
+            let (mut connection, _) = member.accept().unwrap();
+            connection.read_exact(&mut [0]).unwrap();
+            write!(connection, "HTTP/1.1 200 OK\r\nConnection: close\r\n{rest}").unwrap();
+            connection
+        })
+    });
+    let watch = store.watch("").unwrap();
+    let _open_connections = serve.join().unwrap();
+    assert_eq!(store.get("a"), Ok(None));
+    assert_ends(&watch.changes);
+}
+
+#[test]
+#[ignore = "test.sh cluster"]
 fn etcd_watch_works_after_compaction_and_skips_keys_that_are_not_text() {
     let server = StoreServer::start(StoreKind::Etcd);
     let store = &*server.client();
