@@ -20,8 +20,11 @@ pub(crate) fn check_action(
     before: &[Workload],
     instance: &Workload,
 ) -> Result<Progress> {
-    if action != Action::Remove && instance.desired_state == DesiredState::Deleted {
-        return Ok(Progress::Unaffected);
+    match (action == Action::Remove, instance.desired_state == DesiredState::Deleted) {
+        (false, true) => return Ok(Progress::Unaffected),
+        // A deploy cancels a removal that has not finished.
+        (true, false) => return Err(overridden_error(instance, action)),
+        _ => {}
     }
     match Delivery::of(instance) {
         Delivery::NodeUnavailable => return Err(unavailable_error(instance, action)),
@@ -59,9 +62,10 @@ fn overridden_error(instance: &Workload, action: Action) -> CliError {
     let conflict = |text| CliError::new(Exit::Conflict, format!("{}: {text}", name_of(instance)));
     match action {
         Action::Restart | Action::Rebuild => {
-            conflict(format!("{action} was overridden by a stop on the node, or by a later stop"))
+            conflict(format!("{action} failed: the workload is stopped on the node"))
                 .with_hint(format!("run `bargee start --cluster {}` to start it", instance.key()))
         }
+        Action::Remove => conflict(format!("{action} was superseded by a later deploy")),
         _ => conflict(format!("{action} was superseded by a later request")),
     }
 }

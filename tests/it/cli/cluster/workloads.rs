@@ -201,6 +201,14 @@ fn rm_waits_only_for_dependents_that_are_going_away() {
 }
 
 #[test]
+fn rm_stops_waiting_when_a_deploy_cancels_the_removal() {
+    let cluster = web_on_two_nodes();
+    let deploy_again = |_: &mut InstanceReport| drop(cluster.deploy("web", "selector=site%3Doslo"));
+    let output = terminal(&cluster, &["n1"], deploy_again).run("rm --cluster web");
+    assert!(output.err.contains("rm was superseded by a later deploy"), "{output:?}");
+}
+
+#[test]
 fn run_removes_a_job_that_no_node_fits() {
     let cluster = Cluster::with_nodes(&["n1"]);
     let output = Terminal::of(&cluster.server).run("run --cluster --selector site=rome busybox");
