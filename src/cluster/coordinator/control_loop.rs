@@ -173,7 +173,10 @@ impl CoordinatorLoop {
     /// Makes the coordinator refuse API requests for `reason`. Returns when to try serving again.
     fn stop_serving(&mut self, shared: &Shared, reason: NotServing) -> BootInstant {
         let previous = shared.lock().not_serving.replace(reason.clone());
-        let is_permanent = matches!(reason, NotServing::AddressInUse(_) | NotServing::NewerSchema);
+        let is_permanent = matches!(
+            reason,
+            NotServing::AddressInUse(_) | NotServing::NewerSchema | NotServing::UnreadableMeta
+        );
         if previous.is_none_or(|previous| discriminant(&previous) != discriminant(&reason)) {
             let level = if is_permanent { log::Level::Error } else { log::Level::Warn };
             log::log!(level, "cluster: not serving requests: {reason}");
@@ -192,16 +195,20 @@ impl CoordinatorLoop {
     }
 }
 
-/// Writes a new cluster ID if the cluster store has none. Fails if the store's schema is newer than
-/// this version of bargee supports.
+/// Writes a new cluster ID if the cluster store has none. Fails if the store's schema version is
+/// unreadable, or newer than this version of bargee supports.
 fn check_meta(shared: &Shared) -> Result<(), NotServing> {
     let (entry, meta) = {
         let state = shared.lock();
         (state.view.entry(&Key::Meta), state.view.meta())
     };
-    if entry.value.is_some() {
-        let is_known = meta.is_some_and(|meta| meta.schema <= SCHEMA_VERSION);
-        return if is_known { Ok(()) } else { Err(NotServing::NewerSchema) };
+    if let Some(value) = &entry.value {
+        // A newer schema may change every field except its version.
+        let fields: serde_json::Value = serde_json::from_slice(value).unwrap_or_default();
+        if fields["schema"].as_u64() > Some(SCHEMA_VERSION.into()) {
+            return Err(NotServing::NewerSchema);
+        }
+        return meta.map(drop).ok_or(NotServing::UnreadableMeta);
     }
     let meta = Meta { schema: SCHEMA_VERSION, cluster: shared.platform.token() };
     let writes = vec![Entry::json(&Key::Meta, &meta)];

@@ -18,6 +18,12 @@ pub enum NotServing {
     /// The cluster store has a key layout that this version does not know.
     #[error("cluster store was created by a newer version of bargee; upgrade this coordinator")]
     NewerSchema,
+    /// The key that holds the schema version and the cluster ID is damaged.
+    #[error(
+        "failed to decode cluster store key meta; check cluster.prefix, or delete the key so that \
+         a coordinator writes it again"
+    )]
+    UnreadableMeta,
     /// The coordinator's address is registered, possibly by its own previous process.
     #[error(
         "address {0} is already registered; waiting for the registration to expire, in case it \

@@ -157,7 +157,8 @@ pub(super) fn acquire_for_address(
     acquire(shared, key, shared.platform.token(), ttl, |held| held.address == shared.address)
 }
 
-/// Acquires a lease on `key` if the key is absent, or if `is_own` returns true for its holder.
+/// Acquires a lease on `key` if the key is absent, or if `is_own` returns true for its holder. An
+/// undecodable value is replaced too, because no coordinator wrote it and it may never expire.
 fn acquire(
     shared: &Shared,
     key: &Key,
@@ -167,7 +168,7 @@ fn acquire(
 ) -> StoreResult<Option<HeldLease>> {
     let value = shared.store.get(&key.to_string())?;
     let holder = value.as_ref().and_then(|value| serde_json::from_slice(value).ok());
-    if value.is_some() && !holder.as_ref().is_some_and(is_own) {
+    if holder.is_some_and(|holder| !is_own(&holder)) {
         return Ok(None);
     }
     let expected = Entry { key: key.to_string(), value };

@@ -45,6 +45,19 @@ fn store_of_a_newer_version_is_refused_and_left_alone() {
 }
 
 #[test]
+fn undecodable_meta_is_reported_and_undecodable_leases_are_replaced() {
+    let (cluster, memory) = Cluster::in_memory();
+    for key in [Key::Meta, Key::Leader, Key::Service("a".to_owned())] {
+        memory.put(Entry::json(&key, &"garbage"));
+    }
+    let a = cluster.member("a");
+    a.tick();
+    assert_eq!(a.handle.read(|_| ()), Err(NotServing::UnreadableMeta));
+    memory.put(Entry::absent(&Key::Meta));
+    cluster.run_until(&[&a], || a.is_leader());
+}
+
+#[test]
 fn address_is_refused_while_its_holder_lives_and_recovered_after_its_death() {
     let (cluster, memory) = Cluster::in_memory();
     let (first, second) = (cluster.start("a"), cluster.member("a"));
