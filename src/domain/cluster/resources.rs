@@ -124,7 +124,8 @@ fn differences(node: &NodeView, stored: &Allocation, assigned: &Allocation) -> V
     if stored.ports != assigned.ports {
         found.push(Difference::Ports);
     }
-    for (id, instance) in &node.instances {
+    // A node that has never connected has no reports to compare its assignments with.
+    for (id, instance) in node.instances.iter().filter(|_| node.has_connected()) {
         let Some(assignment) = instance.assignment() else { continue };
         let (workload, assigned) = (assignment.workload.clone(), assignment.generation);
         let status = node.instance_reports.get(id).and_then(|report| report.status.as_ref());

@@ -19,7 +19,7 @@ use crate::api::http::head::BodyLength;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
 use crate::domain::cluster::report::NodeApi;
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::cluster::view::{ClusterView, NodeState};
 use crate::domain::ids::NodeName;
 use crate::limits;
 use crate::os::clock;
@@ -140,8 +140,11 @@ impl<'a> NodeClient<'a> {
 
 /// Returns the address and token of a node's API. Fails if the node is down or advertises none.
 fn node_api(view: &ClusterView, name: &NodeName) -> ApiResult<NodeApi> {
-    let Some(node) = view.nodes().get(name).filter(|node| node.is_connected()) else {
-        return Err(ApiError::unavailable(format!("node {name} is down")));
+    let node = view.nodes().get(name);
+    let Some(node) = node.filter(|node| node.is_connected()) else {
+        let is_down = node.is_none_or(|node| node.state() == NodeState::Down);
+        let problem = if is_down { "is down" } else { "has no connected agent" };
+        return Err(ApiError::unavailable(format!("node {name} {problem}")));
     };
     node.report.as_ref().and_then(|report| report.api.clone()).ok_or_else(|| {
         ApiError::conflict(format!(

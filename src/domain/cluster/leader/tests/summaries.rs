@@ -3,7 +3,7 @@
 use super::*;
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::cluster::report::AssignmentRejection;
-use crate::domain::cluster::resources::{Difference, pool_resources};
+use crate::domain::cluster::resources::{Difference, node_resources, pool_resources};
 use crate::domain::cluster::status::ClusterCondition;
 use crate::domain::ids::DnsLabel;
 
@@ -101,4 +101,8 @@ fn resources_list_differences_between_allocation_assignments_and_reports() {
     assert_eq!(resources.differences, expected);
     let summary = status::nodes(&cluster.view)[0];
     assert_eq!((summary.assignments, summary.tombstones, summary.unassigned), (2, 0, 1));
+
+    cluster.deploy("early", on("never-connected"), "");
+    cluster.settle();
+    assert_eq!(node_resources(&cluster.view, &node("never-connected")).unwrap().differences, []);
 }
