@@ -80,6 +80,7 @@ fn membership(cluster: &ClusterOptions, status: &NodeStatus) -> wire::ClusterMem
         Some(ClusterConnection::NameInUse) => {
             Some("node name is in use; normal for up to 40s after a reboot".into())
         }
+        Some(ClusterConnection::Rejected(cause)) => Some(format!("requests are rejected: {cause}")),
         None => cluster.is_node.then(|| "the node has not connected yet".into()),
     };
     let error =

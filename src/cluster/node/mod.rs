@@ -4,6 +4,9 @@
 //! After any failure the [`NodeLink`] forgets what it knew about the cluster store and connects
 //! again from the beginning, because the store may have been wiped or restored. Connecting also
 //! replaces the heartbeat's token, so a write that timed out cannot take effect later.
+//!
+//! The exception is a write that the store rejects, usually because it is full. Connecting would
+//! need a write too, so the link keeps its heartbeat and its watch, and retries only the reports.
 
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -78,6 +81,8 @@ struct Session {
     assignments: Mirror,
     started_at: BootInstant,
     resync_at: BootInstant,
+    /// True if the cluster store rejected the last attempt to write or verify the node's reports.
+    is_rejected: bool,
 }
 
 /// Why a node's connection to the cluster store ended or could not be established.
@@ -140,7 +145,9 @@ impl NodeLink {
                 return self.schedule_retry();
             }
         };
-        self.set_connection(local, ClusterConnection::Connected);
+        if !session.is_rejected {
+            self.set_connection(local, ClusterConnection::Connected);
+        }
         if let Err(error) = self.sync(&mut session, local) {
             log::debug!("reconnecting to the cluster store: {error:?}");
             // Keep backing off if sessions end as soon as they begin.
@@ -149,8 +156,14 @@ impl NodeLink {
             }
             return self.schedule_retry();
         }
-        let deadline = session.heartbeat.renew_at().min(session.resync_at);
-        (self.session, self.last_success_at) = (Some(session), Some(now));
+        let report_at = if session.is_rejected {
+            self.retry_at
+        } else {
+            self.last_success_at = Some(now);
+            session.resync_at
+        };
+        let deadline = session.heartbeat.renew_at().min(report_at);
+        self.session = Some(session);
         deadline
     }
 
@@ -169,16 +182,17 @@ impl NodeLink {
         let assignments = Mirror::open(&*self.store, &self.identity.name)?;
         let started_at = self.platform.now().instant;
         let resync_at = started_at + self.timing.resync;
-        Ok(Session { heartbeat, reports, assignments, started_at, resync_at })
+        Ok(Session { heartbeat, reports, assignments, started_at, resync_at, is_rejected: false })
     }
 
     fn acquire_heartbeat(&self) -> Result<HeldLease, LinkError> {
         let NodeIdentity { name, boot_id, data_dir_inode } = self.identity.clone();
         let key = Key::Heartbeat(name).to_string();
         let current = Entry { value: self.store.get(&key)?, key };
-        let is_own =
-            |other: Heartbeat| other.boot_id == boot_id && other.data_dir_inode == data_dir_inode;
-        if current.value.as_ref().is_some_and(|v| !serde_json::from_slice(v).is_ok_and(is_own)) {
+        let is_foreign =
+            |other: Heartbeat| other.boot_id != boot_id || other.data_dir_inode != data_dir_inode;
+        // An undecodable heartbeat is replaced, because no agent wrote it and it may never expire.
+        if current.value.as_ref().is_some_and(|v| serde_json::from_slice(v).is_ok_and(is_foreign)) {
             return Err(LinkError::NameInUse);
         }
         let value = encode(&Heartbeat { boot_id, data_dir_inode, token: self.platform.token() });
@@ -187,21 +201,46 @@ impl NodeLink {
             .ok_or(LinkError::OutOfSync)
     }
 
-    fn sync(&self, session: &mut Session, local: &mut dyn LocalNode) -> Result<(), LinkError> {
+    fn sync(&mut self, session: &mut Session, local: &mut dyn LocalNode) -> Result<(), LinkError> {
         self.renew(&mut session.heartbeat)?;
         if let Some(snapshot) = session.assignments.next_snapshot()? {
             local.assign(snapshot);
+        }
+        if session.is_rejected && self.platform.now().instant < self.retry_at {
+            return Ok(());
+        }
+        match self.report(session, local) {
+            Ok(()) if session.is_rejected => {
+                (session.is_rejected, self.retry_delay) = (false, Millis(0));
+                self.set_connection(local, ClusterConnection::Connected);
+            }
+            Err(LinkError::Store(ClusterStoreError::Rejected(cause))) => {
+                session.is_rejected = true;
+                self.set_connection(local, ClusterConnection::Rejected(cause));
+                self.schedule_retry();
+            }
+            result => return result,
+        }
+        Ok(())
+    }
+
+    /// Writes the node's changed reports, and periodically verifies what the cluster store holds.
+    fn report(&self, session: &mut Session, local: &mut dyn LocalNode) -> Result<(), LinkError> {
+        if session.is_rejected {
+            // etcd can apply the write that exceeds its quota, and still return an error.
+            session.reports = StoredReports::list(&*self.store, &self.identity.name)?;
         }
         if let Some(current) = local.reports() {
             self.write(&mut session.heartbeat, session.reports.replace(current))?;
         }
         let now = self.platform.now().instant;
         if now >= session.resync_at {
-            // One read-only transaction detects a watch that died silently, and a heartbeat or node
-            // report that was deleted while the lease lives on.
+            // One read-only transaction detects a watch that died silently, and a heartbeat or
+            // report that was deleted or overwritten while the lease lives on.
             let head = session.assignments.taken_head().ok_or(LinkError::OutOfSync)?.clone();
-            let node_report = session.reports.node_report().clone();
-            self.commit(vec![session.heartbeat.fence(), head, node_report], Vec::new())?;
+            let mut expected = vec![session.heartbeat.fence(), head];
+            expected.extend(session.reports.next_sample());
+            self.commit(expected, Vec::new())?;
             session.resync_at = now + self.timing.resync;
         }
         Ok(())
@@ -254,7 +293,7 @@ impl LinkError {
             Self::Store(ClusterStoreError::Unreachable(cause)) => {
                 ClusterConnection::Unreachable(cause)
             }
-            Self::Store(rejected) => ClusterConnection::Unreachable(rejected.to_string()),
+            Self::Store(ClusterStoreError::Rejected(cause)) => ClusterConnection::Rejected(cause),
             Self::NameInUse => ClusterConnection::NameInUse,
             Self::OutOfSync => return None,
         })

@@ -24,6 +24,8 @@ pub(super) struct StoredReports {
     node: NodeName,
     node_report: Entry,
     others: BTreeMap<String, Value>,
+    /// The index in `others` of the instance report that was last sampled.
+    sampled: usize,
 }
 
 impl StoredReports {
@@ -35,11 +37,17 @@ impl StoredReports {
         others.remove(&Key::Heartbeat(node.clone()).to_string());
         let key = Key::NodeReport(node.clone()).to_string();
         let node_report = Entry { value: others.remove(&key), key };
-        Ok(Self { node: node.clone(), node_report, others })
+        Ok(Self { node: node.clone(), node_report, others, sampled: 0 })
     }
 
-    pub fn node_report(&self) -> &Entry {
-        &self.node_report
+    /// Returns reports to compare with the cluster store: the node report, and one instance report
+    /// after another. Comparing all reports every time would cost too much traffic.
+    pub fn next_sample(&mut self) -> impl Iterator<Item = Entry> {
+        self.sampled = (self.sampled + 1) % self.others.len().max(1);
+        let instance = self.others.iter().nth(self.sampled);
+        let instance =
+            instance.map(|(key, value)| Entry { key: key.clone(), value: Some(value.clone()) });
+        std::iter::once(self.node_report.clone()).chain(instance)
     }
 
     /// Records `reports` as stored, and returns the writes that store them. The node report comes

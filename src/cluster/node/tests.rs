@@ -323,6 +323,55 @@ fn resync_restores_a_deleted_heartbeat_or_node_report() {
 }
 
 #[test]
+fn resync_repairs_each_instance_report_in_turn() {
+    for id in ["a", "b"] {
+        let mut fixture = Fixture::connected();
+        fixture.set_state("b", "Running(Ok)");
+        fixture.tick();
+        fixture.memory.put(Entry::json(&report_key(id), &"garbage"));
+        fixture.run_for(Millis::seconds(121));
+        assert_eq!(fixture.stored_status(id).unwrap().state, "Running(Ok)");
+    }
+}
+
+#[test]
+fn undecodable_heartbeat_is_replaced() {
+    let mut fixture = Fixture::new();
+    fixture.memory.put(Entry::json(&Key::Heartbeat(node()), &"garbage"));
+    fixture.tick();
+    assert_eq!(fixture.local.connections, [ClusterConnection::Connected]);
+}
+
+#[test]
+fn full_store_delays_reports_but_keeps_the_heartbeat_and_the_watch() {
+    // Without a changed report, the first rejected request is the periodic read-only transaction.
+    for state in ["Stopped(Ok)", "Running(Ok)"] {
+        let mut fixture = Fixture::connected();
+        let (heartbeat, calls) = (fixture.heartbeat(), fixture.calls.clone());
+        fixture.store.set_hook(move |call: &Call, _: Phase| {
+            if !matches!(call, Call::Commit(_) | Call::Acquire(_)) {
+                return Ok(());
+            }
+            calls.lock().push(describe(call));
+            Err(ClusterStoreError::Rejected("full".into()))
+        });
+        fixture.set_state("a", state);
+        fixture.run_for(Millis::seconds(600));
+        assert!(fixture.take_calls().len() < 150);
+        fixture.put_head();
+        fixture.tick();
+        assert_eq!(fixture.local.snapshots.len(), 1);
+
+        fixture.store.clear_hook();
+        fixture.run_for(TIMING.max_retry);
+        assert_eq!(fixture.stored_status("a").unwrap().state, state);
+        assert_eq!(fixture.heartbeat(), heartbeat);
+        use ClusterConnection::{Connected, Rejected};
+        assert_eq!(fixture.local.connections, [Connected, Rejected("full".into()), Connected]);
+    }
+}
+
+#[test]
 fn resync_finds_a_change_that_the_watch_missed() {
     let mut fixture = Fixture::connected();
     fixture.put_instance("a", tombstone());

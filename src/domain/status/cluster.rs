@@ -18,6 +18,8 @@ pub enum ClusterConnection {
     Unreachable(String),
     /// The cluster store rejects the node's credentials or permissions, with the given message.
     AccessDenied(String),
+    /// The cluster store rejects the node's requests for the given reason, such as being full.
+    Rejected(String),
     /// Another agent keeps renewing the heartbeat of this node's name.
     NameInUse,
 }

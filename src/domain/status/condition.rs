@@ -35,7 +35,7 @@ pub enum ConditionType {
     DiskPressure,
     /// Image garbage collection could not free enough disk space.
     ImageGcFailed,
-    /// The cluster store is unreachable, or denies this node access.
+    /// The cluster store is unreachable, denies this node access, or rejects its requests.
     ClusterStoreUnavailable,
     /// The cluster store was wiped, restored or replaced, so the node ignores its assignments.
     ClusterStoreChanged,

@@ -80,6 +80,10 @@ impl ClusterSource {
                     cx.env.node
                 ),
             )),
+            ClusterConnection::Rejected(cause) => Some((
+                ClusterStoreUnavailable,
+                format!("the cluster store rejects requests; workloads keep running: {cause}"),
+            )),
             ClusterConnection::NameInUse => Some((
                 NodeNameInUse,
                 format!(
