@@ -5,7 +5,7 @@
 //! to its assignment. Read the node status first, so that the reports about instances are never
 //! older than that change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::assignment::Allocation;
@@ -47,11 +47,14 @@ pub fn instance_reports(
     for (workload, instance) in instances() {
         let id = &instance.assignment.instance;
         let rejection = reports.remove(id).and_then(|report| report.rejection);
+        // The old revision's exit says nothing about the outcome of a rejected generation.
+        let mut met = instance.met.clone();
+        met.retain(|condition| rejection.is_none() || condition.requires_running());
         let status = Some(InstanceStatus {
             generation: instance.assignment.generation,
             controls: instance.assignment.controls,
             state: workload.state.text(),
-            met: if rejection.is_some() { BTreeSet::new() } else { instance.met.clone() },
+            met,
             active: instance.active,
             updating: instance.updating,
             started_locally: instance.assignment.started_locally,

@@ -90,7 +90,8 @@ pub struct InstanceStatus {
     pub controls: Controls,
     /// The instance's state for display, such as `Running(Ok)`.
     pub state: String,
-    /// The dependency conditions that the instance meets. Empty while an update is pending.
+    /// The dependency conditions that the instance meets. Empty while an update is pending. Once
+    /// the update is rolled back or rejected, the old revision can meet `running` and `healthy`.
     pub met: BTreeSet<Condition>,
     /// True if the instance needs its dependencies, because it is running or about to start.
     pub active: bool,

@@ -96,10 +96,14 @@ impl DependencyGraph {
         let assignment = record.assignment.as_deref()?.clone();
         let active = needs_dependencies(cx, workload);
         let mut met = BTreeSet::new();
-        if record.desired != Desired::Deleted && describes_latest_generation(workload, status) {
+        let is_latest = describes_latest_generation(workload, status);
+        if record.desired != Desired::Deleted && (is_latest || workload.failed_update().is_some()) {
             let readiness = Readiness::new(workload, status, active, false, cx.env.context());
             let conditions = Condition::NAMES.iter().map(|(_, condition)| *condition);
             met.extend(conditions.filter(|condition| readiness.meets(*condition)));
+            // After a rollback, dependents may use the old revision while it runs. Its exit says
+            // nothing about the outcome of the latest generation.
+            met.retain(|condition| is_latest || condition.requires_running());
         }
         let remote = self.remote.states.as_ref().map(|states| {
             let keys = record.manifest.spec.depends_on.keys();

@@ -51,7 +51,8 @@ pub struct ClusterNodeStatus {
 pub struct ClusterInstanceStatus {
     /// The assignment that the node last applied to the workload.
     pub assignment: AppliedAssignment,
-    /// The dependency conditions that the workload's latest generation is known to meet.
+    /// The dependency conditions that the workload's latest generation is known to meet. If the
+    /// update to that generation has failed, the old revision can meet `running` and `healthy`.
     pub met: BTreeSet<Condition>,
     /// True if the workload needs its dependencies, because it is running or about to start.
     pub active: bool,

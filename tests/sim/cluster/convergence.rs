@@ -13,7 +13,7 @@ use bargee::manifest::parse_stored;
 use super::Cluster;
 use super::actors::SimNode;
 use super::invariants::{running_containers, statuses};
-use super::operator::version;
+use super::operator::{CHAIN, key, version};
 
 /// How long the simulator runs a converged cluster to check that it stays idle.
 const IDLE_MS: u64 = 120_000;
@@ -42,14 +42,25 @@ impl Cluster {
         found
     }
 
+    fn has_failed_update(&self) -> bool {
+        self.nodes.iter().any(|node| {
+            statuses(&node.world.lock()).any(|status| status.rollout.failed_update.is_some())
+        })
+    }
+
+    /// Checks that an update was rolled back, and that the dependents that were stopped for it run
+    /// again.
+    pub(super) fn check_chain_runs_after_rollback(&self) {
+        assert!(self.has_failed_update(), "no update was rolled back");
+        let running = self.running_workloads();
+        assert!(CHAIN.iter().all(|name| running.contains(&key(name))), "only {running:?} run");
+    }
+
     /// Waits until the devices have retried the updates that a fault made them roll back. The delay
     /// is 5 minutes after the first failure, and 10 minutes after the second.
     pub(super) fn wait_for_update_retries(self: &Arc<Self>) {
-        let has_failed_update = |node: &SimNode| {
-            statuses(&node.world.lock()).any(|status| status.rollout.failed_update.is_some())
-        };
         let deadline_ms = self.now_ms() + 600_000;
-        while self.nodes.iter().any(has_failed_update) && self.now_ms() < deadline_ms {
+        while self.has_failed_update() && self.now_ms() < deadline_ms {
             self.run_for(10_000);
         }
     }

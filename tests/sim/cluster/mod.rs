@@ -205,6 +205,9 @@ impl Cluster {
         self.update_chain_in_place();
         self.run_for(30_000);
         self.check_convergence();
+        self.deploy_failing_image();
+        self.run_for(60_000);
+        self.check_chain_runs_after_rollback();
         self.remove_everything();
         self.run_for(30_000);
         self.check_empty();

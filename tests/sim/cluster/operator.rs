@@ -287,6 +287,16 @@ impl Cluster {
         self.apply(names);
     }
 
+    /// Updates a [`CHAIN`] workload that has dependents to an image that cannot be pulled or
+    /// started, so that its device rolls the update back.
+    pub(super) fn deploy_failing_image(self: &Arc<Self>) {
+        let (name, image) = (*self.pick(&CHAIN[..2]), *self.pick(&["unpullable:0", "inert:0"]));
+        let event = self.operator.lock().events + 1;
+        let documents = parse(self.manifests_of(name, event).replace("app:0", image));
+        let request = ClusterRequest::Apply(ClusterApply { documents, ..ClusterApply::default() });
+        self.execute(format!("update {name} to {image}"), request).unwrap();
+    }
+
     pub(super) fn remove_everything(self: &Arc<Self>) {
         self.operator.lock().is_removing = true;
         if self.scenario.has_batch {

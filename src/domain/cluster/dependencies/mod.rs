@@ -57,8 +57,11 @@ fn instance_state(
         return unmet(State::StoppingWaitingToStop.text());
     }
     let Some(status) = placed.trusted_status() else { return unmet(State::PendingInitial.text()) };
+    // A node that has rejected the latest generation keeps the old one, which dependents may use.
+    let report = placed.node.trusted_report(placed.id);
+    let rejected = report.and_then(|report| Some(report.rejection.as_ref()?.generation));
     let is_current = assignment.uid == stored.uid
-        && status.generation == stored.generation
+        && rejected.unwrap_or(status.generation) == stored.generation
         && status.controls == stored.controls_on(placed.node_name);
     let met = if is_current { status.met.clone() } else { BTreeSet::new() };
     RemoteDependency { met, state: truncate(&status.state, STATE_BYTES).to_owned() }

@@ -2,6 +2,7 @@
 
 use super::dependencies::chain;
 use super::*;
+use crate::domain::cluster::report::AssignmentRejection;
 
 const NEEDS_DB: &str = "dependsOn: {db: running}";
 const AWAITS_DB: &str = "dependsOn: {db: {condition: running, onUpdate: wait}}";
@@ -153,6 +154,28 @@ fn reverting_the_update_releases_the_dependents() {
     cluster.deploy("db", on("a"), "");
     cluster.settle();
     assert_eq!((stopped(&cluster).len(), cluster.assignment("a", "db").generation), (0, 3));
+}
+
+#[test]
+fn old_revision_meets_conditions_only_while_the_latest_generation_is_rejected() {
+    let mut cluster = chain();
+    update_db(&mut cluster);
+    cluster.sync("c");
+    cluster.sync("b");
+    assert_eq!(cluster.met("b", "db"), []);
+    cluster.edit_instance_report("a", "db", |report| {
+        report.rejection = Some(AssignmentRejection { generation: 2, message: String::new() });
+    });
+    for node in ["b", "c", "b"] {
+        cluster.sync(node);
+        assert_eq!(stopped(&cluster), NONE);
+        assert_eq!(cluster.met("b", "db"), [Condition::Running]);
+    }
+
+    cluster.deploy_image("db", on("a"), "image:3", "");
+    cluster.settle();
+    assert_eq!(stopped(&cluster), ["web"]);
+    assert_eq!(cluster.met("b", "db"), []);
 }
 
 #[test]

@@ -8,7 +8,7 @@ fn met(world: &World, instance: &str) -> Vec<Condition> {
 }
 
 #[test]
-fn old_container_meets_nothing_during_an_update_or_after_a_rollback() {
+fn old_container_meets_nothing_during_an_update_until_it_is_rolled_back() {
     let (mut world, mut cluster) = node_with(&[&plain("web")]);
     world.advance(60_000);
     assert_eq!(met(&world, "web"), [Condition::Running]);
@@ -19,10 +19,49 @@ fn old_container_meets_nothing_during_an_update_or_after_a_rollback() {
     assert!(world.reported("web").updating);
     world.release_responses();
     assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
-    assert_eq!((world.state("web"), met(&world, "web")), (State::RunningOk, vec![]));
+    assert_eq!(
+        (world.state("web"), met(&world, "web")),
+        (State::RunningOk, vec![Condition::Running])
+    );
     assert!(!world.reported("web").updating);
     cluster.assign(&with_image("web", "image:3")).send(&mut world);
     assert_eq!(met(&world, "web"), [Condition::Running]);
+}
+
+#[test]
+fn old_revision_keeps_meeting_running_while_a_failed_update_is_retried() {
+    let (mut world, mut cluster) = node_with(&[&plain("web")]);
+    world.advance(60_000);
+    cluster.assign(&with_image("web", "image:2")).send(&mut world);
+    world.exit("web", 1);
+    assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+    assert_eq!(met(&world, "web"), [Condition::Running]);
+    world.faults.hanging_calls.push("create");
+    world.advance(300_000);
+    assert!(world.reported("web").updating, "the update should be retried");
+    assert_eq!(met(&world, "web"), [Condition::Running]);
+}
+
+#[test]
+fn exit_of_the_old_revision_meets_nothing_after_a_rollback_or_a_rejection() {
+    let job = |image: &str| {
+        workload("job", |spec| {
+            spec.image = image.to_owned();
+            spec.restart.policy = RestartPolicy::Never;
+        })
+    };
+    for (is_rejected, code) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+        let (mut world, mut cluster) = node_with(&[&job("image:1")]);
+        world.advance(60_000);
+        world.engine.rejected_images.push("image:2".to_owned());
+        match is_rejected {
+            true => cluster.assign_invalid("job").send(&mut world),
+            false => cluster.assign(&job("image:2")).send(&mut world),
+        }
+        assert_eq!(met(&world, "job"), [Condition::Running]);
+        world.exit("job", code);
+        assert_eq!(met(&world, "job"), [], "rejected: {is_rejected}, exit code {code}");
+    }
 }
 
 #[test]
