@@ -1,16 +1,33 @@
 //! Validates requests that concern nodes and pools.
 
 use super::{NodeEdit, Proposal};
+use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{NodeSettings, Placement, check_label};
 use crate::domain::cluster::keys::ObjectKey;
+use crate::domain::cluster::scheduler;
 use crate::domain::cluster::view::{ClusterView, NodeView};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
 use crate::domain::protocol::Rejection;
 use crate::util::text::quoted;
 
-/// Returns a node's settings, or the defaults if it has none.
+/// Returns the settings from which a change to a node starts. If the cluster store has none, it may
+/// have lost them, so they get the labels and pool that the node's assigned workloads select.
+/// Storing empty settings instead would make the leader remove those workloads from the node.
 pub(super) fn settings(view: &ClusterView, name: &NodeName) -> NodeSettings {
-    view.nodes().get(name).and_then(|node| node.settings.clone()).unwrap_or_default()
+    let Some(node) = view.nodes().get(name) else { return NodeSettings::default() };
+    if let Some(stored) = &node.settings {
+        return stored.clone();
+    }
+    let assigned = node.instances.values().filter_map(Instance::assignment);
+    let workloads = assigned.filter_map(|assigned| view.workloads().get(&assigned.workload));
+    let mut implied = NodeSettings::default();
+    for workload in workloads.filter(|workload| !scheduler::excludes(workload, name, node)) {
+        if let Some(Placement::Selector { labels, pool }) = &workload.stored.placement {
+            implied.labels.extend(labels.clone());
+            implied.pool = pool.clone().or(implied.pool);
+        }
+    }
+    implied
 }
 
 fn find<'a>(view: &'a ClusterView, name: &NodeName) -> Result<&'a NodeView, Rejection> {

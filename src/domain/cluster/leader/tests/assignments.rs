@@ -2,6 +2,7 @@
 //! data loss in the cluster store.
 
 use super::*;
+use crate::domain::cluster::admission::{ClusterRequest, NodeEdit, RequestInputs, admit};
 use crate::domain::cluster::assignment::{Allocation, Tombstone};
 use crate::domain::cluster::desired::{ClusterRegistry, Controls};
 use crate::domain::ids::DnsLabel;
@@ -123,6 +124,36 @@ fn missing_or_undecodable_values_cause_no_tombstone() {
             cluster.write([entry]);
             assert!(cluster.plan().is_empty(), "{key}");
         }
+    }
+}
+
+#[test]
+fn edit_of_a_node_with_lost_settings_removes_only_what_it_deselects() {
+    let site: BTreeMap<_, _> = [("site".to_owned(), "oslo".to_owned())].into();
+    let pool = DnsLabel::parse("north").ok();
+    let cases = [
+        (NodeEdit { bypass: Some(true), ..NodeEdit::default() }, ["pooled", "web"]),
+        (NodeEdit { pool: Some(None), ..NodeEdit::default() }, ["-pooled", "web"]),
+        (
+            NodeEdit { labels: [("site".to_owned(), None)].into(), ..NodeEdit::default() },
+            ["-web", "pooled"],
+        ),
+    ];
+    for (edit, expected) in cases {
+        let mut cluster = Cluster::new(&["a"]);
+        cluster.edit_settings("a", |node| (node.labels, node.pool) = (site.clone(), pool.clone()));
+        cluster.deploy("web", Some(Placement::Selector { labels: site.clone(), pool: None }), "");
+        let pooled = Placement::Selector { labels: BTreeMap::new(), pool: pool.clone() };
+        cluster.deploy("pooled", Some(pooled), "");
+        cluster.sync("a");
+        cluster.write([Entry::absent(&settings_key("a"))]);
+
+        let request = ClusterRequest::EditNode(node("a"), edit);
+        let inputs = RequestInputs { now_ms: 0, seed: [0; 16] };
+        let objects = admit(&cluster.view, &request, inputs).unwrap().objects.into_iter();
+        cluster.write(objects.map(|(object, value)| Entry { key: object.to_string(), value }));
+        cluster.settle();
+        assert_eq!(cluster.instances("a"), expected);
     }
 }
 
