@@ -5,6 +5,8 @@
 //! entry. A replay first gives the entry a new owner, so no write of the previous owner can take
 //! effect afterward, however long it was delayed.
 
+use std::collections::BTreeSet;
+
 use serde::de::DeserializeOwned;
 
 use super::error::WriteError;
@@ -13,7 +15,9 @@ use super::shared::Shared;
 use crate::cluster::store::{ClusterStoreError, StoreResult};
 use crate::domain::cluster::coordination::{ApplyHead, JournalEntry, JournalEvent};
 use crate::domain::cluster::desired::ClusterWorkload;
-use crate::domain::cluster::keys::{Key, ObjectKey, journal_prefix, staged_prefix};
+use crate::domain::cluster::keys::{
+    JOURNALS_PREFIX, Key, ObjectKey, journal_prefix, staged_prefix,
+};
 use crate::domain::cluster::transaction::{Entry, Transaction, batches};
 use crate::domain::ids::{NodeName, Token, Uid, WorkloadKey};
 use crate::domain::time::Millis;
@@ -164,6 +168,40 @@ pub(super) fn finish(
     writes.push(entry.deletion());
     let mut batches = batches(writes).into_iter();
     batches.try_for_each(|writes| commit(Transaction { expected: expected.clone(), writes }))
+}
+
+/// Returns the writes that finish or discard the large applies whose journal entries the cluster
+/// store has lost. Only the leader may make these writes, because no journal entry fences them.
+pub(super) fn settle_orphans(shared: &Shared) -> Result<Vec<Entry>, WriteError> {
+    let mut applies = BTreeSet::new();
+    {
+        let view = &shared.lock().view;
+        applies.extend(view.apply_head().filter(|head| head.staged).map(|head| head.apply));
+        for (key, _) in view.entries("staged/").chain(view.entries("processing/")) {
+            if let Some(Key::Staged(apply, _) | Key::Processing(apply)) = Key::parse(key) {
+                applies.insert(apply);
+            }
+        }
+    }
+    if applies.is_empty() {
+        return Ok(Vec::new());
+    }
+    // An apply writes its journal entries before its other keys, so read the journals last.
+    // Otherwise an apply that has just started could look orphaned.
+    for entry in shared.store.list(JOURNALS_PREFIX)? {
+        // Decode untyped JSON, so that an entry of a later bargee version also keeps its keys.
+        let json: serde_json::Value = decode(&entry).ok().flatten().unwrap_or_default();
+        if let Some(apply) = json["apply"].as_str() {
+            applies.remove(&Token::new(apply));
+        }
+    }
+    let mut writes = Vec::new();
+    for apply in applies {
+        writes.extend(settle_staged(shared, &apply)?);
+        let counter = shared.get(&Key::Processing(apply))?;
+        writes.extend(counter.value.is_some().then(|| counter.deletion()));
+    }
+    Ok(writes)
 }
 
 /// Returns the writes that delete the temporary `staged/` objects of a large apply. If the apply

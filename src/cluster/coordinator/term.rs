@@ -91,6 +91,10 @@ impl Term {
         if shared.now() >= self.takeover_at {
             self.takeover_at = shared.now() + shared.timing.takeover;
             self.take_over(shared, leases)?;
+            for writes in batches(journal::settle_orphans(shared)?) {
+                log::warn!("cluster: cleaning up after a large apply that has no journal entry");
+                self.write(shared, leases, Transaction { expected: Vec::new(), writes })?;
+            }
         }
         Ok(deadline.map_or(self.takeover_at, |deadline| deadline.min(self.takeover_at)))
     }

@@ -238,3 +238,24 @@ fn takeover_skips_registered_addresses_and_keeps_unknown_entries() {
     let status = a.handle.status();
     assert_eq!((status.journal_entries, status.counters.takeovers), (2, 1));
 }
+
+#[test]
+fn large_apply_without_a_journal_entry_is_finished_if_committed_and_otherwise_discarded() {
+    for is_committed in [true, false] {
+        let (cluster, memory) = Cluster::in_memory();
+        let (a, b) = (cluster.start("a"), cluster.start("b"));
+        let (stored, connection) = (memory.clone(), b.store.clone());
+        b.store.set_hook(move |_, _| {
+            let prefix = if is_committed { "workloads/" } else { "staged/" };
+            connection.set_unreachable(!stored.keys(prefix).is_empty());
+            Ok(())
+        });
+        assert_eq!(b.handle.execute(apply(&fleet(0..200, 8))).is_ok(), is_committed);
+        assert!(!memory.keys("staged/").is_empty());
+        memory.keys("wal/").into_iter().for_each(|key| memory.put(Entry { key, value: None }));
+
+        cluster.settle(&[&a]);
+        assert_eq!(cluster.workloads().len(), if is_committed { 200 } else { 0 });
+        a.handle.execute(apply(&fleet(200..201, 8))).unwrap();
+    }
+}
