@@ -186,6 +186,9 @@ fn respond(state: &mut State, request: &Request, segments: &[&str]) -> Result<(u
             let name = request.target.split("name=").nth(1).unwrap_or_default();
             (201, state.create(name, request.body())?)
         }
+        ["GET", "images", .., "json"] => {
+            (200, json!({"Id": format!("sha256:{:064x}", 1), "Config": {}}).to_string())
+        }
         ["POST", "networks", "create"] => (201, json!({"Id": "n"}).to_string()),
         ["DELETE", "networks", _] => (204, empty),
         [method, "containers", name, action @ ..] => match state.find(name) {
