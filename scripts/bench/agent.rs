@@ -101,6 +101,12 @@ impl Drop for Agent {
 }
 
 impl Agent {
+    /// Stops the agent late enough that it does not take the latest container exits for part of a
+    /// system shutdown, after which it would start those containers again.
+    pub fn stop_without_shutdown_exits(self) {
+        pause(Duration::from_millis(bargee::limits::SHUTDOWN_EXIT_MS + 1_000));
+    }
+
     pub fn pid(&self) -> u32 {
         self.process.id()
     }

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use bargee::domain::ids::EngineKind;
+use bargee::limits;
 use tempfile::TempDir;
 
 use crate::agent::{Agent, AgentLauncher, manifests};
@@ -93,9 +94,8 @@ fn measure_apply(
 /// Measures an idle node's CPU, disk and memory use. Its requests to the cluster store are counted
 /// only if `etcd` is given, because etcd's metrics count each type of request.
 fn measure_idle(report: &mut Report, node: &Agent, etcd: Option<&StoreServer>) -> Result<()> {
-    // The agent saves the observed state of new containers to disk after a few seconds. Wait for
-    // that, so that it does not count as an idle write.
-    pause(Duration::from_secs(15));
+    // The agent writes once more when a new container has run long enough to count as stable.
+    pause(Duration::from_millis(limits::MIN_STABLE_MS + 2 * limits::ROW_WRITE_INTERVAL_MS));
     let requests = || etcd.map(StoreServer::etcd_requests).transpose();
     let (usage, before) = (process::usage(node.pid())?, requests()?);
     pause(Duration::from_secs(60) * IDLE_MINUTES);

@@ -72,7 +72,7 @@ pub fn measure(
     }
     report_memory(report, "100 workloads", &agent, Some(8.0))?;
     measure_event_latency(report, &agent, &proxy, &engine)?;
-    drop(agent);
+    agent.stop_without_shutdown_exits();
 
     let agent = launcher.start()?;
     agent.wait_for("Running", (WORKLOADS - EVENTS) as u64)?;

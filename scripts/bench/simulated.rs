@@ -33,7 +33,7 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     report.figure("scripted engine: 1000 to RUNNING", seconds_since(started), "s", None);
     report_memory(report, "1000 workloads, after deploy", &agent)?;
     measure_event_latency(report, &engine, &agent)?;
-    drop(agent);
+    agent.stop_without_shutdown_exits();
 
     engine.take_calls();
     let started = now();
