@@ -42,7 +42,7 @@ pub fn measure(report: &mut Report, program: &Path, quick: bool) -> Result<()> {
         let node = launchers[1].start_with(&[store_setting])?;
         measure_apply(report, &coordinator, &node, &proxy)?;
         if !quick {
-            // Once the coordinator is stopped, every request to the cluster store is the node's.
+            // Stop the coordinator, so that the store's request counters count only the node.
             drop(coordinator);
             measure_idle(report, &node, (kind == "etcd").then_some(&store))?;
         }

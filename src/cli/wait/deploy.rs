@@ -96,7 +96,8 @@ fn follow_placement(
             watches.push(watch);
         }
     }
-    // If a workload has no instances left, its rollout watches stay to report the removal.
+    // Keep tracking a workload that has no instances left, so that `deploy --wait` can tell the
+    // user that it was removed.
     watches.retain(|watch| {
         watch.is_finished()
             || instances.iter().any(|instance| watch.is_for(instance))

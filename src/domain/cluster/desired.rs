@@ -122,7 +122,7 @@ pub struct Deletion {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterRegistry {
-    /// The registry's name in its manifest.
+    /// The `metadata.name` of the `kind: Registry` document.
     pub name: DnsLabel,
     /// The registry host as it appears in image references.
     pub host: String,

@@ -13,8 +13,8 @@ pub struct ClusterTiming {
     pub leader_ttl: Millis,
     /// TTL of the lock that a coordinator holds while it replays a coordinator's journal.
     pub replay_lock_ttl: Millis,
-    /// Interval between the leader's searches for journals left by coordinators whose registration
-    /// has expired.
+    /// Interval at which the leader looks for the unfinished operations of dead coordinators in
+    /// their write-ahead journals, and finishes or discards them.
     pub takeover: Millis,
     /// Interval between reads that check whether a watch on the cluster store has died silently.
     pub resync: Millis,

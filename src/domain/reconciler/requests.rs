@@ -170,8 +170,8 @@ impl Reconciler {
         self.admission.is_idle() && !self.mode.is_draining() && self.journal.accepts_changes()
     }
 
-    /// Commits the changes that bring the desired state in line with a workload source, if one is
-    /// out of sync.
+    /// Writes to the local store the changes that bring the desired state in line with the
+    /// manifests directory or the cluster's assignments, if either has changed.
     pub(super) fn sync_sources(&mut self) {
         if self.can_commit_changes()
             && let Some(change_set) =

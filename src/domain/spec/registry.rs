@@ -13,7 +13,7 @@ pub type Registries = BTreeMap<DnsLabel, Registry>;
 /// The settings for pulling images from one registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registry {
-    /// The registry's name in its manifest.
+    /// The `metadata.name` of the `kind: Registry` document.
     pub name: DnsLabel,
     /// The registry host as it appears in image references, such as `registry.example:5000`.
     pub host: String,

@@ -77,7 +77,7 @@ pub struct JournalCounts {
 /// The published status of a configured registry.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RegistryStatus {
-    /// The registry's name in its manifest.
+    /// The `metadata.name` of the `kind: Registry` document.
     pub name: DnsLabel,
     /// The registry host as it appears in image references.
     pub host: String,

@@ -40,7 +40,7 @@ struct Scenario {
     /// True if the simulated operator makes applies that need several store transactions. They are
     /// slow to simulate.
     has_batch: bool,
-    /// True if the devices record their own traces.
+    /// True if each simulated device logs its events, for printing when the seed fails.
     is_traced: bool,
 }
 

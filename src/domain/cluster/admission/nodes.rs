@@ -122,7 +122,7 @@ fn placed_by_name<'a>(
 pub(super) fn repair_node(view: &ClusterView, name: &NodeName) -> Result<Proposal, Rejection> {
     find(view, name)?;
     let proposal = Proposal::with_message(format!(
-        "requested a repair of the resource allocation of node {name}"
+        "asked the leader to recompute the allocated CPUs, memory and ports of {name}"
     ));
     Ok(Proposal { repairs: vec![name.clone()], ..proposal })
 }
@@ -130,7 +130,7 @@ pub(super) fn repair_node(view: &ClusterView, name: &NodeName) -> Result<Proposa
 /// Plans a request that the leader recompute the allocated resources of every node in a pool.
 pub(super) fn repair_pool(view: &ClusterView, pool: &DnsLabel) -> Result<Proposal, Rejection> {
     let mut proposal = Proposal::with_message(format!(
-        "requested a repair of the resource allocations in pool {pool}"
+        "asked the leader to recompute the allocated CPUs, memory and ports in pool {pool}"
     ));
     for (name, node) in view.nodes() {
         if node.settings.as_ref().is_some_and(|settings| settings.pool.as_ref() == Some(pool)) {
