@@ -9,6 +9,7 @@ use bargee::config::{self, Flags};
 use insta::assert_snapshot;
 
 use crate::cli::terminal::Terminal;
+use crate::support::agent::write_file;
 
 #[test]
 fn check_and_show() {
@@ -31,10 +32,10 @@ fn check_reads_the_credentials_file() {
     let directory = tempfile::tempdir().unwrap();
     let (file, credentials) = (directory.path().join("c.yaml"), directory.path().join("secret"));
     let cluster = format!("{{store: 'etcd://a:1', credentialsFile: '{}'}}", credentials.display());
-    fs::write(&file, format!("node: a\ncluster: {cluster}")).unwrap();
+    write_file(&file, format!("node: a\ncluster: {cluster}").as_bytes());
     let (config, _) = config::load(Some(&file), std::iter::empty(), &Flags::default()).unwrap();
     let count_problems = |text: &str, mode| {
-        fs::write(&credentials, text).unwrap();
+        write_file(&credentials, text.as_bytes());
         fs::set_permissions(&credentials, Permissions::from_mode(mode)).unwrap();
         check_config_files(&config).map(|warnings| warnings.len()).map_err(|errors| errors.len())
     };

@@ -133,7 +133,7 @@ fn etcd_failover_ends_the_watch_on_a_member_that_keeps_it_open() {
     let real = server.url().replace("127.0.0.1", "localhost");
     let store = client_at(&server, &format!("{real},{}", member.local_addr().unwrap()));
     // The fake member serves an empty list and a watch that stays silent, and then stops listening.
-    let serve = thread::spawn(move || {
+    let serve = thread::Builder::new().spawn(move || {
         let page = r#"{"header":{"revision":"1"}}"#;
         [format!("Content-Length: {}\r\n\r\n{page}", page.len()), "\r\n".to_owned()].map(|rest| {
             let (mut connection, _) = member.accept().unwrap();
@@ -143,7 +143,7 @@ fn etcd_failover_ends_the_watch_on_a_member_that_keeps_it_open() {
         })
     });
     let watch = store.watch("").unwrap();
-    let _open_connections = serve.join().unwrap();
+    let _open_connections = serve.unwrap().join().unwrap();
     assert_eq!(store.get("a"), Ok(None));
     assert_ends(&watch.changes);
 }
