@@ -123,6 +123,7 @@ serde_as_text! {
     Uid: |text| Ok(Uid::new(text)),
     InstanceId: |text| Ok(InstanceId::new(text)),
     Token: |text| Ok(Token::new(text)),
+    ContentDigest: |text| Ok(ContentDigest::new(text)),
 }
 
 macro_rules! string_ids {
@@ -176,6 +177,8 @@ string_ids! {
     /// A random identifier in the cluster store, such as that of the cluster, of a leader's term or
     /// of one change.
     Token,
+    /// Identifies the downloaded files of a catalog item, as `sha256:` and 64 hexadecimal digits.
+    ContentDigest,
 }
 
 impl Uid {
@@ -220,30 +223,41 @@ pub enum Source {
     Directory,
     /// The node's cluster assigned the workload to the node.
     Cluster,
+    /// The ioFog Controller that the node is provisioned with defines the workload.
+    Managed,
+    /// The workload is the ioFog Controller itself, deployed with `kind: ControlPlane`.
+    ControlPlane,
 }
 
 impl Source {
+    /// All manifest sources, in the order that the documentation uses.
+    pub const ALL: [Self; 5] =
+        [Self::Local, Self::Directory, Self::Cluster, Self::Managed, Self::ControlPlane];
+
     /// Returns the manifest source's name as used in the API and in container labels.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Local => "local",
             Self::Directory => "directory",
             Self::Cluster => "cluster",
+            Self::Managed => "managed",
+            Self::ControlPlane => "controlplane",
         }
     }
 
     /// Returns the order in which workloads from this manifest source are reconciled, lowest first.
-    /// All sources have the same priority. A future remote controller would come before them.
+    /// The ioFog Controller's own container comes first, because managed workloads depend on it.
     pub fn reconcile_order(self) -> u8 {
         match self {
-            Self::Local | Self::Directory | Self::Cluster => 0,
+            Self::ControlPlane => 0,
+            Self::Managed => 1,
+            Self::Local | Self::Directory | Self::Cluster => 2,
         }
     }
 
-    /// Parses the name of a manifest source: `local`, `directory` or `cluster`.
+    /// Parses the name of a manifest source, as returned by [`Source::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
-        let all = [Self::Local, Self::Directory, Self::Cluster];
-        all.into_iter().find(|source| source.as_str() == text)
+        Self::ALL.into_iter().find(|source| source.as_str() == text)
     }
 }
 

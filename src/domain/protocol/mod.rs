@@ -1,8 +1,10 @@
 //! The inputs and outputs of the reconciler: events go in, effects come out.
 
+pub mod catalog;
 mod commit;
 mod effect;
 pub mod event;
+mod managed;
 pub mod operation;
 mod request;
 pub mod response;
@@ -11,6 +13,7 @@ pub mod scan;
 pub use commit::{Commit, CommitError, Write};
 pub use effect::{DrainOutcome, Effect, Level};
 pub use event::{ContainerAction, ContainerEvent, Event, ImageGcStep, MigrationProgress};
+pub use managed::{ManagedSnapshot, ManagedWorkload};
 pub(crate) use operation::StartLimits;
 pub use operation::{
     AppNetwork, ContainerRef, ImageSwap, NewContainer, Operation, OperationKind, OperationResult,

@@ -142,7 +142,7 @@ impl Source {
     pub(crate) fn is_editable(self) -> bool {
         match self {
             Self::Local => true,
-            Self::Directory | Self::Cluster => false,
+            Self::Directory | Self::Cluster | Self::Managed | Self::ControlPlane => false,
         }
     }
 }

@@ -32,7 +32,7 @@ impl Sources {
     pub fn on_snapshot(&mut self, source: Source, snapshot: Scan) {
         match source {
             Source::Directory => self.directory.on_scan(snapshot),
-            Source::Local | Source::Cluster => {}
+            Source::Local | Source::Cluster | Source::Managed | Source::ControlPlane => {}
         }
     }
 
@@ -54,7 +54,7 @@ impl Sources {
         match source {
             Source::Directory => self.directory.retry(cx),
             Source::Cluster => self.cluster.retry(cx),
-            Source::Local => {}
+            Source::Local | Source::Managed | Source::ControlPlane => {}
         }
     }
 

@@ -1,5 +1,6 @@
 //! Desired state: what a manifest says about a workload or a registry, after validation.
 
+mod catalog;
 mod dependency;
 pub mod engine_support;
 pub mod hash;
@@ -10,6 +11,7 @@ pub mod secret_digest;
 pub mod security;
 pub mod workload;
 
+pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, ItemSpec};
 pub use dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
 pub use engine_support::{FieldSupport, Support};
 pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};

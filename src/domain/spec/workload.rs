@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::catalog::CatalogMounts;
 use super::dependency::Dependency;
 use super::health_check::HealthCheck;
 use super::security::SecurityContext;
-use crate::domain::ids::WorkloadKey;
+use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -51,6 +52,9 @@ impl WorkloadManifest {
 pub struct Spec {
     /// The image reference as written in the manifest.
     pub image: String,
+    /// The name of the registry whose credentials are used to pull the image. `None` selects the
+    /// registry by the image's host.
+    pub registry: Option<DnsLabel>,
     /// When the image is pulled from its registry.
     pub pull: PullPolicy,
     /// The image platform, such as `linux/arm64`. `None` uses the device's platform.
@@ -71,6 +75,8 @@ pub struct Spec {
     pub ports: Vec<Port>,
     /// The container's bind mounts and named volumes.
     pub mounts: Vec<Mount>,
+    /// The models and knowledge bases that are mounted into the container.
+    pub catalog: CatalogMounts,
     /// The network that the container joins.
     pub network: Network,
     /// Whether and when the container is restarted after it exits.
@@ -356,6 +362,7 @@ impl Spec {
     pub fn new(image: impl Into<String>) -> Self {
         Self {
             image: image.into(),
+            registry: None,
             pull: PullPolicy::Missing,
             platform: None,
             entrypoint: None,
@@ -366,6 +373,7 @@ impl Spec {
             env_files: BTreeMap::new(),
             ports: Vec::new(),
             mounts: Vec::new(),
+            catalog: CatalogMounts::new(),
             network: Network::Bridge,
             restart: RestartSpec::default(),
             rerun: Rerun::default(),

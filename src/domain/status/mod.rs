@@ -1,9 +1,11 @@
 //! Published state: the immutable snapshots of workloads, tasks and the node that the API serves.
 
+mod catalog;
 mod cluster;
 mod condition;
 pub(crate) mod dependency;
 pub mod inventory;
+mod managed;
 mod node;
 pub mod reason;
 pub mod state;
@@ -11,8 +13,13 @@ pub mod task;
 pub mod transition;
 pub mod workload;
 
+pub use catalog::{ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
 pub use cluster::{ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus};
 pub use condition::{ConditionType, Conditions};
+pub use managed::{
+    ControllerConnection, ControllerError, ControllerErrorReason, ControllerState,
+    ManagedRejection, ManagedStatus,
+};
 pub use node::{
     JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
 };

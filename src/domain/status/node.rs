@@ -6,8 +6,10 @@ use std::sync::Arc;
 use crate::domain::ids::{DnsLabel, EngineKind, Source};
 use crate::domain::record::{ManagedImages, Quiesce};
 use crate::domain::runtime::EngineInfo;
+use crate::domain::status::catalog::ItemStatus;
 use crate::domain::status::cluster::ClusterNodeStatus;
 use crate::domain::status::condition::Conditions;
+use crate::domain::status::managed::ManagedStatus;
 use crate::domain::time::{BootInstant, Now};
 
 /// The published status of the agent and its node.
@@ -49,6 +51,10 @@ pub struct NodeStatus {
     pub manifests: Option<Arc<ManifestDirStatus>>,
     /// The node's cluster store connection and progress in applying assignments, if in a cluster.
     pub cluster: ClusterNodeStatus,
+    /// The connection to the ioFog Controller, and how far its desired state has been applied.
+    pub managed: ManagedStatus,
+    /// The node's models and knowledge bases, sorted by kind and name.
+    pub catalog: Arc<[ItemStatus]>,
     /// Node conditions that need the user's attention.
     pub conditions: Conditions,
     /// How often a reconcile loop was aborted because it did not terminate. Nonzero means a bug.

@@ -155,6 +155,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
     let network = members.or("network", Network::Bridge, enums::network);
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
     let spec = Spec {
+        registry: None,
+        catalog: Default::default(),
         env,
         env_files,
         pull,

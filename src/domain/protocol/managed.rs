@@ -1,0 +1,33 @@
+//! The desired state that an ioFog Controller defines for the node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::domain::ids::Uid;
+use crate::domain::spec::{CatalogItem, Registry, WorkloadManifest};
+
+/// Everything that the ioFog Controller wants on this node. Managed workloads, registries and
+/// catalog items that it does not list are removed.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct ManagedSnapshot {
+    /// A number that increases with each snapshot that this agent process sends, starting at 1.
+    pub sequence: u64,
+    /// The microservices to run, by the Controller's UUID, which becomes the workload's UID.
+    pub workloads: BTreeMap<Uid, ManagedWorkload>,
+    /// The Controller's registries.
+    pub registries: Vec<Registry>,
+    /// The Controller's models and knowledge bases.
+    pub items: Vec<CatalogItem>,
+}
+
+/// One of the ioFog Controller's microservices, converted to a workload.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ManagedWorkload {
+    /// The microservice's name in the Controller, for messages.
+    pub display_name: String,
+    /// The workload's manifest, or why the microservice is invalid. An invalid microservice keeps
+    /// the container that it already has.
+    pub manifest: Result<Arc<WorkloadManifest>, String>,
+    /// True if the Controller asked for a new container since the previous snapshot.
+    pub rebuild: bool,
+}

@@ -1,0 +1,78 @@
+//! The published status of catalog items (models and knowledge bases).
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::ids::ContentDigest;
+use crate::domain::runtime::PullErrorReason;
+use crate::domain::spec::CatalogItem;
+use crate::domain::status::workload::PullProgress;
+use crate::domain::time::BootInstant;
+
+/// The declaration and download state of a model or a knowledge base.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ItemStatus {
+    /// The catalog item as it was declared.
+    pub item: CatalogItem,
+    /// The state of the catalog item's latest download.
+    pub state: ItemState,
+    /// The result of the last successful download. Running containers keep these files while a
+    /// newer download is in progress or has failed.
+    pub content: Option<ItemContent>,
+}
+
+/// The state of a catalog item's latest download.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ItemState {
+    /// The download is queued behind other downloads.
+    Pending,
+    /// The catalog item is being downloaded.
+    Pulling(PullProgress),
+    /// The catalog item's files are verified and on disk.
+    Ready,
+    /// The download failed.
+    Failed {
+        /// Why the download failed.
+        error: ItemError,
+        /// When the agent retries the download, or `None` if it waits for the user.
+        retry_at: Option<BootInstant>,
+    },
+}
+
+/// Describes the verified files that a download of a catalog item produced.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ItemContent {
+    /// Identifies the downloaded set of files.
+    pub digest: ContentDigest,
+    /// The OCI manifest digest or Hugging Face commit that the declared revision resolved to.
+    pub resolved_revision: String,
+    /// True if the declared revision is a tag or a branch, which can later refer to other files.
+    pub is_floating: bool,
+    /// The size of the catalog item's files on disk.
+    pub total_bytes: u64,
+}
+
+/// A failed download of a catalog item.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct ItemError {
+    /// The class of the download failure, for programs to branch on.
+    pub reason: ItemErrorReason,
+    /// The explanation for the user. It contains no credentials.
+    pub message: String,
+}
+
+/// Why a catalog item could not be downloaded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ItemErrorReason {
+    /// A cause that image pulls have too, such as a network error or a full disk.
+    Pull(PullErrorReason),
+    /// A downloaded file does not have the digest or size that the registry announced.
+    DigestMismatch,
+    /// A file name or link in the repository points outside of the catalog item's directory.
+    UnsafePath,
+    /// The repository's contents cannot be used, for example because no file matches `files`.
+    InvalidContent,
+    /// Any other failure, such as a server error or a disk error.
+    Other,
+}
