@@ -21,6 +21,7 @@ pub(crate) mod mount;
 pub(crate) mod open;
 pub(crate) mod process;
 pub(crate) mod process_tree;
+pub(crate) mod projected_dir;
 pub(crate) mod random;
 pub mod service_manager;
 pub(crate) mod signal;

@@ -1,6 +1,7 @@
 //! Small pure helpers for text and units, shared by all other modules.
 
 pub(crate) mod duration;
+pub(crate) mod relative_path;
 pub mod rfc3339;
 pub(crate) mod signal;
 pub(crate) mod size;

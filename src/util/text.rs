@@ -34,6 +34,11 @@ pub(crate) fn quoted(text: &str) -> String {
     }
 }
 
+/// Formats `bytes` as lowercase hexadecimal digits.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Formats the error for an invalid value, to be printed after the name of the field.
 pub(crate) fn must_be(expected: &str, found: &str) -> String {
     format!("must be {expected}, found {}", quoted(found))

@@ -1,0 +1,275 @@
+//! Atomically replaces all files in a directory that a running container has mounted, in the way
+//! that Kubernetes updates a config map volume:
+//!
+//! ```text
+//! ..3f9c.../key          the files of one version
+//! ..data -> ..3f9c...    replaced by a single rename
+//! key -> ..data/key      relative, so that it also resolves inside the container
+//! ```
+//!
+//! A container may have write access to the directory, and may plant symbolic links at any moment.
+//! Each version is therefore built outside of the directory and then renamed into it, and no link
+//! inside the directory is ever followed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::OFlag;
+use sha2::{Digest, Sha256};
+
+use super::atomic_file::sync_directory;
+use crate::util::relative_path;
+use crate::util::text::hex;
+
+const DATA_LINK: &str = "..data";
+const FILE_MODE: u32 = 0o644;
+const DIRECTORY_MODE: u32 = 0o755;
+/// Bounds the stack that [`remove`] uses, because a container can nest directories without limit.
+const MAX_REMOVAL_DEPTH: usize = 100;
+
+/// Makes `dir` show exactly `files`, which maps relative paths to contents. See [`update`].
+pub fn write_files(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> io::Result<bool> {
+    relative_path::check_all(files.keys().map(String::as_str))
+        .map_err(|message| io::Error::new(ErrorKind::InvalidInput, message))?;
+    let mut version = Sha256::new();
+    for (path, content) in files {
+        version.update(format!("{path}\0{}\0", content.len()));
+        version.update(content);
+    }
+    let names = files.keys().filter_map(|path| path.split('/').next()).collect();
+    update(dir, &version.finalize(), &names, &mut |root| {
+        files.iter().try_for_each(|(path, content)| {
+            let path = root.join(path);
+            fs::create_dir_all(path.parent().unwrap_or(root))?;
+            File::create_new(path)?.write_all(content)
+        })
+    })
+}
+
+/// Replaces the files in `dir`, which is created if necessary. `fill` writes the new files into an
+/// empty directory, `names` are the entries that it creates at the top level, and `version` is any
+/// value that changes when the files do. Files get mode 0644 and directories 0755.
+///
+/// Returns false, without calling `fill`, if `dir` already has this version. The files are durable
+/// when this function returns. If it is interrupted, `dir` has either the old or the new files, and
+/// the next call completes the update. Only one thread may update a given directory at a time.
+pub fn update(
+    dir: &Path,
+    version: &[u8],
+    names: &BTreeSet<&str>,
+    fill: &mut dyn FnMut(&Path) -> io::Result<()>,
+) -> io::Result<bool> {
+    let version = format!("..{}", hex(&Sha256::digest(version)[..16]));
+    let is_new = !links_to(&dir.join(DATA_LINK), Path::new(&version))
+        || !is_real_directory(&dir.join(&version));
+    let staging = staging_path(dir)?;
+    if is_new {
+        create_directory(dir)?;
+        remove(&staging)?;
+        fs::create_dir(&staging)?;
+        if let Err(error) = fill(&staging).and_then(|()| seal(&staging)) {
+            // Report the first error. The next update removes whatever is left.
+            let _ = remove(&staging);
+            return Err(error);
+        }
+        remove(&dir.join(&version))?;
+        fs::rename(&staging, dir.join(&version))?;
+        sync_directory(dir)?;
+        replace_link(&dir.join(DATA_LINK), Path::new(&version), &staging)?;
+        // The new link must be durable before the files of the old version are deleted.
+        sync_directory(dir)?;
+    }
+    let mut has_added_links = false;
+    for name in names {
+        let (link, target) = (dir.join(name), Path::new(DATA_LINK).join(name));
+        // If the container replaced a link with its own file, that file stays until a new version.
+        if (is_new && !links_to(&link, &target)) || link.symlink_metadata().is_err() {
+            replace_link(&link, &target, &staging)?;
+            has_added_links = true;
+        }
+    }
+    if has_added_links {
+        sync_directory(dir)?;
+    }
+    remove_outdated(dir, &version, names)?;
+    Ok(is_new)
+}
+
+/// Sets the modes of all files (0644) and directories (0755) under `path`, and makes them durable.
+/// No container may have access to `path`.
+pub fn seal(path: &Path) -> io::Result<()> {
+    let metadata = path.symlink_metadata()?;
+    if metadata.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| seal(&entry?.path()))?;
+        fs::set_permissions(path, Permissions::from_mode(DIRECTORY_MODE))?;
+        sync_directory(path)
+    } else if metadata.is_file() && metadata.nlink() == 1 {
+        // A file with more links was sealed under its first name.
+        fs::set_permissions(path, Permissions::from_mode(FILE_MODE))?;
+        File::open(path)?.sync_all()
+    } else {
+        Ok(())
+    }
+}
+
+/// Removes a file, a link or a directory tree, if it exists. Follows no link, even if a container
+/// changes the tree at the same time.
+pub fn remove(path: &Path) -> io::Result<()> {
+    remove_nested(path, MAX_REMOVAL_DEPTH)
+}
+
+fn remove_nested(path: &Path, depth_left: usize) -> io::Result<()> {
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Ok(metadata) if !metadata.is_dir() => return fs::remove_file(path),
+        other => other?,
+    };
+    let too_deep = || io::Error::other("directories are nested too deeply to be removed");
+    let depth_left = depth_left.checked_sub(1).ok_or_else(too_deep)?;
+    let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
+    let directory = OpenOptions::new().read(true).custom_flags(flags.bits()).open(path)?;
+    // This path keeps referring to the open directory if `path` is replaced with a link.
+    for entry in fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))? {
+        remove_nested(&entry?.path(), depth_left)?;
+    }
+    fs::remove_dir(path)
+}
+
+/// Removes other versions, and the links to files that are not in `names`.
+fn remove_outdated(dir: &Path, version: &str, names: &BTreeSet<&str>) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let Ok(name) = entry?.file_name().into_string() else { continue };
+        let is_outdated = if name.starts_with("..") {
+            name != DATA_LINK && name != version
+        } else {
+            !names.contains(&*name) && links_to(&dir.join(&name), &Path::new(DATA_LINK).join(&name))
+        };
+        if is_outdated {
+            remove(&dir.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+/// Durably creates `dir` and its missing parents, with mode 0755.
+fn create_directory(dir: &Path) -> io::Result<()> {
+    let Some(parent) = dir.parent().filter(|_| !dir.exists()) else { return Ok(()) };
+    create_directory(parent)?;
+    fs::create_dir_all(dir)?;
+    fs::set_permissions(dir, Permissions::from_mode(DIRECTORY_MODE))?;
+    sync_directory(parent)
+}
+
+/// Returns the sibling of `dir` at which new entries are prepared, out of the container's reach.
+fn staging_path(dir: &Path) -> io::Result<PathBuf> {
+    let mut name = OsString::from("..");
+    name.push(dir.file_name().ok_or(ErrorKind::InvalidInput)?);
+    name.push(".tmp");
+    Ok(dir.with_file_name(name))
+}
+
+fn replace_link(link: &Path, target: &Path, staging: &Path) -> io::Result<()> {
+    remove(staging)?;
+    symlink(target, staging)?;
+    if is_real_directory(link) {
+        remove(link)?;
+    }
+    fs::rename(staging, link)
+}
+
+fn links_to(link: &Path, target: &Path) -> bool {
+    fs::read_link(link).is_ok_and(|actual| actual == target)
+}
+
+fn is_real_directory(path: &Path) -> bool {
+    path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(dir: &Path, files: &[(&str, &str)]) -> io::Result<bool> {
+        let files = files.iter().map(|(path, text)| ((*path).into(), text.as_bytes().into()));
+        write_files(dir, &files.collect())
+    }
+
+    fn read(path: PathBuf) -> String {
+        fs::read_to_string(path).unwrap()
+    }
+
+    fn count_entries(dir: &Path) -> usize {
+        fs::read_dir(dir).unwrap().count()
+    }
+
+    #[test]
+    fn replaces_files_only_when_they_change() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("mounts/m");
+        assert!(write(&dir, &[("a", "1"), ("d/f", "2")]).unwrap());
+        assert!(!write(&dir, &[("a", "1"), ("d/f", "2")]).unwrap());
+        let mode = |path| dir.join(path).metadata().unwrap().mode() & 0o7777;
+        assert_eq!(["", "..data", "d", "d/f"].map(mode), [0o755, 0o755, 0o755, 0o644]);
+        assert_eq!(fs::read_link(dir.join("d")).unwrap(), Path::new("..data/d"));
+        assert!(write(&dir, &[("a", "3")]).unwrap());
+        assert_eq!(read(dir.join("a")), "3");
+        assert_eq!((count_entries(&dir), count_entries(&root.path().join("mounts"))), (3, 1));
+    }
+
+    #[test]
+    fn failed_update_keeps_old_files() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("m");
+        write(&dir, &[("a", "1")]).unwrap();
+        assert_eq!(write(&dir, &[("../evil", "")]).unwrap_err().kind(), ErrorKind::InvalidInput);
+        let mut fail = |_: &Path| Err(ErrorKind::StorageFull.into());
+        assert!(update(&dir, b"2", &BTreeSet::new(), &mut fail).is_err());
+        assert_eq!((read(dir.join("a")), count_entries(root.path())), ("1".into(), 1));
+    }
+
+    #[test]
+    fn completes_interrupted_update() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("m");
+        write(&dir, &[("a", "1")]).unwrap();
+        fs::remove_file(dir.join("a")).unwrap();
+        fs::create_dir_all(dir.join("..old/d")).unwrap();
+        fs::create_dir_all(root.path().join("..m.tmp/d")).unwrap();
+        symlink("..data/old", dir.join("old")).unwrap();
+        assert!(!write(&dir, &[("a", "1")]).unwrap());
+        assert_eq!(read(dir.join("a")), "1");
+        assert_eq!((count_entries(&dir), count_entries(root.path())), (3, 1));
+    }
+
+    #[test]
+    fn follows_no_link_that_a_container_planted() {
+        let root = tempfile::tempdir().unwrap();
+        let [dir, twin, victim] = ["m", "twin", "victim"].map(|name| root.path().join(name));
+        let files = [("a", "2"), ("d/f", "2")];
+        write(&twin, &files).unwrap();
+        let next_version = fs::read_link(twin.join(DATA_LINK)).unwrap();
+        fs::create_dir_all(victim.join("kept")).unwrap();
+        for name in [DATA_LINK, "a", "..old"] {
+            fs::create_dir_all(dir.join(name)).unwrap();
+            symlink(&victim, dir.join(name).join("link")).unwrap();
+        }
+        symlink(&victim, dir.join(next_version)).unwrap();
+        symlink(&victim, dir.join("d")).unwrap();
+        write(&dir, &files).unwrap();
+        assert_eq!([read(dir.join("a")), read(dir.join("d/f"))], ["2", "2"]);
+        assert!(count_entries(&victim) == 1 && victim.join("kept").exists());
+    }
+
+    #[test]
+    fn removal_depth_is_bounded() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("d/".repeat(MAX_REMOVAL_DEPTH + 1))).unwrap();
+        assert!(remove(&root.path().join("d")).is_err());
+        remove(&root.path().join("d/d")).unwrap();
+    }
+}
