@@ -7,11 +7,12 @@ use std::cell::RefCell;
 
 use crate::domain::cluster::desired::{ClusterDocuments, Placement};
 use crate::domain::ids::EngineKind;
-use crate::domain::spec::{Registry, ValidationError, WorkloadManifest};
+use crate::domain::spec::{CatalogItem, Registry, ValidationError, WorkloadManifest};
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
 use crate::yaml::field::Field;
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
+mod catalog;
 mod cluster;
 mod enums;
 mod quantity;
@@ -38,13 +39,15 @@ const STORED: Bounds = Bounds {
     indicators: STORED_MANIFEST_BYTES,
 };
 
-/// The workloads and registries defined by a set of manifest files.
+/// The workloads, registries and catalog items defined by a set of manifest files.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Documents {
     /// The workloads defined in the manifest files. No two have the same application and name.
     pub workloads: Vec<WorkloadManifest>,
     /// The image registries defined in the manifest files. No two have the same name.
     pub registries: Vec<Registry>,
+    /// The models and knowledge bases defined in the manifest files. No two have the same key.
+    pub items: Vec<CatalogItem>,
 }
 
 /// Parses manifest files that are applied together, given as `(name, text)`. Fields that `engine`
@@ -63,6 +66,7 @@ pub fn parse(
         match document {
             Document::Workload(workload, _) => all.workloads.push(*workload),
             Document::Registry(registry) => all.registries.push(registry),
+            Document::Item(item) => all.items.push(item),
             Document::Node(..) => unreachable!("a node is only decoded for a cluster"),
         }
     }
@@ -86,6 +90,7 @@ pub fn parse_for_cluster(
                 all.workloads.push((*workload, placement.or_else(|| default.cloned())));
             }
             Document::Registry(registry) => all.registries.push(cluster::registry(registry)),
+            Document::Item(_) => unreachable!("a catalog item is rejected in a cluster"),
             Document::Node(name, settings) => all.nodes.push((name, settings)),
         }
     }

@@ -54,6 +54,8 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "dependsOn",
         "schedule",
         "log",
+        "models",
+        "knowledge",
     ],
 };
 
@@ -100,6 +102,20 @@ pub const DEPENDENCY: Schema =
 /// The keys allowed under `spec.log` in a workload manifest.
 pub const LOG: Schema = Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"] };
 
+/// The keys allowed under `spec.models` and under `spec.knowledge` in a workload manifest.
+pub const CATALOG_MOUNT: Schema =
+    Schema { path: "spec.models", keys: &["bindPath", "permissions", "items"] };
+
+/// The keys of an entry in `spec.models.items` or `spec.knowledge.items`.
+pub const MOUNTED_ITEM: Schema = Schema { path: "spec.models.items[]", keys: &["name"] };
+
+/// The keys allowed under `metadata` in a `Model` or `Knowledge` manifest.
+pub const ITEM_METADATA: Schema = Schema { path: "metadata", keys: &["name"] };
+
+/// The keys allowed under `spec` in a `Model` or `Knowledge` manifest.
+pub const ITEM: Schema =
+    Schema { path: "spec", keys: &["registry", "repo", "revision", "files", "format"] };
+
 /// The keys allowed under `spec.placement` in a cluster workload's manifest.
 pub const PLACEMENT: Schema =
     Schema { path: "spec.placement", keys: &["node", "selector", "pool"] };
@@ -137,4 +153,6 @@ pub const ALL: &[&Schema] = &[
     &HEALTH_CHECK,
     &DEPENDENCY,
     &LOG,
+    &CATALOG_MOUNT,
+    &MOUNTED_ITEM,
 ];

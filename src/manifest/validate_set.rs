@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use crate::domain::ids::{DnsLabel, EngineKind, NodeName, WorkloadKey};
-use crate::domain::spec::{Port, Protocol};
+use crate::domain::spec::{ItemKey, Port, Protocol};
 use crate::yaml::field::Field;
 
 /// The names and host ports seen so far while parsing manifests that are applied together, used to
@@ -23,6 +23,7 @@ pub struct ParseContext<'a> {
     file: &'a str,
     names: BTreeMap<WorkloadKey, Location<'a>>,
     registries: BTreeMap<DnsLabel, Location<'a>>,
+    items: BTreeMap<ItemKey, Location<'a>>,
     nodes: BTreeMap<NodeName, Location<'a>>,
     /// The application and name of the workload being parsed, once they are known.
     current_workload: Option<Rc<WorkloadKey>>,
@@ -121,6 +122,15 @@ impl<'a> ParseContext<'a> {
         let message =
             format!("registry {name} is already defined in {}:{}", first.file, first.line);
         metadata.report_key("name", metadata.line(), message);
+        false
+    }
+
+    /// Registers the kind and name of a catalog item. Reports an error and returns false if another
+    /// manifest being applied already defines that catalog item.
+    pub fn claim_item(&mut self, field: &Field, key: &ItemKey) -> bool {
+        let location = Location { file: self.file, line: field.line() };
+        let Some(first) = self.items.insert(key.clone(), location) else { return true };
+        field.report(format_args!("{key} is already defined in {}:{}", first.file, first.line));
         false
     }
 

@@ -106,9 +106,9 @@ impl AgentBackend {
 
     /// Parses manifest files that must contain one workload and nothing else.
     fn parse_one_workload(&self, files: &[ManifestFile]) -> BackendResult<Arc<WorkloadManifest>> {
-        let Documents { workloads, registries } = self.parse(files)?;
+        let Documents { workloads, registries, items } = self.parse(files)?;
         match <[_; 1]>::try_from(workloads) {
-            Ok([workload]) if registries.is_empty() => Ok(Arc::new(workload)),
+            Ok([workload]) if registries.is_empty() && items.is_empty() => Ok(Arc::new(workload)),
             _ => {
                 let text = "a one-off run takes exactly one workload and no other documents";
                 Err(Rejection::Manifest(text.to_owned()).into())
@@ -184,7 +184,7 @@ impl StatusReader for AgentBackend {
 
 impl Commands for AgentBackend {
     fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
-        let Documents { workloads, registries } = self.parse(files)?;
+        let Documents { workloads, registries, .. } = self.parse(files)?;
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
         let host_listeners = self.find_listeners(&workloads);
         let manifests = workloads.into_iter().map(Arc::new).collect();

@@ -266,6 +266,13 @@ pub const TABLE: &[FieldSupport] = &[
     checked("spec.log.maxFiles", [Native, Unsupported, Emulated], |s| {
         s.log.max_files != crate::limits::LOG_FILES_KEPT
     }),
+    // The engine sees the catalog items of one kind as an ordinary bind mount.
+    emulated("spec.models"),
+    emulated("spec.models.bindPath"),
+    emulated("spec.models.permissions"),
+    emulated("spec.models.items"),
+    emulated("spec.models.items[].name"),
+    emulated("spec.knowledge"),
 ];
 
 /// Log drivers that only Docker supports.

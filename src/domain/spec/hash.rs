@@ -67,6 +67,10 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         // the value and not the path of the file.
         hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
     }
+    // The catalog items themselves are left out, because they change in a running container.
+    for (kind, mount) in &spec.catalog {
+        hasher.field(kind.plural(), &[&mount.bind_path, if mount.read_only { "ro" } else { "rw" }]);
+    }
     hasher.security_context(&spec.security_context);
     hasher.finish()
 }

@@ -90,6 +90,19 @@ fn docs_list_the_registry_fields() {
 }
 
 #[test]
+fn docs_list_the_catalog_item_fields() {
+    let section = PAGE.split("\n## Models and knowledge\n").nth(1).unwrap();
+    let section = section.split("\n## ").next().unwrap();
+    let keys =
+        |schema: &'static Schema| schema.keys.iter().map(|key| format!("{}.{key}", schema.path));
+    let known: Vec<String> = keys(&schema::ITEM_METADATA).chain(keys(&schema::ITEM)).collect();
+    let rows = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+    assert_eq!(rows.collect::<Vec<_>>(), known);
+    let example = section.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap();
+    assert_eq!(parse(&[("f.yaml".to_owned(), example.to_owned())], None).unwrap().items.len(), 1);
+}
+
+#[test]
 fn docs_list_the_cluster_fields() {
     let section = PAGE.split("\n## Clusters\n").nth(1).unwrap();
     let shapes = [&schema::PLACEMENT, &schema::NODE_METADATA, &schema::NODE];

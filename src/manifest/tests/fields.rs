@@ -86,7 +86,7 @@ fn validates_top_level_fields() {
     );
     assert_rejected(
         "apiVersion: v1\nkind: Pod\n",
-        &["f.yaml:2: kind: must be Workload, Registry or Node, found \"Pod\""],
+        &["f.yaml:2: kind: must be Workload, Registry, Model, Knowledge or Node, found \"Pod\""],
     );
     assert_rejected("a: 1\n", &["f.yaml:1: kind: is missing"]);
     assert_rejected(
@@ -155,7 +155,7 @@ fn unknown_key_error_lists_allowed_keys() {
              platform, entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, \
              tmpfs, devices, network, hostname, extraHosts, dns, privileged, readOnly, capAdd, \
              capDrop, securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, \
-             restart, rerun, update, stop, healthCheck, dependsOn, schedule, log",
+             restart, rerun, update, stop, healthCheck, dependsOn, schedule, log, models, knowledge",
         ),
     ]);
 }

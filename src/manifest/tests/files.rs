@@ -115,7 +115,7 @@ fn malformed_files_are_rejected() {
              command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, network, \
              hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, securityOpt, \
              sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, update, stop, \
-             healthCheck, dependsOn, schedule, log",
+             healthCheck, dependsOn, schedule, log, models, knowledge",
         ],
     );
     let error = text("f.bin", b"a\n\xff\xfe".to_vec()).unwrap_err();

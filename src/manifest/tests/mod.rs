@@ -3,6 +3,7 @@
 
 use super::*;
 
+mod catalog;
 mod cluster;
 mod depends;
 mod docs;

@@ -386,6 +386,6 @@ fn invalid_stored_manifest_is_rejected() {
     );
     assert_eq!(
         parse_stored("kind: Pod"),
-        Err("stored manifest:1: kind: must be Workload, Registry or Node, found \"Pod\"".to_owned())
+        Err("stored manifest:1: kind: must be Workload, Registry, Model, Knowledge or Node, found \"Pod\"".to_owned())
     );
 }

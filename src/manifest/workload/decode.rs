@@ -1,14 +1,15 @@
-//! Decodes one YAML document into a workload manifest, a registry or the settings of a node.
+//! Decodes one YAML document into a workload manifest, a registry, a catalog item or the settings
+//! of a node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{depends, env, health, kernel, ports, render, security, volumes};
+use super::{catalog, depends, env, health, kernel, ports, render, security, volumes};
 use crate::domain::cluster::desired::{NodeSettings, Placement};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
-    LogSpec, Network, PullPolicy, Registry, Rerun, Resources, RestartPolicy, RestartSpec, Spec,
-    StopSpec, UpdateStrategy, WorkloadManifest, engine_support, image_ref,
+    CatalogItem, ItemKind, LogSpec, Network, PullPolicy, Registry, Rerun, Resources, RestartPolicy,
+    RestartSpec, Spec, StopSpec, UpdateStrategy, WorkloadManifest, engine_support, image_ref,
 };
 use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
@@ -24,8 +25,13 @@ const MAX_LOG_FILES: u32 = 100;
 /// Maximum value of `spec.schedule`.
 const SCHEDULE_MAX: u32 = 1_000_000;
 const API_VERSIONS: &[(&str, ())] = &[("bargee/v1", ())];
-const KINDS: &[(&str, Kind)] =
-    &[("Workload", Kind::Workload), ("Registry", Kind::Registry), ("Node", Kind::Node)];
+const KINDS: &[(&str, Kind)] = &[
+    ("Workload", Kind::Workload),
+    ("Registry", Kind::Registry),
+    ("Model", Kind::Item(ItemKind::Model)),
+    ("Knowledge", Kind::Item(ItemKind::Knowledge)),
+    ("Node", Kind::Node),
+];
 /// The error message for a field or kind that is valid only in a cluster.
 const CLUSTER_ONLY: &str = "is only allowed in a cluster; use `bargee deploy --cluster`";
 
@@ -33,6 +39,7 @@ const CLUSTER_ONLY: &str = "is only allowed in a cluster; use `bargee deploy --c
 enum Kind {
     Workload,
     Registry,
+    Item(ItemKind),
     Node,
 }
 
@@ -40,6 +47,7 @@ enum Kind {
 pub enum Document {
     Workload(Box<WorkloadManifest>, Option<Placement>),
     Registry(Registry),
+    Item(CatalogItem),
     Node(NodeName, NodeSettings),
 }
 
@@ -57,6 +65,10 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
     if kind == Kind::Registry {
         let registry = registry::registry(&document, context);
         return version.and(registry).map(Document::Registry);
+    }
+    if let Kind::Item(kind) = kind {
+        let item = crate::manifest::catalog::item(kind, &document, context, label);
+        return version.and(item).map(Document::Item);
     }
     if kind == Kind::Node && !context.is_cluster {
         return document.get("kind")?.reject(format_args!("Node {CLUSTER_ONLY}"));
@@ -156,7 +168,6 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
     let spec = Spec {
         registry: None,
-        catalog: Default::default(),
         env,
         env_files,
         pull,
@@ -166,6 +177,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
         working_dir: members.optional("workingDir", strings::absolute),
         user: members.optional("user", strings::user),
         mounts: members.or_default("volumes", volumes::mounts),
+        catalog: catalog::mounts(&members, context),
         resources: members.or_default("resources", resources),
         log: members.or_default("log", log),
         rerun: members.or_default("rerun", |field| rerun(field, policy)),
@@ -183,7 +195,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
         restart: restart?,
     };
     let spec = members.if_valid(spec)?;
-    security::check_conflicts(&members, &spec)?;
+    security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     Some((spec, placement))
 }
 

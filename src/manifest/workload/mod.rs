@@ -1,6 +1,7 @@
 //! Decodes and renders the fields of a workload manifest.
 
 mod capabilities;
+pub(crate) mod catalog;
 pub(crate) mod decode;
 mod depends;
 mod devices;

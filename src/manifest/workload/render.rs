@@ -7,9 +7,11 @@ use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use super::{depends, devices, health, kernel, ports, volumes};
+use super::{catalog, depends, devices, health, kernel, ports, volumes};
 use crate::domain::ids::WorkloadKey;
-use crate::domain::spec::{HealthCheck, Resources, SecurityContext, Spec, UpdateStrategy};
+use crate::domain::spec::{
+    HealthCheck, ItemKind, Resources, SecurityContext, Spec, UpdateStrategy,
+};
 use crate::manifest::enums;
 use crate::util::size::format_size;
 
@@ -101,6 +103,8 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("env", env_json(spec))
         .with_list("ports", &spec.ports, ports::format_port)
         .with_list("volumes", &spec.mounts, volumes::render_mount)
+        .with("models", spec.catalog.get(&ItemKind::Model).map(catalog::render))
+        .with("knowledge", spec.catalog.get(&ItemKind::Knowledge).map(catalog::render))
         .with("network", enums::network_name(&spec.network));
     with_security(json, &spec.security_context)
         .with("resources", resources_json(&spec.resources))
