@@ -2580,9 +2580,10 @@ components:
       description: A configured image registry. Its credentials are never returned.
       type: object
       additionalProperties: false
-      required: [name, host, source]
+      required: [name, type, host, source]
       properties:
         name: {type: string, description: "Registry name."}
+        type: {type: string, description: "`oci`, or `hf` for Hugging Face."}
         host:
           type: string
           description: The registry host, as it appears at the start of image references.

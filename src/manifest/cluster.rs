@@ -13,7 +13,7 @@ use crate::domain::cluster::desired::{
     ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, Placement, check_label,
 };
 use crate::domain::ids::NodeName;
-use crate::domain::spec::{Login, Password, Registry};
+use crate::domain::spec::{CaCertificate, Login, Password, Registry};
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
 
@@ -91,7 +91,7 @@ pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> C
         Password::File(password_file) => FileLogin { username, password_file },
         Password::Text(_) => unreachable!("an inline password is rejected in a cluster"),
     });
-    ClusterRegistry { name, host, login, ca, insecure }
+    ClusterRegistry { name, host, login, ca: ca.map(CaCertificate::into_text), insecure }
 }
 
 /// Renders a cluster's objects as a manifest file that [`parse_for_cluster`] reads back. Each

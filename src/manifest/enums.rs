@@ -3,7 +3,8 @@
 use super::strings::is_object_name;
 use crate::domain::runtime::container::NETWORK_PREFIX;
 use crate::domain::spec::{
-    CrashLoopPolicy, Network, PullPolicy, Rerun, RestartPolicy, UpdateStrategy, engine_support,
+    CrashLoopPolicy, Network, PullPolicy, RegistryKind, Rerun, RestartPolicy, UpdateStrategy,
+    engine_support,
 };
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Decoder, Field};
@@ -14,6 +15,10 @@ pub const PULL: &[(&str, PullPolicy)] = &[
     ("always", PullPolicy::Always),
     ("never", PullPolicy::Never),
 ];
+
+/// The allowed values of a registry's `spec.type`.
+pub const REGISTRY_KIND: &[(&str, RegistryKind)] =
+    &[("oci", RegistryKind::Oci), ("hf", RegistryKind::HuggingFace)];
 
 /// The allowed values of `spec.restart.policy`.
 pub const RESTART_POLICY: &[(&str, RestartPolicy)] = &[

@@ -18,6 +18,7 @@ pub const CLUSTER_SPEC: Schema = Schema {
     keys: &[
         "placement",
         "image",
+        "registry",
         "pull",
         "platform",
         "entrypoint",
@@ -131,7 +132,7 @@ pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"]
 
 /// The keys allowed under `spec` in a `Registry` manifest.
 pub const REGISTRY: Schema =
-    Schema { path: "spec", keys: &["url", "username", "password", "ca", "insecure"] };
+    Schema { path: "spec", keys: &["type", "url", "username", "password", "ca", "insecure"] };
 
 /// The keys of a registry's `spec.password` when it is given as a mapping.
 pub const PASSWORD: Schema = Schema { path: "spec.password", keys: &["file"] };

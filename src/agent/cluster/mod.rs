@@ -156,6 +156,7 @@ fn store_options(cluster: &ClusterConfig) -> Result<Option<StoreOptions>, AgentE
         credentials: credentials.transpose().map_err(config_error)?,
         tls: tls::ClientOptions {
             ca_file: cluster.ca_file.value.clone(),
+            ca_pem: None,
             cert_file: cluster.cert_file.value.clone(),
             key_file: cluster.key_file.value.clone(),
         },

@@ -9,9 +9,11 @@ use parking_lot::Mutex;
 
 use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
-use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason};
-use crate::domain::spec::image_ref::host_of;
-use crate::domain::spec::{Image, Login, Password, Registries, Registry, Secret};
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
+use crate::domain::spec::{
+    CaCertificate, Image, Login, PEM_CERTIFICATE_HEADER, Password, Registries, Registry, Secret,
+    registry_for,
+};
 use crate::engine::trust::Trust;
 use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;
@@ -65,17 +67,19 @@ impl RegistryCredentials {
     ///
     /// # Errors
     /// A pull error with reason `Auth` if the password file cannot be read, or `Tls` if the trust
-    /// settings cannot be applied. Engine connection errors are passed on.
-    pub fn prepare_pull(&self, engine: &Engine, image: &str) -> EngineResult<RegistryAuth> {
+    /// settings cannot be applied. A transient error if the registry that `image` names cannot be
+    /// used. Engine connection errors are passed on.
+    pub fn prepare_pull(&self, engine: &Engine, image: &Image) -> EngineResult<RegistryAuth> {
         // First remove the registry certificates and TLS settings that are no longer configured, so
         // that the engine stops trusting those registries. Errors are ignored because
         // `set_registries` logs them.
         let _ = self.remove_obsolete_trust_files();
         let registries = self.registries.lock().clone();
-        let host = host_of(image);
-        let Some(registry) = registries.values().find(|registry| registry.host == host) else {
-            return Ok(RegistryAuth::default());
-        };
+        let (registry, image) = (registry_for(&registries, image), &*image.name);
+        let registry = registry.map_err(|mismatch| {
+            EngineError::new(EngineErrorKind::Transient, "pull", image, mismatch.to_string())
+        })?;
+        let Some(registry) = registry else { return Ok(RegistryAuth::default()) };
         self.apply_trust(engine, registry, image)?;
         let mut auth = RegistryAuth { credentials: None, insecure: registry.insecure };
         let Some(Login { username, password }) = &registry.login else { return Ok(auth) };
@@ -97,7 +101,8 @@ impl RegistryCredentials {
             |error: TrustError| EngineError::pull(PullErrorReason::Tls, image, error.to_string());
         let text;
         let trust = match &registry.ca {
-            Some(path) => {
+            Some(CaCertificate::Pem(pem)) => Trust::Ca(pem),
+            Some(CaCertificate::File(path)) => {
                 text = read_certificate(path).map_err(tls_error)?;
                 Trust::Ca(&text)
             }
@@ -119,7 +124,7 @@ impl RegistryCredentials {
 /// file without one.
 fn read_certificate(path: &str) -> Result<String, TrustError> {
     let text = secret_files::read(path).map_err(|e| TrustError::UnreadableCa(path.into(), e))?;
-    let has_certificate = text.contains("-----BEGIN CERTIFICATE-----");
+    let has_certificate = text.contains(PEM_CERTIFICATE_HEADER);
     has_certificate.then_some(text).ok_or_else(|| TrustError::NoCertificate(path.into()))
 }
 

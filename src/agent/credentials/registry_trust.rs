@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::secret_files::SecretFileError;
-use crate::domain::spec::Registries;
+use crate::domain::spec::{Registries, RegistryKind};
 use crate::engine::trust::{HOSTS_FILE, TrustFile};
 use crate::os::atomic_file;
 
@@ -137,7 +137,9 @@ fn is_ours(contents: &[u8]) -> bool {
 
 fn is_needed(registries: &Registries, host: &str, path: &str) -> bool {
     let is_insecure_config = path.ends_with(HOSTS_FILE);
-    let mut matching = registries.values().filter(|registry| registry.host == host);
+    let mut matching = registries
+        .values()
+        .filter(|registry| registry.kind == RegistryKind::Oci && registry.host == host);
     matching
         .any(|registry| if is_insecure_config { registry.insecure } else { registry.ca.is_some() })
 }
@@ -163,20 +165,13 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     use super::*;
-    use crate::domain::ids::{DnsLabel, Source};
-    use crate::domain::spec::Registry;
+    use crate::domain::ids::DnsLabel;
+    use crate::domain::spec::{CaCertificate, Registry};
 
     fn registries(ca: Option<&str>, insecure: bool) -> Registries {
         let name = DnsLabel::parse("corp").unwrap();
-        let registry = Registry {
-            name: name.clone(),
-            host: "r:5000".to_owned(),
-            login: None,
-            ca: ca.map(str::to_owned),
-            insecure,
-            source: Source::Local,
-            origin: None,
-        };
+        let ca = ca.map(|path| CaCertificate::File(path.to_owned()));
+        let registry = Registry { ca, insecure, ..Registry::new(name.clone(), "r:5000") };
         [(name, registry)].into()
     }
 

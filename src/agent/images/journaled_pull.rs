@@ -166,8 +166,7 @@ impl<'a> Puller<'a> {
         if !self.file.journal.lock().has_orphaned_layers(image) {
             return Ok(());
         }
-        let entry =
-            PullEntry::new(&Image { name: image.into(), platform: None }, None, PullState::Damaged);
+        let entry = PullEntry::new(&Image::new(image), None, PullState::Damaged);
         if !self.discard(&entry)? {
             return Ok(());
         }
@@ -233,7 +232,7 @@ impl<'a> Puller<'a> {
         report: &mut dyn FnMut(Report),
     ) -> (EngineResult<()>, bool) {
         let mut has_progressed = false;
-        let auth = self.context.credentials.prepare_pull(self.engine, &image.name);
+        let auth = self.context.credentials.prepare_pull(self.engine, image);
         let result = auth.and_then(|auth| {
             self.engine.pull(registry_auth::pull_request(image, &auth), cancel, &mut |progress| {
                 has_progressed = true;

@@ -149,6 +149,7 @@ pub fn not_ready_reason(status: &NodeStatus, cluster: Option<&ClusterOptions>) -
 pub fn registries(registries: &[RegistryStatus], now: Now) -> Vec<wire::Registry> {
     let show = |registry: &RegistryStatus| wire::Registry {
         name: registry.name.as_str().to_owned(),
+        kind: registry.kind.as_str().to_owned(),
         host: registry.host.clone(),
         source: registry.source.as_str().to_owned(),
         last_pull: registry.last.map(|last| last.result.to_owned()).unwrap_or_default(),

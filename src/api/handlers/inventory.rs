@@ -42,6 +42,6 @@ pub fn handle(
 
 /// Starts the task that pulls an image.
 pub fn pull(backend: &dyn Commands, name: &str) -> ApiResult<Reply> {
-    let image = Image { name: name.into(), platform: None };
+    let image = Image::new(name);
     Ok(Reply::json(202, &backend.start_task(Request::Pull(image))?))
 }

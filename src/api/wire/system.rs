@@ -14,6 +14,9 @@ use super::common::is_zero;
 pub struct Registry {
     /// The name in the registry's manifest, which may differ from its host.
     pub name: String,
+    /// `oci`, or `hf` for Hugging Face. Empty if the agent is too old to report it.
+    #[serde(default, rename = "type")]
+    pub kind: String,
     /// The registry host, as it appears at the start of image references.
     pub host: String,
     /// The source of the registry's manifest, such as `local` or `directory`.

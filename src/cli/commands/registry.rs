@@ -55,9 +55,9 @@ fn list(cx: &mut Context, scope: &Scope) -> Result {
     }
     let rows = registries.items.iter().cloned().map(|registry| {
         let since = if registry.since == 0 { String::new() } else { cx.age(registry.since) };
-        [registry.name, registry.host, registry.source, registry.last_pull, since]
+        [registry.name, registry.kind, registry.host, registry.source, registry.last_pull, since]
     });
-    cx.print_table(["NAME", "HOST", "SOURCE", "LAST PULL", "SINCE"], rows.collect())?;
+    cx.print_table(["NAME", "TYPE", "HOST", "SOURCE", "LAST PULL", "SINCE"], rows.collect())?;
     if registries.items.is_empty() {
         cx.io.note("no registries are configured; images are pulled anonymously");
     }

@@ -189,8 +189,9 @@ pub(crate) fn plan_registry_change(
     }
     let mut names: BTreeMap<&str, &DnsLabel> = BTreeMap::new();
     for registry in all.values() {
-        if let Some(other) = names.insert(&registry.host, &registry.name) {
-            let (host, first, second) = (&registry.host, other.as_str(), registry.name.as_str());
+        let Some(host) = registry.default_for_host() else { continue };
+        if let Some(other) = names.insert(host, &registry.name) {
+            let (first, second) = (other.as_str(), registry.name.as_str());
             return Err(Rejection::Conflict(format!(
                 "{host} would be configured twice, by registries {first} and {second}; remove \
                  one with `bargee registry rm {first}`"

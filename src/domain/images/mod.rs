@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-use crate::domain::ids::BootId;
+use crate::domain::ids::{BootId, DnsLabel};
 use crate::domain::persistence::CommitKind;
 use crate::domain::record::{BootScopedInstant, ManagedImages};
 use crate::domain::runtime::ImageGcThresholds;
@@ -29,8 +29,8 @@ pub(crate) struct ImageManager {
     gc: ImageGc,
     managed: Arc<ManagedImages>,
     registries: Arc<Registries>,
-    /// The latest pull result by registry host, for configured registries only.
-    last_pull: BTreeMap<String, LastPull>,
+    /// The latest pull result by registry name.
+    last_pull: BTreeMap<DnsLabel, LastPull>,
 }
 
 impl ImageManager {

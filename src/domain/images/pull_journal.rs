@@ -8,6 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::domain::ids::DnsLabel;
 use crate::domain::spec::Image;
 use crate::domain::spec::image_ref::normalize;
 use crate::limits;
@@ -24,6 +25,8 @@ pub struct PullEntry {
     /// The reference of the pulled image.
     pub image: String,
     platform: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    registry: Option<DnsLabel>,
     /// The ID of the intact image that the reference resolved to before the pull.
     pub previous_id: Option<String>,
     state: PullState,
@@ -50,7 +53,8 @@ pub enum PullState {
 impl PullEntry {
     pub fn new(image: &Image, previous_id: Option<String>, state: PullState) -> Self {
         let platform = image.platform.as_deref().map(str::to_owned);
-        Self { image: image.name.to_string(), platform, previous_id, state }
+        let registry = image.registry.clone();
+        Self { image: image.name.to_string(), platform, registry, previous_id, state }
     }
 
     /// Returns true if the entry is a pull of `image`, however its reference is spelled.
@@ -132,6 +136,7 @@ impl PullJournal {
         let others = orphaned.filter(|entry| !entry.is_for(image)).map(|entry| Image {
             name: entry.image.as_str().into(),
             platform: entry.platform.as_deref().map(Into::into),
+            registry: entry.registry.clone(),
         });
         let others: Vec<Image> = others.collect();
         (self.has_orphaned_layers(image) || !others.is_empty()).then_some(others)
@@ -157,7 +162,7 @@ mod tests {
     use super::*;
 
     fn image(name: &str) -> Image {
-        Image { name: name.into(), platform: None }
+        Image::new(name)
     }
 
     #[test]

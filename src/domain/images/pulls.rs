@@ -369,7 +369,7 @@ impl ImageManager {
         let Some(pull) = self.pulls.remove(id) else { return };
         self.record_result(
             cx.env.now,
-            &pull.image.name,
+            &pull.image,
             result.as_ref().copied().map_err(|error| error.kind),
         );
         let outcome = if pull.is_new_image { "was pulled" } else { "is up to date" };

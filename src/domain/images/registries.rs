@@ -8,7 +8,7 @@ use super::ImageManager;
 use crate::domain::protocol::Effect;
 use crate::domain::runtime::EngineErrorKind;
 use crate::domain::spec::image_ref::host_of;
-use crate::domain::spec::{Registries, Registry};
+use crate::domain::spec::{Image, Registries, Registry, registry_for};
 use crate::domain::state::Cx;
 use crate::domain::status::{LastPull, RegistryStatus};
 use crate::domain::time::Now;
@@ -22,9 +22,10 @@ impl ImageManager {
     pub fn registry_statuses(&self) -> Vec<RegistryStatus> {
         let to_status = |registry: &Registry| RegistryStatus {
             name: registry.name.clone(),
+            kind: registry.kind,
             host: registry.host.clone(),
             source: registry.source,
-            last: self.last_pull.get(&registry.host).copied(),
+            last: self.last_pull.get(&registry.name).copied(),
         };
         self.registries.values().map(to_status).collect()
     }
@@ -40,7 +41,7 @@ impl ImageManager {
         };
         let mut changed = differs(&before, &configured);
         changed.extend(differs(&configured, &before));
-        self.last_pull.retain(|host, _| !changed.contains(host));
+        self.last_pull.retain(|name, _| before.get(name) == configured.get(name));
         cx.out.emit(Effect::UseRegistries(configured));
         let is_affected = |image: &str| changed.contains(host_of(image));
         cx.workloads.retry_failed_starts(|workload| is_affected(&workload.image_to_pull().name));
@@ -54,13 +55,10 @@ impl ImageManager {
     pub(super) fn record_result(
         &mut self,
         now: Now,
-        image: &str,
+        image: &Image,
         result: Result<(), EngineErrorKind>,
     ) {
-        let host = host_of(image);
-        if !self.registries.values().any(|registry| registry.host == host) {
-            return;
-        }
+        let Ok(Some(registry)) = registry_for(&self.registries, image) else { return };
         let outcome = match result {
             Ok(()) => "ok",
             // A pull that failed because the engine was unreachable or the puller panicked says
@@ -68,10 +66,10 @@ impl ImageManager {
             Err(EngineErrorKind::Unreachable | EngineErrorKind::Panicked) => return,
             Err(kind) => kind.pull_error_reason().map_or("failed", |reason| reason.as_str()),
         };
-        let existing = self.last_pull.get(host);
+        let existing = self.last_pull.get(&registry.name);
         if existing.is_none_or(|last| last.result != outcome) {
             let last = LastPull { result: outcome, since: now };
-            self.last_pull.insert(host.to_owned(), last);
+            self.last_pull.insert(registry.name.clone(), last);
         }
     }
 }

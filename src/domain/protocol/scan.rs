@@ -82,11 +82,10 @@ impl FromIterator<Arc<WorkloadManifest>> for FileContents {
 impl FileContents {
     pub(crate) fn names(&self) -> impl Iterator<Item = UniqueName<'_>> {
         let workloads = self.workloads.iter().map(|one| UniqueName::Workload(&one.key));
-        let registries = self.registries.iter();
-        workloads.chain(
-            registries
-                .flat_map(|one| [UniqueName::Registry(&one.name), UniqueName::Host(&one.host)]),
-        )
+        workloads.chain(self.registries.iter().flat_map(|one| {
+            let host = one.default_for_host().map(UniqueName::Host);
+            [UniqueName::Registry(&one.name)].into_iter().chain(host)
+        }))
     }
 }
 

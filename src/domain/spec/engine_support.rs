@@ -137,6 +137,7 @@ pub const TABLE: &[FieldSupport] = &[
     native("metadata.labels"),
     emulated("spec"),
     native("spec.image"),
+    emulated("spec.registry"),
     emulated("spec.pull"),
     // The CRI always uses the node's platform, and Podman's Docker-compatible API ignores the
     // platform on create.

@@ -16,9 +16,9 @@ use crate::domain::ids::SpecHash;
 /// workload's manifest is next applied.
 pub const VERSION: &str = "2";
 
-/// Returns the hash of the settings that a container is created from. Labels, `pull`, `restart`,
-/// `stop` and `onUnhealthy` are excluded because they only affect the agent's record. Resource
-/// limits are excluded because they are changed in place.
+/// Returns the hash of the settings that a container is created from. Labels, `registry`, `pull`,
+/// `restart`, `stop` and `onUnhealthy` are excluded because they only affect the agent's record.
+/// Resource limits are excluded because they are changed in place.
 pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     let spec = &manifest.spec;
     let mut hasher = Hasher(Sha256::new());

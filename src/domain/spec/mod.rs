@@ -15,7 +15,8 @@ pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, I
 pub use dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
 pub use engine_support::{FieldSupport, Support};
 pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};
-pub use registry::{Login, Password, Registries, Registry, Secret};
+pub use registry::{CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret};
+pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
 pub use security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use workload::{
     CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Network, Port, Protocol,

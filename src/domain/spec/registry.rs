@@ -1,39 +1,168 @@
-//! Image registry definitions: credentials and TLS settings. The reconciler stores and compares
-//! them but never reads the secrets. A pull looks them up on each attempt.
+//! Registry definitions: the credentials and TLS settings for pulling images and catalog items. The
+//! reconciler stores and compares them but never reads the secrets. A pull looks them up on each
+//! attempt.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
+use super::image_ref::host_of;
+use super::workload::Image;
 use crate::domain::ids::{DnsLabel, Origin, Source};
 
 /// All configured registries, by name.
 pub type Registries = BTreeMap<DnsLabel, Registry>;
 
-/// The settings for pulling images from one registry.
+/// The settings for pulling images or catalog items from one registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registry {
     /// The `metadata.name` of the `kind: Registry` document.
     pub name: DnsLabel,
-    /// The registry host as it appears in image references, such as `registry.example:5000`.
+    /// The protocol that the registry speaks.
+    pub kind: RegistryKind,
+    /// The registry host as it appears in image references, such as `registry.example:5000`. The
+    /// host of a Hugging Face mirror may be followed by a path, without a trailing slash.
     pub host: String,
     /// The registry credentials, or `None` for anonymous pulls.
     pub login: Option<Login>,
-    /// Host path of the CA certificate that signs the registry's certificate. `None` uses the
-    /// engine's default trust store.
-    pub ca: Option<String>,
+    /// The CA certificate that signs the registry's certificate. `None` uses the default trust
+    /// store.
+    pub ca: Option<CaCertificate>,
     /// If true, the registry's certificate is not verified and plain HTTP is allowed.
     pub insecure: bool,
-    /// Where the registry's manifest came from: the API or the manifests directory.
+    /// Where the registry's definition came from, such as the API or the manifests directory.
     pub source: Source,
     /// The file in the manifests directory that defines the registry, if any.
     pub origin: Option<Origin>,
 }
 
+impl Registry {
+    /// Returns a local OCI registry without credentials or TLS settings.
+    pub fn new(name: DnsLabel, host: impl Into<String>) -> Self {
+        Self {
+            name,
+            kind: RegistryKind::Oci,
+            host: host.into(),
+            login: None,
+            ca: None,
+            insecure: false,
+            source: Source::Local,
+            origin: None,
+        }
+    }
+
+    /// Returns the host whose images are pulled with this registry's settings if the workload has
+    /// no `spec.registry`. No two registries may return the same host. Returns `None` for Hugging
+    /// Face and for the ioFog Controller's registries, which are selected only by name.
+    pub fn default_for_host(&self) -> Option<&str> {
+        let is_default = self.kind == RegistryKind::Oci && self.source != Source::Managed;
+        is_default.then_some(&self.host)
+    }
+
+    /// Returns true if the two registries cannot both be configured, because they have the same
+    /// name or are the default for the same host.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        let host = self.default_for_host();
+        self.name == other.name || host.is_some() && host == other.default_for_host()
+    }
+}
+
+/// Returns the registry whose settings are used to pull `image`, or `None` for an anonymous pull.
+///
+/// # Errors
+/// Fails if the image's workload names a registry that does not exist or does not serve the image.
+/// Credentials are therefore never sent to a host other than their own.
+pub(crate) fn registry_for<'a>(
+    registries: &'a Registries,
+    image: &Image,
+) -> Result<Option<&'a Registry>, RegistryMismatch> {
+    let host = host_of(&image.name);
+    let Some(name) = &image.registry else {
+        return Ok(registries.values().find(|one| one.default_for_host() == Some(host)));
+    };
+    match registries.get(name) {
+        None => Err(RegistryMismatch::Unknown(name.clone())),
+        Some(found) if found.kind != RegistryKind::Oci => Err(RegistryMismatch::Kind(name.clone())),
+        Some(found) if found.host != host => {
+            Err(RegistryMismatch::Host { name: name.clone(), host: found.host.clone() })
+        }
+        found => Ok(found),
+    }
+}
+
+/// Why the registry in a workload's `spec.registry` cannot be used to pull the workload's image.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum RegistryMismatch {
+    /// No registry has this name.
+    #[error("spec.registry names registry {0}, which does not exist; deploy that registry")]
+    Unknown(DnsLabel),
+    /// The registry with this name is not an OCI registry.
+    #[error("spec.registry names registry {0}, which has type hf and serves no container images")]
+    Kind(DnsLabel),
+    /// The image is on another host than the registry.
+    #[error("spec.registry names registry {name}, which is for {host} and not the image's host")]
+    Host {
+        /// The name of the registry.
+        name: DnsLabel,
+        /// The host of the registry.
+        host: String,
+    },
+}
+
+/// The protocol that a registry speaks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum RegistryKind {
+    /// The OCI distribution API, which serves container images and catalog items.
+    #[default]
+    #[serde(rename = "oci")]
+    Oci,
+    /// The API of the Hugging Face Hub, which serves only catalog items.
+    #[serde(rename = "hf")]
+    HuggingFace,
+}
+
+impl RegistryKind {
+    /// Returns `oci` or `hf`, as used in manifests and in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Oci => "oci",
+            Self::HuggingFace => "hf",
+        }
+    }
+}
+
+/// One or more CA certificates in PEM format, given inline or as the path of a file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CaCertificate {
+    /// Path of a host file that contains the certificates. The file is read again for each pull.
+    File(String),
+    /// The text of the certificates.
+    Pem(String),
+}
+
+impl CaCertificate {
+    /// Interprets the value of a registry's `spec.ca`: an absolute path, or else PEM text.
+    pub fn from_text(text: String) -> Self {
+        if text.starts_with('/') { Self::File(text) } else { Self::Pem(text) }
+    }
+
+    /// Returns the path or the PEM text, as [`Self::from_text`] reads it.
+    pub fn into_text(self) -> String {
+        let (Self::File(text) | Self::Pem(text)) = self;
+        text
+    }
+}
+
+/// The line with which each certificate in PEM format begins.
+pub(crate) const PEM_CERTIFICATE_HEADER: &str = "-----BEGIN CERTIFICATE-----";
+
 /// Credentials for a registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Login {
-    /// The account name that is sent to the registry when an image is pulled.
+    /// The account name that is sent to an OCI registry. Empty for Hugging Face, which takes only
+    /// the password, as a bearer token.
     pub username: String,
     /// The registry password, or a token that is used as the password.
     pub password: Password,
@@ -73,7 +202,7 @@ impl fmt::Debug for Secret {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::spec::image_ref::{host_of, path_of};
+    use crate::domain::spec::image_ref::path_of;
 
     #[test]
     fn image_reference_is_split_into_host_and_path() {
@@ -88,6 +217,31 @@ mod tests {
             ("[::1]:5000/web", "[::1]:5000", "web"),
         ] {
             assert_eq!((host_of(image), path_of(image).as_str()), (host, path));
+        }
+    }
+
+    #[test]
+    fn registry_is_selected_by_name_or_else_by_host() {
+        let label = |name| DnsLabel::parse(name).unwrap();
+        let new = |name, host| Registry::new(label(name), host);
+        let all = [
+            Registry { kind: RegistryKind::HuggingFace, ..new("hub", "r:1") },
+            Registry { source: Source::Managed, ..new("iofog-3", "r:1") },
+            new("local", "r:1"),
+        ];
+        let all: Registries = all.into_iter().map(|one| (one.name.clone(), one)).collect();
+        let other_host = RegistryMismatch::Host { name: label("local"), host: "r:1".to_owned() };
+        for (image, name, expected) in [
+            ("r:1/web", None, Ok(Some("local"))),
+            ("r:2/web", None, Ok(None)),
+            ("r:1/web", Some("iofog-3"), Ok(Some("iofog-3"))),
+            ("r:1/web", Some("gone"), Err(RegistryMismatch::Unknown(label("gone")))),
+            ("r:1/web", Some("hub"), Err(RegistryMismatch::Kind(label("hub")))),
+            ("r:2/web", Some("local"), Err(other_host)),
+        ] {
+            let image = Image { registry: name.map(label), ..Image::new(image) };
+            let found = registry_for(&all, &image).map(|one| one.map(|one| one.name.as_str()));
+            assert_eq!(found, expected, "{image:?}");
         }
     }
 

@@ -104,13 +104,22 @@ pub struct Spec {
     pub log: LogSpec,
 }
 
-/// An image to pull: its reference and platform.
+/// An image to pull: its reference, its platform and the registry to log in to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Image {
     /// The image reference, such as `nginx:1.27`.
     pub name: Arc<str>,
     /// The image platform. `None` uses the device's platform.
     pub platform: Option<Arc<str>>,
+    /// The name of the registry whose credentials are used. `None` selects it by the image's host.
+    pub registry: Option<DnsLabel>,
+}
+
+impl Image {
+    /// Returns the image `name` for the device's platform, with the registry selected by host.
+    pub fn new(name: impl Into<Arc<str>>) -> Self {
+        Self { name: name.into(), platform: None, registry: None }
+    }
 }
 
 /// When a workload's image is pulled from its registry.
@@ -388,10 +397,10 @@ impl Spec {
         }
     }
 
-    /// Returns the image reference and platform to pull for this spec.
+    /// Returns the image to pull for this spec.
     pub fn image_ref(&self) -> Image {
-        let name = self.image.as_str().into();
-        Image { name, platform: self.platform.as_deref().map(Arc::from) }
+        let platform = self.platform.as_deref().map(Arc::from);
+        Image { name: self.image.as_str().into(), platform, registry: self.registry.clone() }
     }
 
     /// Returns the host paths that must exist before the container starts, each with a flag that is

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::domain::ids::{DnsLabel, EngineKind, Source};
 use crate::domain::record::{ManagedImages, Quiesce};
 use crate::domain::runtime::EngineInfo;
+use crate::domain::spec::RegistryKind;
 use crate::domain::status::catalog::ItemStatus;
 use crate::domain::status::cluster::ClusterNodeStatus;
 use crate::domain::status::condition::Conditions;
@@ -85,6 +86,8 @@ pub struct JournalCounts {
 pub struct RegistryStatus {
     /// The `metadata.name` of the `kind: Registry` document.
     pub name: DnsLabel,
+    /// The protocol that the registry speaks.
+    pub kind: RegistryKind,
     /// The registry host as it appears in image references.
     pub host: String,
     /// Where the registry's manifest came from: the API or the manifests directory.

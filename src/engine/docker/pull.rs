@@ -12,7 +12,7 @@ use super::transport::{ApiRequest, TimeoutClass};
 use super::wire::{IdResponse, Info, PullLine};
 use super::{Docker, Flavor, podman, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Timeout, Transient};
-use crate::domain::runtime::{EngineResult, PullErrorReason, StoredImage};
+use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason, StoredImage};
 use crate::domain::spec::Secret;
 use crate::domain::spec::image_ref::normalize;
 use crate::domain::status::PullProgress;
@@ -23,6 +23,19 @@ use crate::os::http::unix::{self, Failure};
 
 /// The length of an image ID as `bargee image ls` and `docker images` show it.
 const SHORT_ID_DIGITS: usize = 12;
+
+/// Adds advice to a TLS error from a registry that is marked as insecure. Docker takes that setting
+/// only from its own configuration.
+fn explain_insecure(error: EngineError) -> EngineError {
+    let mut error = pull_errors::classify(error);
+    if error.kind.pull_error_reason() == Some(PullErrorReason::Tls) {
+        error.message.push_str(
+            "; Docker ignores insecure: true, so add the registry to insecure-registries in \
+             /etc/docker/daemon.json and restart Docker",
+        );
+    }
+    error
+}
 
 impl Docker {
     /// Pulls an image and verifies that the engine confirmed the pull. Returns true if anything was
@@ -46,10 +59,11 @@ impl Docker {
             request.registry_auth = login.clone();
             self.run_pull(request, cancel, on_progress)
         };
+        let is_insecure = auth.is_some_and(|auth| auth.insecure);
         if self.transport.flavor == Flavor::Docker {
-            return pull(target);
+            return pull(target).map_err(|e| if is_insecure { explain_insecure(e) } else { e });
         }
-        if auth.is_some_and(|auth| auth.insecure) {
+        if is_insecure {
             return pull(podman::insecure_pull_target(image, platform));
         }
         match pull(target) {

@@ -1,7 +1,8 @@
 //! Tests for manifest documents of kind `Registry`.
 
 use super::*;
-use crate::domain::spec::{Login, Password, Secret};
+use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::{CaCertificate, Login, Password, RegistryKind, Secret};
 
 fn registry(spec: &str) -> String {
     format!("apiVersion: bargee/v1\nkind: Registry\nmetadata: {{name: corp}}\nspec:\n{spec}")
@@ -74,6 +75,9 @@ fn errors_never_include_the_password() {
             "password: must be a string, or {file: /path}, found a list",
         ),
         ("password: {path: hunter2}, username: me, url: 'r:80'", "password.path: is unknown"),
+        ("type: hf, username: me, url: 'r:80'", "username: has no effect with type: hf"),
+        ("ca: '-----BEGIN KEY hunter2', url: 'r:80'", "ca: the CA certificate lacks the line"),
+        ("url: 'r:80/path'", "url: must be a registry such as"),
         ("url: 'r:80', application: a", "application: is unknown"),
     ] {
         let text = registry("").replace("spec:\n", &format!("spec: {{{spec}}}\n"));
@@ -96,15 +100,40 @@ fn registry_accepts_either_ca_or_insecure() {
         })
     };
     for engine in EngineKind::ALL {
-        assert_eq!(parse_trust("ca: /ca.pem", engine), Ok((Some("/ca.pem".to_owned()), false)));
+        assert_eq!(
+            parse_trust("ca: /ca.pem", engine),
+            Ok((Some(CaCertificate::File("/ca.pem".to_owned())), false))
+        );
         assert_eq!(parse_trust("insecure: false", engine), Ok((None, false)));
-        match parse_trust("insecure: true", engine) {
-            Err(messages) if engine == EngineKind::Docker => {
-                assert!(messages[0].contains("insecure-registries in /etc/docker/daemon.json"));
-            }
-            other => assert_eq!(other, Ok((None, true)), "{engine:?}"),
-        }
+        assert_eq!(parse_trust("insecure: true", engine), Ok((None, true)));
     }
     let both = parse_trust("ca: /ca.pem\n  insecure: true", EngineKind::Podman).unwrap_err();
     assert!(both[0].starts_with("f.yaml:6: spec.ca: a CA file has no effect with"), "{both:?}");
+}
+
+#[test]
+fn hugging_face_mirror_may_have_a_path_a_token_and_an_inline_ca() {
+    let pem = "-----BEGIN CERTIFICATE-----";
+    let spec = format!("  {{type: hf, url: 'https://mirror/api/hf/', password: t, ca: '{pem}'}}");
+    let parsed = parse_registry(&spec);
+    assert_eq!((parsed.kind, &*parsed.host), (RegistryKind::HuggingFace, "mirror/api/hf"));
+    assert_eq!(parsed.login.unwrap().password, Password::Text(Secret::new("t")));
+    assert_eq!(parsed.ca, Some(CaCertificate::Pem(pem.to_owned())));
+    let errors = parse_for_cluster(&[("f.yaml".to_owned(), registry(&spec))], None).unwrap_err();
+    assert!(errors.iter().any(|error| error.field == "spec.type"), "{errors:?}");
+}
+
+#[test]
+fn workload_registry_is_stored_only_if_set_and_is_not_hashed() {
+    let text = |spec: &str| {
+        format!(
+            "{{apiVersion: bargee/v1, kind: Workload, metadata: {{name: a}}, spec: {{{spec}}}}}"
+        )
+    };
+    let (plain, named) = (accepted(&text("image: a")), accepted(&text("image: a, registry: corp")));
+    assert!(!plain.json.contains("registry"));
+    assert_eq!(accepted(&named.json).spec.image_ref().registry.unwrap().as_str(), "corp");
+    assert_eq!(spec_hash(&plain), spec_hash(&named));
+    let files = [("f.yaml".to_owned(), text("image: a, registry: corp, placement: {node: n}"))];
+    assert_eq!(parse_for_cluster(&files, None).unwrap_err()[0].field, "spec.registry");
 }

@@ -167,7 +167,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
     let network = members.or("network", Network::Bridge, enums::network);
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
     let spec = Spec {
-        registry: None,
+        registry: members.optional("registry", |field| registry_name(field, context)),
         env,
         env_files,
         pull,
@@ -197,6 +197,15 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
     let spec = members.if_valid(spec)?;
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     Some((spec, placement))
+}
+
+/// Parses `spec.registry`. A cluster sends each node only the registries for its images' hosts.
+fn registry_name(field: &Field, context: &ParseContext) -> Option<DnsLabel> {
+    if context.is_cluster {
+        let message = "is not supported in a cluster, where the image's host selects the registry";
+        return field.reject(message);
+    }
+    label(field)
 }
 
 fn restart(field: &Field) -> Option<RestartSpec> {

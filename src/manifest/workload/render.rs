@@ -94,6 +94,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("maxFiles", log.max_files);
     let json = Object::default()
         .with("image", &spec.image)
+        .with("registry", &spec.registry)
         .with("pull", enums::name_of(enums::PULL, &spec.pull))
         .with("platform", &spec.platform)
         .with("entrypoint", &spec.entrypoint)

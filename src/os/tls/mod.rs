@@ -12,16 +12,18 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 
 use super::open;
 use crate::limits::PEM_FILE_BYTES;
 
-/// The PEM files with which a client verifies a server and identifies itself.
+/// The certificates and key with which a client verifies a server and identifies itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClientOptions {
     /// CA certificates that are trusted in addition to the system's trust store.
     pub ca_file: Option<PathBuf>,
+    /// Further trusted CA certificates, as PEM text.
+    pub ca_pem: Option<String>,
     /// The client's certificate, followed by any intermediate certificates. Requires `key_file`.
     pub cert_file: Option<PathBuf>,
     /// The unencrypted private key of the client's certificate.
@@ -32,7 +34,7 @@ pub struct ClientOptions {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("failed to load {}: {cause}", path.display())]
 pub struct TlsError {
-    /// The path of the file.
+    /// The path of the file, or a description of a certificate that was given as text.
     pub path: PathBuf,
     /// Why the file cannot be used.
     pub cause: String,
@@ -111,15 +113,45 @@ pub fn is_unknown_ca(error: &str) -> bool {
     error.contains("UnknownIssuer")
 }
 
+/// Why a client rejected a server's certificate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CertificateProblem {
+    /// According to the device's clock, the certificate is not valid yet. An expired certificate
+    /// counts as untrusted instead, because then the clock is probably right.
+    ClockSkew,
+    /// The certificate has an unknown CA, is for another host, or is invalid in another way.
+    Untrusted,
+}
+
+/// Returns why ureq rejected the server's certificate, or `None` if `error` has another cause.
+pub fn certificate_problem(error: &ureq::Error) -> Option<CertificateProblem> {
+    let cause = match error {
+        ureq::Error::Rustls(cause) => cause,
+        ureq::Error::Io(error) => error.get_ref()?.downcast_ref::<rustls::Error>()?,
+        _ => return None,
+    };
+    match cause {
+        rustls::Error::InvalidCertificate(
+            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
+        ) => Some(CertificateProblem::ClockSkew),
+        rustls::Error::InvalidCertificate(_) => Some(CertificateProblem::Untrusted),
+        _ => None,
+    }
+}
+
 impl ClientOptions {
-    /// Returns the certificates of the system's trust store and of `ca_file`. Errors in the trust
-    /// store are ignored, because many devices have none and need only `ca_file`.
+    /// Returns the certificates of the system's trust store, `ca_file` and `ca_pem`. Errors in the
+    /// trust store are ignored, because many devices have none and need only their own CA.
     fn trusted_certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let check = |der: &CertificateDer| RootCertStore::empty().add(der.clone());
         let mut trusted = rustls_native_certs::load_native_certs().certs;
         trusted.retain(|der| check(der).is_ok());
-        if let Some(path) = &self.ca_file {
-            let certificates = read_certificates(path)?;
+        let file = self.ca_file.as_deref().map(|path| (path, read_certificates(path)));
+        let name = Path::new("the CA certificate");
+        let inline =
+            self.ca_pem.as_ref().map(|pem| (name, parse_certificates(name, pem.as_bytes())));
+        for (path, certificates) in file.into_iter().chain(inline) {
+            let certificates = certificates?;
             certificates.iter().try_for_each(check).map_err(|error| TlsError::new(path, error))?;
             trusted.extend(certificates);
         }
@@ -168,8 +200,11 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let pem = read(path)?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    parse_certificates(path, &read(path)?)
+}
+
+fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match certificates {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         _ => Err(TlsError::new(path, "the file is not a list of certificates in PEM format")),

@@ -5,13 +5,18 @@ use serde::{Deserialize, Serialize};
 
 use super::common::{self, OriginRow};
 use crate::domain::ids::DnsLabel;
-use crate::domain::spec::{Login, Password, Registries, Registry, Secret};
+use crate::domain::spec::{
+    CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret,
+};
 
 /// The stored JSON form of a registry.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RegistryRow {
     name: String,
+    /// Omitted for an OCI registry.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    kind: Option<RegistryKind>,
     host: String,
     source: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -22,6 +27,7 @@ pub struct RegistryRow {
     password: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     password_file: Option<String>,
+    /// The path of a file, or PEM text.
     #[serde(skip_serializing_if = "Option::is_none")]
     ca: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -38,13 +44,14 @@ impl RegistryRow {
         };
         Self {
             name: registry.name.as_str().into(),
+            kind: Some(registry.kind).filter(|kind| *kind != RegistryKind::Oci),
             host: registry.host.clone(),
             source: registry.source.as_str().into(),
             origin: registry.origin.as_ref().map(OriginRow::from_domain),
             username: login.map(|login| login.username.clone()),
             password,
             password_file,
-            ca: registry.ca.clone(),
+            ca: registry.ca.clone().map(CaCertificate::into_text),
             insecure: registry.insecure,
         }
     }
@@ -57,9 +64,10 @@ impl RegistryRow {
         let login = self.username.zip(password);
         Ok(Registry {
             name: DnsLabel::parse(&self.name).map_err(|rule| format!("name {rule}"))?,
+            kind: self.kind.unwrap_or_default(),
             host: self.host,
             login: login.map(|(username, password)| Login { username, password }),
-            ca: self.ca,
+            ca: self.ca.map(CaCertificate::from_text),
             insecure: self.insecure,
             source: common::parse_source(&self.source)?,
             origin: self.origin.map(OriginRow::into_domain),

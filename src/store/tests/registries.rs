@@ -4,22 +4,32 @@
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;
-use crate::domain::spec::{Login, Password, Registries, Registry, Secret};
+use crate::domain::spec::{
+    CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret,
+};
 
 fn registries(password: &str) -> Arc<Registries> {
-    let registry = |name: &str, password| {
+    let registry = |name: &str, kind, password, ca| {
         let name = DnsLabel::parse(name).unwrap();
         let host = format!("{}:5000", name.as_str());
         let login = Some(Login { username: "me".to_owned(), password });
-        let (source, origin, insecure) = (Source::Local, None, true);
-        let ca = Some("/etc/ca.pem".to_owned());
-        (name.clone(), Registry { name, host, login, ca, insecure, source, origin })
+        let (ca, insecure) = (Some(ca), true);
+        (name.clone(), Registry { kind, login, ca, insecure, ..Registry::new(name, host) })
     };
     let text = Password::Text(Secret::new(password));
-    [registry("a", text), registry("b", Password::File("/pw".to_owned()))]
-        .into_iter()
-        .collect::<Registries>()
-        .into()
+    let (file, pem) = ("/etc/ca.pem".to_owned(), "-----BEGIN CERTIFICATE-----".to_owned());
+    [
+        registry("a", RegistryKind::HuggingFace, text, CaCertificate::Pem(pem)),
+        registry(
+            "b",
+            RegistryKind::Oci,
+            Password::File("/pw".to_owned()),
+            CaCertificate::File(file),
+        ),
+    ]
+    .into_iter()
+    .collect::<Registries>()
+    .into()
 }
 
 #[test]

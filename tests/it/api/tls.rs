@@ -143,13 +143,19 @@ fn ureq_trusts_the_ca_file_and_errors_point_to_the_cause() {
         let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
         let config = config.tls_config(tls::ureq_config(options).unwrap()).build();
         let response = ureq::Agent::from(config).get(format!("https://{}/", server.address)).call();
-        response.map(|response| response.status().as_u16()).map_err(|error| tls::explain(&error))
+        response
+            .map(|response| response.status().as_u16())
+            .map_err(|error| (tls::explain(&error), tls::certificate_problem(&error)))
     };
     let (valid, future) = (Certificates::new(), Certificates::valid_from(3000));
     assert_eq!(status(&valid, &valid.client_options()), Ok(401));
-    let error = status(&valid, &ClientOptions::default()).unwrap_err();
+    let ca_pem = Some(std::fs::read_to_string(&valid.ca).unwrap());
+    assert_eq!(status(&valid, &ClientOptions { ca_pem, ..Default::default() }), Ok(401));
+    let (error, problem) = status(&valid, &ClientOptions::default()).unwrap_err();
+    assert_eq!(problem, Some(tls::CertificateProblem::Untrusted));
     assert!(error.ends_with("neither in the trust store nor in the CA file"), "{error}");
-    let error = status(&future, &future.client_options()).unwrap_err();
+    let (error, problem) = status(&future, &future.client_options()).unwrap_err();
+    assert_eq!(problem, Some(tls::CertificateProblem::ClockSkew));
     assert!(error.ends_with("this device's clock may be wrong"), "{error}");
 }
 

@@ -8,7 +8,7 @@ use bargee::domain::record::{
     Desired, FailureOutput, Intent, NextStart, Retry, Seq, WorkloadRecord,
 };
 use bargee::domain::runtime::Health;
-use bargee::domain::spec::Password;
+use bargee::domain::spec::{CaCertificate, Password};
 use bargee::store::OpenedStore;
 
 use super::{DataDir, fixture_path, record};
@@ -92,7 +92,7 @@ fn registries_are_loaded() {
     let [from_file, private] = registries[..] else { panic!("{registries:?}") };
 
     assert_eq!((&*from_file.host, from_file.source), ("files.example", Source::Directory));
-    assert_eq!(from_file.ca.as_deref(), Some("/srv/secrets/ca.pem"));
+    assert_eq!(from_file.ca, Some(CaCertificate::File("/srv/secrets/ca.pem".to_owned())));
     let password = &from_file.login.as_ref().unwrap().password;
     assert!(matches!(password, Password::File(path) if path == "/srv/secrets/password"));
 

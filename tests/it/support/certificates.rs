@@ -62,6 +62,7 @@ impl Certificates {
     pub fn client_options(&self) -> ClientOptions {
         ClientOptions {
             ca_file: Some(self.ca.clone()),
+            ca_pem: None,
             cert_file: Some(self.client_cert.clone()),
             key_file: Some(self.client_key.clone()),
         }

@@ -15,6 +15,7 @@ use crate::domain::cluster::admission::{
 use crate::domain::cluster::desired::{ClusterDocuments, OneOff, Placement};
 use crate::domain::ids::{Source, Uid};
 use crate::domain::record::OneOffRun;
+use crate::domain::spec::RegistryKind;
 use crate::domain::spec::WorkloadManifest;
 use crate::manifest;
 use crate::os::random;
@@ -75,6 +76,7 @@ pub fn list_registries(coordinator: &Coordinator) -> ApiResult<Reply> {
     let registries = coordinator.read(|view| view.registries().clone())?;
     Ok(Reply::list(registries.into_values().map(|registry| wire::Registry {
         name: registry.name.to_string(),
+        kind: RegistryKind::Oci.as_str().to_owned(),
         host: registry.host,
         source: Source::Cluster.as_str().to_owned(),
         last_pull: String::new(),

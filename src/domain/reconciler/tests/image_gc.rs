@@ -90,7 +90,7 @@ fn nothing_is_removed_while_reconciliation_is_paused() {
 fn staged_images_are_protected_for_an_hour_even_after_a_reboot() {
     let mut world = world_with_images();
     world.faults.hanging_calls.push("pull");
-    world.send_request(Request::Pull(Image { name: "web:2".into(), platform: None }));
+    world.send_request(Request::Pull(Image::new("web:2")));
     world.feed(Event::ImageUpToDate(PullId(1), ImageId::new("cc")));
     world.release_responses();
     world.feed(Event::ImageLoaded(ImageId::new("bb")));

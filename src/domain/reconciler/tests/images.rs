@@ -9,7 +9,7 @@ use crate::domain::spec::Image;
 use crate::domain::status::PullProgress;
 
 fn image(name: &str) -> Image {
-    Image { name: name.into(), platform: None }
+    Image::new(name)
 }
 
 fn request_pull(world: &mut World, name: &str) -> TaskId {

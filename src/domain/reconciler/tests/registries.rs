@@ -18,6 +18,7 @@ fn registry(name: &str, host: &str, password: &str) -> Registry {
         login: Some(Login { username: "me".to_owned(), password }),
         ca: None,
         insecure: false,
+        kind: Default::default(),
         source: Source::Local,
         origin: None,
     }

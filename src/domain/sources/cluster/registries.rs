@@ -8,7 +8,7 @@ use crate::domain::cluster::assignment::AssignmentSnapshot;
 use crate::domain::cluster::desired::ClusterRegistry;
 use crate::domain::ids::Source;
 use crate::domain::spec::image_ref::host_of;
-use crate::domain::spec::{Login, Password, Registries, Registry};
+use crate::domain::spec::{CaCertificate, Login, Password, Registries, Registry};
 use crate::domain::state::Cx;
 use crate::limits;
 
@@ -41,8 +41,7 @@ pub(super) fn plan(
     let mut all = current.clone();
     all.retain(|_, registry| registry.source != Source::Cluster);
     for registry in assigned.map(to_registry).chain(kept.cloned()) {
-        let is_taken =
-            all.values().any(|other| other.name == registry.name || other.host == registry.host);
+        let is_taken = all.values().any(|other| other.conflicts_with(&registry));
         if used.contains(registry.host.as_str()) && !is_taken && all.len() < limits::MAX_REGISTRIES
         {
             all.insert(registry.name.clone(), registry);
@@ -70,5 +69,6 @@ fn to_registry(registry: &ClusterRegistry) -> Registry {
         username: login.username,
         password: Password::File(login.password_file),
     });
-    Registry { name, host, login, ca, insecure, source: Source::Cluster, origin: None }
+    let ca = ca.map(CaCertificate::File);
+    Registry { login, ca, insecure, source: Source::Cluster, ..Registry::new(name, host) }
 }

@@ -207,12 +207,11 @@ fn registries_after_sync(planner: &SyncPlanner<'_>) -> Registries {
         }
     }
     for registry in planner.registries.values() {
+        let is_taken = all.values().any(|new| new.conflicts_with(registry));
         let mut registry = registry.clone();
         if let Some(origin) =
             registry.origin.as_mut().filter(|_| registry.source == Source::Directory)
         {
-            let is_taken =
-                all.values().any(|new| new.name == registry.name || new.host == registry.host);
             if is_taken || planner.is_gone(UniqueName::Registry(&registry.name), origin) {
                 continue;
             }
@@ -323,9 +322,10 @@ impl<'a> SyncPlanner<'a> {
                 return Some((source, origin, format!("bargee rm {key}")));
             }
             UniqueName::Registry(name) => self.registries.get(name)?,
-            UniqueName::Host(host) => {
-                self.registries.values().find(|registry| registry.host == host)?
-            }
+            UniqueName::Host(host) => self
+                .registries
+                .values()
+                .find(|registry| registry.default_for_host() == Some(host))?,
         };
         let removal = format!("bargee registry rm {}", registry.name);
         Some((registry.source, registry.origin.as_ref(), removal))

@@ -170,6 +170,19 @@ fn pull(
 }
 
 #[test]
+fn tls_error_from_an_insecure_registry_points_to_the_daemon_config() {
+    let body = r#"{"message":"http: server gave HTTP response to HTTPS client"}"#;
+    let (_server, docker) =
+        engine(LONG_TIMEOUTS, move |_, stream| send_response(stream, 500, body));
+    for insecure in [false, true] {
+        let auth = crate::engine::RegistryAuth { credentials: None, insecure };
+        let request = crate::engine::PullRequest { auth: Some(&auth), .."r:80/web".into() };
+        let error = docker.pull(request, &Cancel::default(), &mut |_| {}).unwrap_err();
+        assert_eq!(error.message.contains("daemon.json"), insecure, "{error}");
+    }
+}
+
+#[test]
 fn pull_succeeds_only_without_errors_and_with_image_present() {
     assert_eq!(pull(&[DOWNLOADING, FINAL_STATUS], true, true), (Ok(true), 1));
     assert_eq!(pull(&["garbage\n", FINAL_STATUS], true, true), (Ok(false), 0));

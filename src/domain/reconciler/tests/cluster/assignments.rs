@@ -142,8 +142,7 @@ fn registry_stays_as_long_as_a_cluster_workload_uses_it() {
 fn local_registry_takes_precedence_until_it_is_removed() {
     let (mut world, mut cluster) = node_with(&[]);
     let (name, host) = (DnsLabel::parse("mine").unwrap(), "one.example".to_owned());
-    let (login, ca, source, origin) = (None, None, Source::Local, None);
-    let local = Registry { name: name.clone(), host, login, ca, insecure: false, source, origin };
+    let local = Registry::new(name.clone(), host);
     let Request::Apply(apply) = world.build_apply(&[]) else { unreachable!() };
     world.send_request(Request::Apply(Apply { registries: vec![local], ..apply }));
     use_registry(&mut cluster, "same-host", "one", "one.example");

@@ -148,6 +148,7 @@ fn registry(name: &str, host: &str) -> Registry {
         login: None,
         ca: None,
         insecure: false,
+        kind: Default::default(),
         source: Source::Local,
         origin: None,
     }
