@@ -19,6 +19,7 @@ use directory::DirectorySource;
 
 pub(crate) mod cluster;
 pub mod directory;
+mod schedule;
 
 /// The sync state of every source of workloads other than the API.
 #[derive(Debug)]

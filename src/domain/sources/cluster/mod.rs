@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::mem;
 
+use super::schedule::SyncSchedule;
 use super::update_condition;
 use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Requester, Verdict, summarize_changes,
@@ -30,10 +31,7 @@ mod registries;
 pub(crate) struct ClusterSource {
     /// The latest snapshot of the node's assignments.
     snapshot: Option<AssignmentSnapshot>,
-    /// True if the snapshot has to be compared with the desired state, for the first time or again.
-    due: bool,
-    /// The earliest time to sync again after the node's local store failed to commit the changes.
-    retry_at: Option<BootInstant>,
+    schedule: SyncSchedule,
     status: ClusterNodeStatus,
 }
 
@@ -43,7 +41,7 @@ impl ClusterSource {
         let cpus = u32::try_from(capacity.cpus.len()).unwrap_or(u32::MAX);
         let memory_bytes = capacity.memory_bytes;
         let status = ClusterNodeStatus { applied, cpus, memory_bytes, ..Default::default() };
-        Self { snapshot: None, due: false, retry_at: None, status }
+        Self { snapshot: None, schedule: SyncSchedule::default(), status }
     }
 
     pub fn status(&self) -> ClusterNodeStatus {
@@ -59,7 +57,8 @@ impl ClusterSource {
     ) -> Option<BTreeMap<WorkloadKey, RemoteDependency>> {
         let remote = mem::take(&mut snapshot.remote);
         let is_trusted = matches!(self.check_head(snapshot.head.as_ref()), Ok(Some(_)));
-        (self.snapshot, self.due) = (Some(snapshot), true);
+        self.snapshot = Some(snapshot);
+        self.schedule.request();
         is_trusted.then_some(remote)
     }
 
@@ -115,20 +114,21 @@ impl ClusterSource {
     /// Requests another comparison with the latest snapshot, because the desired state has changed
     /// or a workload is gone.
     pub fn request_sync(&mut self) {
-        self.due = self.snapshot.is_some();
+        self.schedule.request();
     }
 
     pub(super) fn reconsider_rejected(&mut self) {
-        self.due |= !self.status.rejections.is_empty();
+        if !self.status.rejections.is_empty() {
+            self.schedule.request();
+        }
     }
 
     pub(super) fn retry(&mut self, cx: &Cx) {
-        self.request_sync();
-        self.retry_at = Some(cx.retry_at());
+        self.schedule.retry(cx);
     }
 
     pub(super) fn next_deadline(&self) -> Option<BootInstant> {
-        self.retry_at.filter(|_| self.due)
+        self.schedule.next_deadline()
     }
 
     /// Compares the latest snapshot with the desired state if that is due, and returns the
@@ -139,10 +139,9 @@ impl ClusterSource {
         registries: &Registries,
         resources: &ResourceManager,
     ) -> Option<ChangeSet> {
-        if !self.due || self.retry_at.is_some_and(|at| at > cx.now()) {
+        if !self.schedule.take_due(cx.now()) {
             return None;
         }
-        (self.due, self.retry_at) = (false, None);
         let snapshot = self.snapshot.as_ref()?;
         self.status.is_synced = true;
         let checked = self.check_head(snapshot.head.as_ref());

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
+use super::schedule::SyncSchedule;
 use super::update_condition;
 use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Requester, check_workloads, classify_change,
@@ -34,12 +35,7 @@ pub(crate) struct DirectorySource {
     location: ManifestDirPath,
     /// The latest scan of the manifests directory.
     scan: Option<Arc<Scan>>,
-    /// True if the latest scan of the manifests directory has to be compared with the desired
-    /// state, for the first time or again.
-    due: bool,
-    /// The earliest time to sync the manifests directory again after the store failed to commit its
-    /// changes.
-    retry_at: Option<BootInstant>,
+    schedule: SyncSchedule,
     /// True if the manifests directory has contained files since syncing was last suspended.
     had_files: bool,
     /// True if the manifests directory has been seen to exist.
@@ -72,7 +68,9 @@ impl DirectorySource {
     /// files. Called when a workload, dependency or registry that may have caused a rejection has
     /// changed.
     pub(super) fn request_rescan(&mut self) {
-        self.due |= self.has_rejected_files;
+        if self.has_rejected_files {
+            self.schedule.request();
+        }
     }
 
     /// Returns true if the agent should set a node condition to report that syncing from the
@@ -103,16 +101,15 @@ impl DirectorySource {
             }));
         }
         self.scan = Some(Arc::new(scan));
-        self.due = true;
+        self.schedule.request();
     }
 
     pub(super) fn retry(&mut self, cx: &Cx) {
-        self.due = true;
-        self.retry_at = Some(cx.retry_at());
+        self.schedule.retry(cx);
     }
 
     pub(super) fn next_deadline(&self) -> Option<BootInstant> {
-        self.retry_at.filter(|_| self.due)
+        self.schedule.next_deadline()
     }
 
     /// Evaluates the latest scan of the manifests directory if it is pending, and returns the
@@ -123,10 +120,9 @@ impl DirectorySource {
         registries: &Registries,
         resources: &ResourceManager,
     ) -> Option<ChangeSet> {
-        if !self.due || self.retry_at.is_some_and(|at| at > cx.now()) {
+        if !self.schedule.take_due(cx.now()) {
             return None;
         }
-        (self.due, self.retry_at) = (false, None);
         let scan = self.scan.clone()?;
         let suspend_reason = self.evaluate_suspend_reason(cx, registries, &scan);
         let keys = object_names(cx, registries);
@@ -179,7 +175,8 @@ impl DirectorySource {
             format!("{} {reason}: confirmed; {}", self.path(), summarize_changes(cx, &changes));
         // Only schedule another evaluation of the manifests directory. The `ManifestSyncSuspended`
         // condition stays set until the store has committed the confirmed changes.
-        (self.confirmed, self.due) = (true, true);
+        self.confirmed = true;
+        self.schedule.request();
         Some(Proposal::new(changes, Response::Done(text)))
     }
 
