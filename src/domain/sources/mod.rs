@@ -17,6 +17,7 @@ use crate::domain::time::BootInstant;
 use cluster::ClusterSource;
 use directory::DirectorySource;
 
+mod admit;
 pub(crate) mod cluster;
 pub mod directory;
 mod schedule;

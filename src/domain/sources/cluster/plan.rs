@@ -7,16 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::domain::admission::{
-    PendingChange, Problem, changed_manifests, check_workloads, classify_change, find_problem,
-};
+use crate::domain::admission::{PendingChange, classify_change};
 use crate::domain::cluster::assignment::{Assignment, AssignmentSnapshot, ParsedAssignment};
 use crate::domain::cluster::desired::Deletion;
 use crate::domain::cluster::report::AssignmentRejection;
 use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
-use crate::domain::protocol::{Change, Rejection, WorkloadAction};
+use crate::domain::protocol::{Change, WorkloadAction};
 use crate::domain::record::{AppliedAssignment, Desired, OneOffRun, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
+use crate::domain::sources::admit::{Admissible, admit};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
@@ -124,51 +123,23 @@ fn find_adoptable<'a>(
     }
 }
 
-/// Rejects candidates until the node can admit the others together with `removals`, and returns
-/// those changes. Checking all changes at once lets workloads swap host ports.
-fn admit(
-    cx: &Cx,
-    resources: &ResourceManager,
-    removals: &[PendingChange],
-    candidates: &mut [Candidate<'_>],
-) -> Vec<PendingChange> {
-    loop {
-        let proposed = candidates.iter().flat_map(|candidate| &candidate.changes);
-        let changes: Vec<PendingChange> = removals.iter().chain(proposed).cloned().collect();
-        let Some((keys, message)) = find_offenders(cx, resources, &changes) else { return changes };
-        let offenders = candidates.iter_mut().filter(|candidate| {
-            !candidate.changes.is_empty() && keys.contains(&candidate.assignment.workload)
-        });
-        let mut has_rejected = false;
-        for candidate in offenders {
-            candidate.reject(message.clone());
-            has_rejected = true;
-        }
-        if !has_rejected {
-            return changes;
-        }
+impl Admissible for Candidate<'_> {
+    fn key(&self) -> &WorkloadKey {
+        &self.assignment.workload
     }
-}
 
-/// Returns the workloads in `changes` that cause the first problem, and a description of it.
-fn find_offenders(
-    cx: &Cx,
-    resources: &ResourceManager,
-    changes: &[PendingChange],
-) -> Option<(Vec<WorkloadKey>, String)> {
-    if let Some(Problem { keys, message, .. }) = find_problem(cx, resources, changes) {
-        return Some((keys, message));
+    fn changes(&self) -> &[PendingChange] {
+        &self.changes
     }
-    let manifests = changed_manifests(cx, changes);
-    if let Some((key, message)) = resources.find_memory_shortage(cx, &manifests) {
-        return Some((vec![key.clone()], message));
+
+    /// Rejects the assignment's manifest update if there is one, and otherwise all of its changes.
+    fn reject(&mut self, message: String) {
+        if matches!(self.changes.first(), Some(PendingChange::UpdateSpec(..))) {
+            return self.reject_manifest(message);
+        }
+        self.changes.clear();
+        self.rejection.get_or_insert(message);
     }
-    // The limit on the number of workloads is the only check that can still fail.
-    let Err(Rejection::Conflict(message)) = check_workloads(cx, changes) else { return None };
-    changes.iter().rev().find_map(|change| match change {
-        PendingChange::Insert(record) => Some((vec![record.manifest.key.clone()], message.clone())),
-        _ => None,
-    })
 }
 
 impl<'a> Candidate<'a> {
@@ -205,15 +176,6 @@ impl<'a> Candidate<'a> {
             }
             (Err(message), _) => self.reject_manifest(message.clone()),
         }
-    }
-
-    /// Rejects the assignment's manifest update if there is one, and otherwise all of its changes.
-    fn reject(&mut self, message: String) {
-        if matches!(self.changes.first(), Some(PendingChange::UpdateSpec(..))) {
-            return self.reject_manifest(message);
-        }
-        self.changes.clear();
-        self.rejection.get_or_insert(message);
     }
 
     /// Rejects the assigned manifest and keeps the current one. Start and stop requests still
