@@ -2846,7 +2846,7 @@ components:
             ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
             OldEngineCleanupPending, InsufficientCpu, DiskPressure, ImageGcFailed,
             EngineRestartRequired, ClusterStoreUnavailable, ClusterStoreChanged, NodeNameInUse,
-            Draining]
+            ControllerUnavailable, ControllerUnauthorized, MicroservicesRejected, Draining]
           description: The kind of condition.
         since: {type: integer, description: "When the condition began."}
         message: {type: string, description: "Describes the condition and what to do about it."}

@@ -39,7 +39,7 @@ pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), 
     find_cycle(cx, changes).map_or(Ok(()), |keys| Err(Rejection::Manifest(cycle::describe(&keys))))
 }
 
-/// A reason to reject the changes that the manifests directory or the cluster makes to the
+/// A reason to reject the changes that a source, such as the manifests directory, makes to the
 /// workloads `keys`.
 pub(crate) struct Problem {
     pub keys: Vec<WorkloadKey>,

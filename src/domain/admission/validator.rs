@@ -260,6 +260,9 @@ impl Validator<'_> {
             None if record.source == Source::Cluster => {
                 format!("{key} is managed by the cluster; {}", cluster_advice(self.cx))
             }
+            None if record.source == Source::Managed => {
+                format!("{key} is managed by the ioFog Controller; change or remove it there")
+            }
             None => format!("{key} is managed by source {source}"),
         })
     }
@@ -323,7 +326,10 @@ fn registry_conflict(cx: &Cx, existing: &Registry) -> Rejection {
     let (name, source) = (existing.name.as_str(), existing.source.as_str());
     let file = existing.origin.as_ref().map(|origin| format!(", in {}", origin.file));
     let file = file.unwrap_or_default();
-    let advice =
-        if existing.source == Source::Cluster { cluster_advice(cx) } else { "change it there" };
+    let advice = match existing.source {
+        Source::Cluster => cluster_advice(cx),
+        Source::Managed => "change or remove it in the ioFog Controller",
+        _ => "change it there",
+    };
     Rejection::Conflict(format!("registry {name} is managed by source {source}{file}; {advice}"))
 }

@@ -9,11 +9,14 @@ use crate::domain::ids::{
     Source, StoreId, Uid,
 };
 use crate::domain::protocol::commit::CommitError;
+use crate::domain::protocol::managed::ManagedSnapshot;
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, ProbeResult};
-use crate::domain::status::{ClusterConnection, PullProgress, TransitionReason};
+use crate::domain::status::{
+    ClusterConnection, ControllerConnection, PullProgress, TransitionReason,
+};
 use crate::domain::time::Millis;
 
 /// An input to the reconciler.
@@ -87,6 +90,11 @@ pub enum Event {
     Assignments(Box<AssignmentSnapshot>),
     /// The state of the node's connection to the cluster store has changed.
     ClusterConnection(ClusterConnection),
+    /// The node has read everything that its ioFog Controller defines for it.
+    Managed(Box<ManagedSnapshot>),
+    /// The state of the node's connection to its ioFog Controller has changed. `None` means that
+    /// the node is not provisioned.
+    ControllerConnection(Option<ControllerConnection>),
 }
 
 impl Event {

@@ -37,6 +37,7 @@ use crate::domain::runtime::{Capabilities, ImageGcThresholds};
 use crate::domain::sources::Sources;
 use crate::domain::sources::cluster::ClusterSource;
 use crate::domain::sources::directory::DirectorySource;
+use crate::domain::sources::managed::ManagedSource;
 use crate::domain::spec::Registries;
 use crate::domain::state::{Cx, Env, OldManifests, Outbox, WorkloadTable};
 use crate::domain::status::{ConditionType, NodeStatus, TransitionReason};
@@ -164,6 +165,7 @@ impl Reconciler {
         let sources = Sources {
             directory: DirectorySource::new(initial.manifests),
             cluster: ClusterSource::new(initial.applied_change, &initial.capacity),
+            managed: ManagedSource::default(),
         };
         let mut store = Persistence::default();
         store.set_complete(initial.store_complete);
@@ -257,6 +259,8 @@ impl Reconciler {
             }
             Event::Assignments(snapshot) => self.on_assignments(*snapshot),
             Event::ClusterConnection(state) => self.sources.cluster.on_connection(cx, state),
+            Event::Managed(snapshot) => self.sources.managed.on_snapshot(snapshot),
+            Event::ControllerConnection(state) => self.sources.managed.on_connection(cx, state),
         }
         self.process_expired_deadlines();
         self.run_pass();
@@ -356,7 +360,7 @@ impl Reconciler {
         self.mode.remove_from_drain(&workload);
         self.engine.stop_waiting(uid);
         self.cx.store.cancel_flush(uid);
-        self.sources.cluster.request_sync();
+        self.sources.request_sync();
         self.resources.assign_cpus(&mut self.cx);
         if workload.probe_target().is_some() {
             self.cx.out.emit(Effect::Probe(uid.clone(), None));

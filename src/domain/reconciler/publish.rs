@@ -91,6 +91,7 @@ impl Reconciler {
                 is_starting: self.dependencies.remote.startup_deadline().is_some(),
                 ..self.sources.cluster.status()
             },
+            managed: self.sources.managed.status().clone(),
             conditions: self.cx.out.conditions.clone(),
             loop_overruns: self.loop_overruns,
             ..self.engine.status()

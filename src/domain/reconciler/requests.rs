@@ -171,7 +171,7 @@ impl Reconciler {
     }
 
     /// Writes to the local store the changes that bring the desired state in line with the
-    /// manifests directory or the cluster's assignments, if either has changed.
+    /// workload sources, such as the manifests directory, if one of them has changed.
     pub(super) fn sync_sources(&mut self) {
         if self.can_commit_changes()
             && let Some(change_set) =
@@ -230,7 +230,7 @@ impl Reconciler {
         let Some(set) = self.admission.on_committed(&mut self.cx) else { return };
         if result.is_ok() {
             set.changes.iter().for_each(|change| self.apply_change(change, &set.requester));
-            self.sources.cluster.request_sync();
+            self.sources.request_sync();
             self.resources.assign_cpus(&mut self.cx);
             retry_related_updates(
                 &mut self.cx,

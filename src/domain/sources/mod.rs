@@ -1,5 +1,5 @@
 //! Workload sources: where desired state comes from besides the API. These are the manifests
-//! directory and the cluster.
+//! directory, the cluster and an ioFog Controller.
 //!
 //! A source always sends the complete set of its definitions. When no other change is being
 //! committed, the reconciler asks each source how its latest definitions differ from the desired
@@ -16,10 +16,12 @@ use crate::domain::status::ConditionType;
 use crate::domain::time::BootInstant;
 use cluster::ClusterSource;
 use directory::DirectorySource;
+use managed::ManagedSource;
 
 mod admit;
 pub(crate) mod cluster;
 pub mod directory;
+pub(crate) mod managed;
 mod schedule;
 
 /// The sync state of every source of workloads other than the API.
@@ -27,6 +29,7 @@ mod schedule;
 pub(crate) struct Sources {
     pub directory: DirectorySource,
     pub cluster: ClusterSource,
+    pub managed: ManagedSource,
 }
 
 impl Sources {
@@ -46,8 +49,10 @@ impl Sources {
         registries: &Registries,
         resources: &ResourceManager,
     ) -> Option<ChangeSet> {
-        let from_directory = self.directory.sync(cx, registries, resources);
-        from_directory.or_else(|| self.cluster.sync(cx, registries, resources))
+        self.managed
+            .sync(cx, registries, resources)
+            .or_else(|| self.directory.sync(cx, registries, resources))
+            .or_else(|| self.cluster.sync(cx, registries, resources))
     }
 
     /// Schedules another sync of a workload source, such as the manifests directory, whose changes
@@ -56,8 +61,16 @@ impl Sources {
         match source {
             Source::Directory => self.directory.retry(cx),
             Source::Cluster => self.cluster.retry(cx),
-            Source::Local | Source::Managed | Source::ControlPlane => {}
+            Source::Managed => self.managed.retry(cx),
+            Source::Local | Source::ControlPlane => {}
         }
+    }
+
+    /// Makes the sources that report their progress, the cluster and the ioFog Controller, plan
+    /// again. Called after the desired state has changed or a workload is gone.
+    pub fn request_sync(&mut self) {
+        self.cluster.request_sync();
+        self.managed.request_sync();
     }
 
     /// Makes the workload sources, such as the manifests directory, reevaluate the manifests that
@@ -66,12 +79,18 @@ impl Sources {
     pub fn reconsider_rejected(&mut self) {
         self.directory.request_rescan();
         self.cluster.reconsider_rejected();
+        self.managed.reconsider_rejected();
     }
 
     /// Returns when a failed sync of a workload source, such as the manifests directory, is
     /// retried.
     pub fn next_deadline(&self) -> Option<BootInstant> {
-        self.directory.next_deadline().into_iter().chain(self.cluster.next_deadline()).min()
+        let deadlines = [
+            self.directory.next_deadline(),
+            self.cluster.next_deadline(),
+            self.managed.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 }
 

@@ -41,6 +41,12 @@ pub enum ConditionType {
     ClusterStoreChanged,
     /// Another agent in the cluster has this node's name.
     NodeNameInUse,
+    /// The ioFog Controller is unreachable, is not trusted, or sends unusable responses.
+    ControllerUnavailable,
+    /// The ioFog Controller rejects the node's credential.
+    ControllerUnauthorized,
+    /// Some of the ioFog Controller's microservices are invalid or conflict with other workloads.
+    MicroservicesRejected,
     /// The agent is stopping all workloads before it exits.
     Draining,
 }

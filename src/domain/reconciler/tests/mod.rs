@@ -51,6 +51,7 @@ mod journal;
 mod journal_entries;
 mod live_restore;
 mod lost_processes;
+mod managed;
 mod one_off;
 mod probes;
 mod pulls;

@@ -2,6 +2,7 @@
 //! started.
 
 use super::*;
+use crate::domain::ids::Source;
 use crate::limits::{MAX_CONCURRENT_STARTS, START_ORDER_WAIT_MS};
 
 /// Returns a test world with `count` new workloads, in which start calls hang until the test
@@ -96,6 +97,23 @@ fn schedule_order_holds_after_a_reboot_when_calls_finish_out_of_order() {
         world.crash_and_restart();
         while release_newest(&mut world) {}
         assert_eq!(world.running_count(), 3);
+        assert_eq!(start_order(&world), ["c", "b", "a"]);
+    }
+}
+
+#[test]
+fn control_plane_and_managed_workloads_start_first_after_a_reboot_whatever_their_schedule() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        apply_with_schedules(&mut world, [1, 2, 3]);
+        world.advance(60_000);
+        world.cut_power();
+        for (name, source) in [("b", Source::Managed), ("c", Source::ControlPlane)] {
+            let uid = world.stored_record(name).uid.clone();
+            world.store.durable.rows.get_mut(&uid).unwrap().source = source;
+        }
+        world.faults.hanging_calls.extend(["inspect", "remove", "create"]);
+        world.crash_and_restart();
+        while release_newest(&mut world) {}
         assert_eq!(start_order(&world), ["c", "b", "a"]);
     }
 }

@@ -113,7 +113,7 @@ impl ClusterSource {
 
     /// Requests another comparison with the latest snapshot, because the desired state has changed
     /// or a workload is gone.
-    pub fn request_sync(&mut self) {
+    pub(super) fn request_sync(&mut self) {
         self.schedule.request();
     }
 

@@ -338,11 +338,16 @@ impl<'a> SyncPlanner<'a> {
             return self.duplicate_definition(file, name);
         };
         if source != Source::Directory {
-            let flag = if source == Source::Cluster { " --cluster" } else { "" };
+            let how = match source {
+                Source::Cluster => format!("with `{removal} --cluster`"),
+                Source::Managed => "in the ioFog Controller".to_owned(),
+                Source::ControlPlane => "with `bargee controlplane delete`".to_owned(),
+                Source::Local | Source::Directory => format!("with `{removal}`"),
+            };
             let source = source.as_str();
             return Some(FileRejection::Conflict(format!(
-                "{name} is already defined by source {source}; remove it with `{removal}{flag}`, \
-                 or delete it from this file"
+                "{name} is already defined by source {source}; remove it {how}, or delete it \
+                 from this file"
             )));
         }
         let Some(owner) = origin.map(|origin| &origin.file) else {
