@@ -2386,7 +2386,9 @@ components:
         cluster: {$ref: "#/components/schemas/ClusterInstance"}
         manifest:
           type: object
-          description: The applied manifest, with defaults filled in. Omitted for read-only tokens.
+          description: >-
+            The applied manifest, with defaults filled in. Omitted for read-only tokens. If the
+            source is `managed` or `controlplane`, each environment value is `***`.
     Rollout:
       description: The progress of a workload's desired generation.
       type: object

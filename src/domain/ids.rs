@@ -255,6 +255,12 @@ impl Source {
         }
     }
 
+    /// Returns true if the environment values of this source's workloads must not be shown, because
+    /// any of them may be a secret that is not marked as one.
+    pub fn masks_env(self) -> bool {
+        matches!(self, Self::Managed | Self::ControlPlane)
+    }
+
     /// Parses the name of a manifest source, as returned by [`Source::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|source| source.as_str() == text)

@@ -123,6 +123,13 @@ fn decode_files<'a>(
     errors.finish().map_or(Ok(all), Err)
 }
 
+/// Renders a manifest like [`WorkloadManifest::json`], but with `***` for each environment value.
+pub fn masked_json(manifest: &WorkloadManifest) -> String {
+    let mut spec = manifest.spec.clone();
+    spec.env.values_mut().for_each(|value| *value = "***".to_owned());
+    workload::render::manifest(&manifest.key, &manifest.labels, &spec)
+}
+
 /// Parses a manifest that the agent stored as [`WorkloadManifest::json`]. Fails with a one-sentence
 /// message if the text is not a valid stored manifest.
 pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {

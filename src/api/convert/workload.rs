@@ -13,7 +13,7 @@ use crate::api::wire;
 use crate::domain::message::Message;
 use crate::domain::status::{NodeStatus, PullProgress, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
-use crate::limits;
+use crate::{limits, manifest};
 
 /// Inputs shared by all workloads in one API response.
 #[derive(Clone, Copy)]
@@ -115,8 +115,15 @@ pub fn workload(
         labels: status.manifest.labels.clone(),
         cluster: None,
         manifest: (context.role == Role::Admin)
-            .then(|| status.manifest.json.to_string())
+            .then(|| manifest_json(status))
             .and_then(|text| RawValue::from_string(text).ok()),
+    }
+}
+
+fn manifest_json(status: &WorkloadStatus) -> String {
+    match status.source.masks_env() {
+        true => manifest::masked_json(&status.manifest),
+        false => status.manifest.json.to_string(),
     }
 }
 

@@ -38,7 +38,8 @@ pub(crate) fn new_container(
         (label::SPEC_HASH, hash.as_str()),
         (label::SOURCE, source),
     ])));
-    labels.extend(secret_names(&manifest.spec).map(|names| (label::SECRETS.to_owned(), names)));
+    let secrets = secret_names(&manifest.spec, workload.record().source);
+    labels.extend(secrets.map(|names| (label::SECRETS.to_owned(), names)));
     if workload.is_auto_removed() {
         labels.extend(owned([(label::AUTO_REMOVE, "true")]));
     }

@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use crate::domain::ids::Source;
 use crate::domain::runtime::redact;
 use crate::domain::spec::Spec;
 use crate::limits;
@@ -32,10 +33,19 @@ impl fmt::Debug for Environment {
     }
 }
 
-/// Returns the value of the container label that lists the environment variables that `spec` reads
-/// from secret files, or `None` if there are none.
-pub fn secret_names(spec: &Spec) -> Option<String> {
-    let names = spec.env_files.keys().map(String::as_str).collect::<Vec<_>>().join(",");
+/// The length from which an environment value counts as secret if its source does not mark secrets.
+/// Redacting shorter values, such as `1` or `true`, would make a container's output unreadable.
+const MIN_UNMARKED_SECRET_BYTES: usize = 6;
+
+/// Returns the value of the container label that lists the secret environment variables of `spec`,
+/// or `None` if there are none. These are the variables that are read from files, and for a
+/// `source` that does not mark secrets also all that have a longer value.
+pub fn secret_names(spec: &Spec, source: Source) -> Option<String> {
+    let unmarked = spec.env.iter().filter_map(|(name, value)| {
+        (source.masks_env() && value.len() >= MIN_UNMARKED_SECRET_BYTES).then_some(name)
+    });
+    let names = spec.env_files.keys().chain(unmarked).map(String::as_str);
+    let names = names.collect::<Vec<_>>().join(",");
     match names.len() {
         0 => None,
         1..=limits::SECRET_NAMES_BYTES => Some(names),
@@ -94,7 +104,7 @@ mod tests {
 
     fn environment_for(spec: &Spec) -> Environment {
         let variables = ["A=plain", "PW=x=y", "PW2=z", "junk"].map(str::to_owned).to_vec();
-        Environment { variables, secret_names: secret_names(spec) }
+        Environment { variables, secret_names: secret_names(spec, Source::Local) }
     }
 
     #[test]
@@ -105,6 +115,14 @@ mod tests {
         let without_label = environment_for(&with_files([]));
         assert_eq!(without_label.secrets(Some(&new)), ["z"]);
         assert!(without_label.secrets(None).is_empty());
+    }
+
+    #[test]
+    fn longer_values_of_a_managed_workload_are_secret() {
+        let env = [("DEBUG", "true"), ("PW", "hunter2")].map(|(k, v)| (k.to_owned(), v.to_owned()));
+        let spec = Spec { env: env.into(), ..Spec::new("image") };
+        assert_eq!(secret_names(&spec, Source::Managed).as_deref(), Some("PW"));
+        assert_eq!(secret_names(&spec, Source::Local), None);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Tests of the `bargee ps` and `bargee inspect` commands.
 
+use std::sync::Arc;
+
 use crate::support::fake_backend::{downloading, modified, restarting};
 use bargee::domain::ids::Source;
 use bargee::domain::record::Desired;
@@ -38,6 +40,23 @@ fn source_selects_the_workloads_of_one_source() {
     let server = serve(FakeBackend::new().with([view("shop", "web", WEB), assigned]));
     let table = Terminal::of(&server).run("ps --source cluster").out;
     assert!(table.contains("shop/db") && !table.contains("shop/web"), "{table}");
+}
+
+#[test]
+fn environment_values_from_an_iofog_controller_are_masked() {
+    for source in [Source::Managed, Source::ControlPlane] {
+        let workload = modified(view("shop", "web", WEB), |status| {
+            let manifest = Arc::make_mut(&mut status.manifest);
+            manifest.spec.env.insert("PW".to_owned(), "hunter2".to_owned());
+            manifest.json = r#"{"spec":{"env":{"PW":"hunter2"}}}"#.into();
+            status.source = source;
+        });
+        let server = serve(FakeBackend::new().with([workload]));
+        let list = Terminal::of(&server).run(&format!("ps --source {} -o json", source.as_str()));
+        assert_eq!(list.json()["items"][0]["manifest"]["spec"]["env"]["PW"], "***");
+        let shown = Terminal::of(&server).run("inspect web -o yaml").out;
+        assert!(shown.contains("PW") && !shown.contains("hunter2"), "{shown}");
+    }
 }
 
 #[test]
