@@ -51,8 +51,7 @@ pub struct EventsQuery {
     pub follow: bool,
 }
 
-/// Accepted values of the filter that lists workloads by the source of their manifest. Includes
-/// sources that only future versions of the agent will have.
+/// Accepted values of the filter that lists workloads by the source of their manifest.
 const SOURCES: [&str; 5] = ["managed", "local", "directory", "cluster", "controlplane"];
 
 /// The states of a workload, without substates. A state's index is its value in the

@@ -6,6 +6,7 @@ use crate::cli::error::Result;
 use crate::cli::output::progress::describe_pull;
 use crate::cli::scope::Scope;
 use crate::cli::text;
+use crate::domain::ids::Source;
 
 const HELP: &str = "\
 STATE includes the result of the health check, as in 'Running(Ok) healthy'. With --cluster, each \
@@ -15,8 +16,8 @@ Examples:
   bargee ps -a
   bargee ps -o json | jq -r '.items[].name'";
 
-const HEADER: [&str; 9] =
-    ["NAME", "STATE", "UP", "RESTARTS", "CPU", "MEMORY", "IMAGE", "PORTS", "MESSAGE"];
+const HEADER: [&str; 10] =
+    ["NAME", "STATE", "UP", "RESTARTS", "CPU", "MEMORY", "SOURCE", "IMAGE", "PORTS", "MESSAGE"];
 const CLUSTER_HEADER: [&str; 8] =
     ["NAME", "NODE", "STATE", "UP", "RESTARTS", "IMAGE", "PORTS", "MESSAGE"];
 
@@ -28,7 +29,7 @@ pub(crate) struct Args {
     #[arg(short, long)]
     all: bool,
     /// List only the workloads from this source
-    #[arg(long, conflicts_with = "cluster", value_parser = ["local", "directory", "cluster"])]
+    #[arg(long, conflicts_with = "cluster", value_parser = Source::ALL.map(Source::as_str))]
     source: Option<String>,
     #[command(flatten)]
     scope: Scope,
@@ -66,7 +67,7 @@ impl Args {
     }
 }
 
-fn row(cx: &Context, workload: &Workload) -> [String; 9] {
+fn row(cx: &Context, workload: &Workload) -> [String; 10] {
     let is_running = workload.state == State::Running && workload.started_at > 0;
     [
         workload.key(),
@@ -75,6 +76,7 @@ fn row(cx: &Context, workload: &Workload) -> [String; 9] {
         workload.restart_count.to_string(),
         workload.cpu_usage.map(|percent| format!("{percent:.1}%")).unwrap_or_default(),
         workload.memory_usage.map(text::bytes).unwrap_or_default(),
+        workload.source.clone(),
         workload.image.clone(),
         workload.ports.join(", "),
         message(workload),
@@ -82,8 +84,8 @@ fn row(cx: &Context, workload: &Workload) -> [String; 9] {
 }
 
 /// Converts a row for the table of a cluster. Nodes do not report CPU and memory usage.
-fn with_node(row: [String; 9], node: &str) -> [String; 8] {
-    let [name, state, up, restarts, _cpu, _memory, image, ports, message] = row;
+fn with_node(row: [String; 10], node: &str) -> [String; 8] {
+    let [name, state, up, restarts, _cpu, _memory, _source, image, ports, message] = row;
     [name, node.to_owned(), state, up, restarts, image, ports, message]
 }
 
