@@ -87,6 +87,7 @@ impl AgentContext {
         &self,
         files: &[(String, String)],
     ) -> Result<Documents, Vec<ValidationError>> {
-        self.secrets.parse_manifests(files, self.status_cache.status().engine_kind)
+        let status = self.status_cache.status();
+        self.secrets.parse_manifests(files, status.engine_kind, &status.registries)
     }
 }

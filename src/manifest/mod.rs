@@ -8,17 +8,21 @@ use std::cell::RefCell;
 use crate::domain::cluster::desired::{ClusterDocuments, Placement};
 use crate::domain::ids::EngineKind;
 use crate::domain::spec::{CatalogItem, Registry, ValidationError, WorkloadManifest};
+use crate::domain::status::RegistryStatus;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
 use crate::yaml::field::Field;
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
 mod catalog;
 mod cluster;
+mod edgelet;
 mod enums;
+mod microservice;
 mod quantity;
 mod registry;
 mod schema;
 mod strings;
+mod translate;
 mod validate_set;
 mod workload;
 
@@ -61,8 +65,22 @@ pub fn parse(
     files: &[(String, String)],
     engine: Option<EngineKind>,
 ) -> Result<Documents, Vec<ValidationError>> {
+    parse_with_registries(files, engine, &[])
+}
+
+/// Like [`parse`], but edgelet manifests can also select the node's `registries` by ID.
+///
+/// # Errors
+/// Returns all errors, as [`parse`] does.
+pub fn parse_with_registries(
+    files: &[(String, String)],
+    engine: Option<EngineKind>,
+    registries: &[RegistryStatus],
+) -> Result<Documents, Vec<ValidationError>> {
+    let mut context = ParseContext::new(engine);
+    context.edgelet_registries = edgelet::Registries::new(registries, files);
     let mut all = Documents::default();
-    for document in decode_files(files, ParseContext::new(engine))? {
+    for document in decode_files(files, context)? {
         match document {
             Document::Workload(workload, _) => all.workloads.push(*workload),
             Document::Registry(registry) => all.registries.push(registry),

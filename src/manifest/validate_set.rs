@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use super::edgelet;
 use crate::domain::ids::{DnsLabel, EngineKind, NodeName, WorkloadKey};
 use crate::domain::spec::{ItemKey, Port, Protocol};
 use crate::yaml::field::Field;
@@ -20,6 +21,8 @@ pub struct ParseContext<'a> {
     pub is_stored: bool,
     /// True if the manifests are deployed to a cluster, and not to this device.
     pub is_cluster: bool,
+    /// The registries that edgelet manifests can select by ID.
+    pub edgelet_registries: edgelet::Registries,
     file: &'a str,
     names: BTreeMap<WorkloadKey, Location<'a>>,
     registries: BTreeMap<DnsLabel, Location<'a>>,
@@ -121,7 +124,7 @@ impl<'a> ParseContext<'a> {
         let Some(first) = self.registries.insert(name.clone(), location) else { return true };
         let message =
             format!("registry {name} is already defined in {}:{}", first.file, first.line);
-        metadata.report_key("name", metadata.line(), message);
+        metadata.report_at("name", message);
         false
     }
 

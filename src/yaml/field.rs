@@ -61,6 +61,12 @@ impl<'a> Field<'a> {
         Self { node, key_line: node.line, segment: PathSegment::Root, parent: None, diagnostics }
     }
 
+    /// Returns the field for the root of another document, whose errors are collected together with
+    /// this field's.
+    pub fn with_root(&self, node: &'a Node) -> Self {
+        Self::root(node, self.diagnostics)
+    }
+
     pub fn is_mapping(&self) -> bool {
         matches!(self.node.value, Value::Mapping(_))
     }
@@ -76,6 +82,9 @@ impl<'a> Field<'a> {
 
     /// Returns the field's path from the document root, such as `spec.ports[1]`.
     pub fn path(&self) -> String {
+        if let Some(path) = &self.node.original_path {
+            return path.to_string();
+        }
         let before = self.parent.map(Field::path).unwrap_or_default();
         match self.segment {
             PathSegment::Root => before,
@@ -273,6 +282,12 @@ impl<'a> Members<'a> {
             self.field.report_key(key, self.field.key_line, "is missing");
         }
         self.optional(key, read)
+    }
+
+    /// Returns the value of `key`, and reports an error if the key is absent.
+    pub fn required_field(&self, key: &str) -> Option<Field<'a>> {
+        self.required(key, |_| Some(()))?;
+        self.get(key)
     }
 
     /// Returns `decoded`, or `None` if any value read from this YAML mapping so far was invalid.

@@ -23,12 +23,15 @@ pub struct Node {
     /// The line on which the YAML value starts, counting from 1. A value repeated through an alias
     /// has the line of its anchor.
     pub line: usize,
+    /// For a node that was translated from a field of another document, the path of that field.
+    /// Errors show this path instead of the node's own.
+    pub original_path: Option<Box<str>>,
     /// The YAML node's content, with aliases resolved.
     pub value: Value,
 }
 
 /// The content of a YAML node.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// A YAML string, number, boolean or null, not yet interpreted.
     Scalar(Scalar),
@@ -40,7 +43,7 @@ pub enum Value {
 }
 
 /// A YAML scalar, kept as text.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Scalar {
     /// The scalar's text, with escapes and line folding resolved.
     pub text: String,
@@ -49,7 +52,7 @@ pub struct Scalar {
 }
 
 /// One key and value of a YAML mapping.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
     /// The literal text of the YAML key.
     pub key: String,

@@ -171,7 +171,7 @@ impl<'f> Reader<'f> {
                 Value::Mapping(entries)
             }
         };
-        let node = Rc::new(Node { line: open.line, value });
+        let node = Rc::new(Node { line: open.line, original_path: None, value });
         if open.anchor != 0 {
             let nodes = self.size.nodes - open.size_before.nodes;
             let bytes = self.size.bytes - open.size_before.bytes;
@@ -187,7 +187,7 @@ impl<'f> Reader<'f> {
             return self.key(&scalar, line);
         }
         let size = ExpandedSize { nodes: 1, bytes: scalar.text.len() };
-        let node = Rc::new(Node { line, value: Value::Scalar(scalar) });
+        let node = Rc::new(Node { line, original_path: None, value: Value::Scalar(scalar) });
         if anchor != 0 {
             self.anchors.insert(anchor, Anchored { node: Rc::clone(&node), size, depth: 0 });
         }

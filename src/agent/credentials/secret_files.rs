@@ -13,6 +13,7 @@ use crate::domain::ids::EngineKind;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::secret_digest::{KEY_BYTES, secret_digest};
 use crate::domain::spec::{Spec, ValidationError, WorkloadManifest};
+use crate::domain::status::RegistryStatus;
 use crate::limits::SECRET_BYTES;
 use crate::manifest::{self, Documents};
 use crate::os::{atomic_file, open, random};
@@ -30,8 +31,8 @@ impl Secrets {
         Self { file: data_dir.join("secret-key"), key: Mutex::new(None) }
     }
 
-    /// Parses manifest files, given as `(name, text)` pairs, for `engine`, and adds a digest of the
-    /// current contents of each secret file.
+    /// Parses manifest files, given as `(name, text)` pairs, for a node with `engine` and
+    /// `registries`, and adds a digest of the current contents of each secret file.
     ///
     /// # Errors
     /// All validation errors, or one error if the digest key can be neither read nor created.
@@ -39,8 +40,9 @@ impl Secrets {
         &self,
         files: &[(String, String)],
         engine: Option<EngineKind>,
+        registries: &[RegistryStatus],
     ) -> Result<Documents, Vec<ValidationError>> {
-        let mut documents = manifest::parse(files, engine)?;
+        let mut documents = manifest::parse_with_registries(files, engine, registries)?;
         for manifest in &mut documents.workloads {
             self.add_digests(manifest).map_err(|message| {
                 let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
@@ -156,7 +158,11 @@ mod tests {
              env: {{A: b, PW: {{file: {}}}}}\n",
             path.display()
         );
-        secrets.parse_manifests(&[("f.yaml".to_owned(), text)], None).unwrap().workloads.remove(0)
+        secrets
+            .parse_manifests(&[("f.yaml".to_owned(), text)], None, &[])
+            .unwrap()
+            .workloads
+            .remove(0)
     }
 
     fn password_digest(secrets: &Secrets, path: &Path) -> Option<String> {
@@ -231,7 +237,7 @@ mod tests {
             .replace("/srv/secrets/password", password_file.to_str().unwrap());
 
         let parsed =
-            Secrets::new(data_dir.path()).parse_manifests(&[("fixture".into(), text)], None);
+            Secrets::new(data_dir.path()).parse_manifests(&[("fixture".into(), text)], None, &[]);
         let workloads = parsed.unwrap().workloads;
         let secret = workloads.iter().find_map(|workload| workload.spec.env_files.get("PASSWORD"));
         assert_eq!(

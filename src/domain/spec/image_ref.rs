@@ -9,6 +9,11 @@ pub fn host_of(image: &str) -> &str {
     }
 }
 
+/// Returns the registry host that an image reference begins with, if it has one.
+pub fn explicit_host(image: &str) -> Option<&str> {
+    image.split_once('/').map(|(first, _)| first).filter(|first| is_host_like(first))
+}
+
 /// Returns the repository path of an image reference, without registry host, tag and digest.
 pub fn path_of(image: &str) -> String {
     let name = image.split_once('@').map_or(image, |(name, _)| name);

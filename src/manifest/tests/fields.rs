@@ -85,17 +85,17 @@ fn validates_top_level_fields() {
         ],
     );
     assert_rejected(
-        "apiVersion: v1\nkind: Pod\n",
+        "apiVersion: bargee/v1\nkind: Pod\n",
         &["f.yaml:2: kind: must be Workload, Registry, Model, Knowledge or Node, found \"Pod\""],
     );
-    assert_rejected("a: 1\n", &["f.yaml:1: kind: is missing"]);
+    assert_rejected("a: 1\n", &["f.yaml:1: apiVersion: is missing", "f.yaml:1: kind: is missing"]);
     assert_rejected(
         "- a\n",
         &["f.yaml:1: must be a mapping with apiVersion, kind, metadata and spec, found a list"],
     );
     assert_rejected(
         &workload("").replace("bargee/v1", "v1"),
-        &["f.yaml:1: apiVersion: must be bargee/v1, found \"v1\""],
+        &["f.yaml:1: apiVersion: must be bargee/v1 or edgelet.iofog.org/v1, found \"v1\""],
     );
 }
 

@@ -385,7 +385,7 @@ fn invalid_stored_manifest_is_rejected() {
         Err("the stored manifest does not contain exactly one workload".to_owned())
     );
     assert_eq!(
-        parse_stored("kind: Pod"),
+        parse_stored("{apiVersion: bargee/v1, kind: Pod}"),
         Err("stored manifest:1: kind: must be Workload, Registry, Model, Knowledge or Node, found \"Pod\"".to_owned())
     );
 }

@@ -15,16 +15,19 @@ use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
-use crate::manifest::{cluster, registry, schema, strings};
+use crate::manifest::{cluster, edgelet, registry, schema, strings};
 use crate::util::size::format_size;
 use crate::util::text::quoted;
-use crate::yaml::field::Field;
+use crate::yaml::field::{Field, Members};
 
 /// Maximum value of `log.maxFiles`.
 const MAX_LOG_FILES: u32 = 100;
 /// Maximum value of `spec.schedule`.
 const SCHEDULE_MAX: u32 = 1_000_000;
-const API_VERSIONS: &[(&str, ())] = &[("bargee/v1", ())];
+/// The `apiVersion` of bargee's own manifests.
+pub const API_VERSION: &str = "bargee/v1";
+const API_VERSIONS: &[(&str, ApiVersion)] =
+    &[(API_VERSION, ApiVersion::Native), (edgelet::API_VERSION, ApiVersion::Edgelet)];
 const KINDS: &[(&str, Kind)] = &[
     ("Workload", Kind::Workload),
     ("Registry", Kind::Registry),
@@ -32,8 +35,21 @@ const KINDS: &[(&str, Kind)] = &[
     ("Knowledge", Kind::Item(ItemKind::Knowledge)),
     ("Node", Kind::Node),
 ];
+const EDGELET_KINDS: &[(&str, Kind)] = &[
+    ("Microservice", Kind::Workload),
+    ("Registry", Kind::Registry),
+    ("Model", Kind::Item(ItemKind::Model)),
+    ("Knowledge", Kind::Item(ItemKind::Knowledge)),
+];
 /// The error message for a field or kind that is valid only in a cluster.
 const CLUSTER_ONLY: &str = "is only allowed in a cluster; use `bargee deploy --cluster`";
+
+/// The format of a manifest document.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ApiVersion {
+    Native,
+    Edgelet,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -55,30 +71,38 @@ pub enum Document {
 pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
     context.begin_document();
 
-    // Check the manifest's `kind` first, because with the wrong kind every other key would be
-    // reported as an error.
-    let kind = root
-        .mapping("a mapping with apiVersion, kind, metadata and spec")?
-        .required("kind", choice(KINDS))?;
+    // Check the manifest's `apiVersion` and `kind` first, because with the wrong ones every other
+    // key would be reported as an error.
+    let header = root.mapping("a mapping with apiVersion, kind, metadata and spec")?;
+    let version = header.required("apiVersion", choice(API_VERSIONS));
+    let is_edgelet = version == Some(ApiVersion::Edgelet);
+    if is_edgelet && context.is_cluster {
+        let message = "edgelet manifests are not supported in a cluster; use bargee/v1";
+        return header.get("apiVersion")?.reject(message);
+    }
+    let kind = header.required("kind", choice(if is_edgelet { EDGELET_KINDS } else { KINDS }))?;
     let document = root.members(&schema::DOCUMENT)?;
-    let version = document.required("apiVersion", choice(API_VERSIONS));
-    if kind == Kind::Registry {
-        let registry = registry::registry(&document, context);
-        return version.and(registry).map(Document::Registry);
-    }
-    if let Kind::Item(kind) = kind {
-        let item = crate::manifest::catalog::item(kind, &document, context, label);
-        return version.and(item).map(Document::Item);
-    }
-    if kind == Kind::Node && !context.is_cluster {
-        return document.get("kind")?.reject(format_args!("Node {CLUSTER_ONLY}"));
-    } else if kind == Kind::Node {
-        let (name, settings) = cluster::node(&document, context)?;
-        return version.map(|()| Document::Node(name, settings));
-    }
+    let decoded = match kind {
+        Kind::Workload if is_edgelet => edgelet::microservice(root, &document, context),
+        Kind::Workload => workload(root, &document, context),
+        Kind::Registry if is_edgelet => edgelet::registry(root, &document, context),
+        Kind::Registry => registry::registry(&document, context).map(Document::Registry),
+        Kind::Item(kind) => {
+            let registry = if is_edgelet { edgelet::item_registry } else { label };
+            crate::manifest::catalog::item(kind, &document, context, registry).map(Document::Item)
+        }
+        Kind::Node if context.is_cluster => {
+            cluster::node(&document, context).map(|(name, settings)| Document::Node(name, settings))
+        }
+        Kind::Node => document.get("kind")?.reject(format_args!("Node {CLUSTER_ONLY}")),
+    };
+    version.and(decoded)
+}
+
+/// Decodes a manifest document of kind `Workload`, whose top-level entries are `document`.
+fn workload(root: &Field, document: &Members, context: &mut ParseContext) -> Option<Document> {
     let metadata = document.required("metadata", |field| metadata(field, context));
     let spec = document.required("spec", |field| spec(field, context));
-    version?;
     let ((key, labels), (spec, placement)) = (metadata?, spec?);
     if !context.is_stored {
         check_new_manifest(root, &labels, &spec)?;

@@ -82,7 +82,15 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
     let parser_context = context.clone();
     let parse = Box::new(move |files: &[(String, String)]| parser_context.parse_manifests(files));
     let (mut reader, mut last_sent) = (Reader::new(Path::new(&*location.path), parse), None);
+    let mut last_registries = Vec::new();
     loop {
+        // An edgelet manifest is invalid until the registry that supplies its image's host exists.
+        let registries: Vec<_> =
+            context.status_cache.status().registries.iter().map(|one| one.name.clone()).collect();
+        if registries != last_registries {
+            last_registries = registries;
+            reader.retry_invalid_files();
+        }
         let scan = catch_panic("read the manifests directory", || {
             Ok(reader.scan(&mut watch, clock::boot_ms()))
         });

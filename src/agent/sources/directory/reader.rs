@@ -111,6 +111,13 @@ impl Reader {
         }
     }
 
+    /// Makes the next scan parse the invalid manifest files again, even if they have not changed.
+    pub fn retry_invalid_files(&mut self) {
+        for tracked in self.files.values_mut() {
+            tracked.content.take_if(|content| matches!(content, FileState::Invalid(_)));
+        }
+    }
+
     /// Returns the earliest time at which a recently changed manifest file will have been unchanged
     /// long enough to be read, or `None` if all files have been read.
     pub fn next_debounce_deadline(&self, now: u64) -> Option<u64> {
