@@ -95,7 +95,7 @@ pub fn workload(
         ip_address: status.container.ip.clone().unwrap_or_default(),
         ports: status.container.ports.clone(),
         created_at: status.created_at_ms,
-        started_at: started_at(status, context.now),
+        started_at: status.container.corrected_start_ms(context.now),
         cpu_usage: usage
             .and_then(|usage| usage.cpu_percent)
             .map(|percent| (percent * 100.0).round() / 100.0),
@@ -150,17 +150,6 @@ fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::FailedUpda
 fn stalled_ms(status: &WorkloadStatus, now: Now) -> u64 {
     let stalled = status.pull.progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
     if stalled < limits::PULL_STALL_NOTICE_MS { 0 } else { stalled }
-}
-
-/// Returns the container's start time, corrected for later changes to the wall clock. A device may
-/// boot in 1970 and learn the time afterwards, and that jump must not count as uptime.
-fn started_at(status: &WorkloadStatus, now: Now) -> u64 {
-    let clock_jump_ms =
-        status.container.run_observed_at.map_or(0, |seen| now.clock_jump_since(seen));
-    if clock_jump_ms.unsigned_abs() < limits::CLOCK_JUMP_MS {
-        return status.container.started_at_ms;
-    }
-    status.container.started_at_ms.saturating_add_signed(clock_jump_ms)
 }
 
 /// Returns the milliseconds until the workload's next retry, or `None` if no retry is scheduled or

@@ -11,6 +11,7 @@ use crate::domain::status::cluster::ClusterInstanceStatus;
 use crate::domain::status::reason::StatusReason;
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::time::{BootInstant, Now};
+use crate::limits;
 
 /// The published status of one workload. Readers share it through an `Arc` instead of copying it.
 #[derive(Clone, PartialEq, Debug)]
@@ -96,6 +97,18 @@ pub struct ContainerStatus {
     pub exit_code: Option<i32>,
     /// The error message of the container's last exit, if any.
     pub exit_error: String,
+}
+
+impl ContainerStatus {
+    /// Returns the container's start time, corrected for later changes to the wall clock. A device
+    /// may boot in 1970 and learn the time afterwards, and that jump must not count as uptime.
+    pub fn corrected_start_ms(&self, now: Now) -> u64 {
+        let clock_jump_ms = self.run_observed_at.map_or(0, |seen| now.clock_jump_since(seen));
+        if clock_jump_ms.unsigned_abs() < limits::CLOCK_JUMP_MS {
+            return self.started_at_ms;
+        }
+        self.started_at_ms.saturating_add_signed(clock_jump_ms)
+    }
 }
 
 /// The image pull that a workload is waiting for, and why the last one failed.
