@@ -8,6 +8,7 @@ pub mod engine;
 pub(crate) mod gc;
 pub mod ids;
 pub(crate) mod images;
+pub mod iofog;
 pub(crate) mod journal;
 pub mod message;
 pub(crate) mod mode;

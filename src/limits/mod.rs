@@ -12,14 +12,15 @@ mod api;
 mod cli;
 mod cluster;
 mod engine;
+mod iofog;
 mod manifest;
 mod reconciler;
 mod store;
 mod telemetry;
 
 pub use self::{
-    agent::*, api::*, cli::*, cluster::*, engine::*, manifest::*, reconciler::*, store::*,
-    telemetry::*,
+    agent::*, api::*, cli::*, cluster::*, engine::*, iofog::*, manifest::*, reconciler::*,
+    store::*, telemetry::*,
 };
 
 // Compile-time checks between limits that are defined in different modules.

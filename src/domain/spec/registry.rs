@@ -178,7 +178,7 @@ pub enum Password {
 }
 
 /// A secret string that is hidden from `Debug` output.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Secret(Arc<str>);
 
 impl Secret {

@@ -1,0 +1,22 @@
+//! Decides what the node requests from its ioFog Controller, and when.
+//!
+//! [`ControllerSync`] polls the Controller for changes, reads the node's desired state, and sends
+//! status reports. It is independent of the reconciler. A thread in `agent` performs its HTTP
+//! requests, and converts the [`ControllerDefinitions`] that it emits into workloads.
+
+mod definitions;
+mod poller;
+mod protocol;
+mod report;
+mod response;
+mod schedule;
+mod sync;
+
+pub use definitions::{
+    ControllerDefinitions, ControllerItem, ControllerRegistry, Microservice, VolumeMount,
+};
+pub use protocol::{
+    ControllerRequest, ControllerResponse, HostFacts, NodeSnapshot, SavedState, SyncEffect,
+    SyncEvent, WorkloadSample,
+};
+pub use sync::ControllerSync;

@@ -1,0 +1,363 @@
+//! Runs one poll of the ioFog Controller: read the change flags, read the definitions, wait until
+//! the node has stored them, and acknowledge the flags.
+//!
+//! The Controller does not update an application atomically, so a read of the microservice list can
+//! be torn: it shows a microservice with only part of its ports or variables. A changed list is
+//! therefore used only after a later read returns the same list. The other definitions are read
+//! between those two reads, so they are never older than the microservices that refer to them.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::mem;
+
+use super::definitions::ControllerDefinitions;
+use super::protocol::{ControllerRequest, ControllerResponse, SyncEffect};
+use super::response::{self, Changes, Intervals, Resource};
+use crate::domain::ids::Uid;
+use crate::domain::status::ControllerError;
+use crate::domain::time::{BootInstant, Millis};
+use crate::limits;
+
+const CHANGES_PATH: &str = "agent/config/changes";
+
+/// The reads that produce one set of definitions. The microservice list must be last.
+const DEFINITION_READS: [Resource; 5] = [
+    Resource::Registries,
+    Resource::VolumeMounts,
+    Resource::Models,
+    Resource::Knowledge,
+    Resource::Microservices,
+];
+
+/// The change flags that announce a change of the microservice list.
+const MICROSERVICE_FLAGS: [&str; 4] =
+    ["microserviceList", "microserviceConfig", "microserviceModels", "microserviceKnowledge"];
+
+/// How a poll of the ioFog Controller ended.
+#[derive(Debug)]
+pub enum PollOutcome {
+    /// Every request succeeded.
+    Succeeded,
+    /// A request failed, or the microservice list kept changing.
+    Failed(ControllerError),
+    /// Every request succeeded, but the node failed to store the definitions.
+    NotStored,
+}
+
+/// The next step of a poll.
+#[derive(Debug, Default)]
+enum Phase {
+    /// The next request reads the change flags, which begins a poll.
+    #[default]
+    Idle,
+    Reading(Box<Reading>),
+    /// The poll waits for the node to store the definitions, until the given time.
+    Storing(Changes, BootInstant),
+    Acknowledging(Changes),
+}
+
+/// The progress of a poll that is reading definitions.
+#[derive(Debug)]
+struct Reading {
+    changes: Changes,
+    /// The reads that remain. The first one is in flight, or is sent at `not_before`.
+    queue: VecDeque<Resource>,
+    not_before: BootInstant,
+    draft: ControllerDefinitions,
+    /// The hash of the changed microservice list that the next read must confirm.
+    candidate: Option<u64>,
+    attempts: u32,
+}
+
+/// A summary of the definitions that were last given to the node.
+#[derive(Debug)]
+pub struct Applied {
+    /// Hashes take the place of the definitions, whose parsed JSON needs much memory.
+    hash: u64,
+    microservices_hash: u64,
+    /// The UUIDs of the microservices in the definitions.
+    pub microservices: BTreeSet<Uid>,
+    /// The number of volume mounts in the definitions.
+    pub volume_mounts: usize,
+    /// True once the node has confirmed that the definitions are durable.
+    pub is_stored: bool,
+}
+
+/// The state of the current poll, and what earlier polls have read.
+#[derive(Debug)]
+pub struct Poller {
+    phase: Phase,
+    intervals: Intervals,
+    /// A poll that begins at or after this time reads everything, whatever the change flags say.
+    full_read_at: BootInstant,
+    applied: Option<Applied>,
+    /// The rebuild requests that were read and have not been given to the node.
+    unsent_rebuilds: BTreeSet<Uid>,
+    /// The rebuild requests that were given to the node and are not durable yet.
+    unstored_rebuilds: BTreeSet<Uid>,
+}
+
+impl Poller {
+    /// Creates a poller that passes on `rebuilds`, which an earlier agent process received.
+    pub fn new(rebuilds: BTreeSet<Uid>) -> Self {
+        Self {
+            phase: Phase::Idle,
+            intervals: Intervals::DEFAULT,
+            full_read_at: BootInstant(0),
+            applied: None,
+            unsent_rebuilds: rebuilds,
+            unstored_rebuilds: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the poll and status intervals that the Controller has set.
+    pub fn intervals(&self) -> Intervals {
+        self.intervals
+    }
+
+    /// Returns a summary of the definitions that the node was last given, if there are any.
+    pub fn applied(&self) -> Option<&Applied> {
+        self.applied.as_ref()
+    }
+
+    /// Returns the rebuild requests that would be lost if the agent exited now.
+    pub fn pending_rebuilds(&self) -> BTreeSet<Uid> {
+        &self.unsent_rebuilds | &self.unstored_rebuilds
+    }
+
+    /// Makes the next poll read everything.
+    pub fn require_full_read(&mut self) {
+        self.full_read_at = BootInstant(0);
+    }
+
+    /// Returns when the current poll continues, or `None` between polls.
+    pub fn continues_at(&self) -> Option<BootInstant> {
+        match &self.phase {
+            Phase::Idle => None,
+            Phase::Reading(reading) => Some(reading.not_before),
+            Phase::Storing(_, deadline) => Some(*deadline),
+            Phase::Acknowledging(_) => Some(BootInstant(0)),
+        }
+    }
+
+    /// Returns the next request of the poll, or `None` while the poll waits for the node.
+    pub fn next_request(&self) -> Option<ControllerRequest> {
+        match &self.phase {
+            Phase::Idle => {
+                Some(ControllerRequest { method: "GET", path: CHANGES_PATH, body: None })
+            }
+            Phase::Reading(reading) => reading.queue.front().copied().map(Resource::request),
+            Phase::Storing(..) => None,
+            Phase::Acknowledging(changes) => {
+                let body = serde_json::json!({ "lastUpdated": changes.last_updated }).to_string();
+                Some(ControllerRequest { method: "PATCH", path: CHANGES_PATH, body: Some(body) })
+            }
+        }
+    }
+
+    /// Handles the response to [`Self::next_request`]. Returns the outcome if the poll has ended.
+    pub fn on_response(
+        &mut self,
+        now: BootInstant,
+        response: Result<ControllerResponse, ControllerError>,
+        effects: &mut Vec<SyncEffect>,
+    ) -> Option<PollOutcome> {
+        let (action, next) = match mem::take(&mut self.phase) {
+            Phase::Idle => {
+                let changes = response.and_then(|response| Changes::parse(&response));
+                ("read changes from".to_owned(), changes.map(|changes| self.begin(now, changes)))
+            }
+            Phase::Reading(mut reading) => {
+                let resource = reading.queue.pop_front()?;
+                let next =
+                    response.and_then(|found| self.on_read(now, reading, resource, found, effects));
+                (format!("read {} from", resource.name()), next)
+            }
+            storing @ Phase::Storing(..) => (String::new(), Ok(storing)),
+            Phase::Acknowledging(changes) => {
+                let result = response.and_then(|response| response::accepted(&response));
+                if result.is_ok() && changes.is_set("reboot") {
+                    effects.push(SyncEffect::Reboot);
+                }
+                ("acknowledge changes to".to_owned(), result.map(|()| Phase::Idle))
+            }
+        };
+        match next {
+            Ok(Phase::Idle) => Some(PollOutcome::Succeeded),
+            Ok(phase) => {
+                self.phase = phase;
+                None
+            }
+            Err(error) => {
+                self.require_full_read();
+                Some(PollOutcome::Failed(response::failed_to(&action, error)))
+            }
+        }
+    }
+
+    /// Records that the definitions that the node was last given are durable.
+    pub fn on_stored(&mut self) {
+        if let Some(applied) = &mut self.applied {
+            applied.is_stored = true;
+            self.unstored_rebuilds.clear();
+        }
+    }
+
+    /// Forgets the definitions that the node was last given, so that the next poll applies them.
+    pub fn on_store_failed(&mut self) {
+        self.applied = None;
+        self.unsent_rebuilds.append(&mut self.unstored_rebuilds);
+        self.require_full_read();
+    }
+
+    /// Ends the poll's wait for the node, if the wait is over. Returns the outcome if that ends the
+    /// poll.
+    pub fn check_stored(
+        &mut self,
+        now: BootInstant,
+        effects: &mut Vec<SyncEffect>,
+    ) -> Option<PollOutcome> {
+        let is_stored = self.applied.as_ref().map(|applied| applied.is_stored);
+        self.phase = match (mem::take(&mut self.phase), is_stored) {
+            (Phase::Storing(..), None) => return Some(PollOutcome::NotStored),
+            (Phase::Storing(changes, _), Some(true)) if changes.is_any_set() => {
+                // Pruning twice is harmless, so prune now: if the response to the acknowledgment
+                // is lost, the flag is never seen again.
+                effects.extend(changes.is_set("prune").then_some(SyncEffect::Prune));
+                Phase::Acknowledging(changes)
+            }
+            (Phase::Storing(_, deadline), Some(is_stored)) if is_stored || deadline <= now => {
+                return Some(PollOutcome::Succeeded);
+            }
+            (phase, _) => phase,
+        };
+        None
+    }
+
+    /// Chooses the reads of a poll from its change flags.
+    fn begin(&mut self, now: BootInstant, changes: Changes) -> Phase {
+        let is_full_read = self.full_read_at <= now;
+        if is_full_read {
+            self.full_read_at = now + Millis(limits::IOFOG_FULL_READ_INTERVAL_MS);
+        }
+        let mut queue = VecDeque::new();
+        if is_full_read || changes.is_set("config") {
+            queue.push_back(Resource::Config);
+        }
+        let expects_new_list =
+            self.applied.is_none() || MICROSERVICE_FLAGS.iter().any(|flag| changes.is_set(flag));
+        if expects_new_list {
+            queue.push_back(Resource::Microservices);
+        }
+        let is_flagged = DEFINITION_READS.iter().any(|resource| changes.is_set(resource.name()));
+        if is_full_read || expects_new_list || is_flagged {
+            queue.extend(DEFINITION_READS);
+        }
+        let draft = ControllerDefinitions::default();
+        let reading =
+            Reading { changes, queue, not_before: now, draft, candidate: None, attempts: 0 };
+        continue_reading(now, Box::new(reading))
+    }
+
+    fn on_read(
+        &mut self,
+        now: BootInstant,
+        mut reading: Box<Reading>,
+        resource: Resource,
+        response: ControllerResponse,
+        effects: &mut Vec<SyncEffect>,
+    ) -> Result<Phase, ControllerError> {
+        match resource {
+            Resource::Config => self.intervals = Intervals::parse(&response)?,
+            Resource::Microservices => {
+                self.on_microservices(now, &mut reading, &response, effects)?;
+            }
+            _ if response.status == 404 && reading.changes.may_lack(resource) => {}
+            _ => {
+                let entries = response::entries(resource, &response)?;
+                response::fill(&mut reading.draft, resource, entries)?;
+            }
+        }
+        Ok(continue_reading(now, reading))
+    }
+
+    /// Applies the definitions if this read confirms the microservice list, and otherwise schedules
+    /// the reads again.
+    fn on_microservices(
+        &mut self,
+        now: BootInstant,
+        reading: &mut Reading,
+        response: &ControllerResponse,
+        effects: &mut Vec<SyncEffect>,
+    ) -> Result<(), ControllerError> {
+        let entries = response::entries(Resource::Microservices, response)?;
+        // The Controller clears `rebuild` when it is read, so keep it even if the list is invalid.
+        let known_rebuilds = self.unsent_rebuilds.len();
+        let room = limits::MAX_WORKLOADS.saturating_sub(known_rebuilds);
+        self.unsent_rebuilds.extend(response::rebuild_requests(&entries).take(room));
+        let mut definitions = mem::take(&mut reading.draft);
+        response::fill(&mut definitions, Resource::Microservices, entries)?;
+
+        let list_hash = hash(&definitions.microservices);
+        let is_unchanged = self.unsent_rebuilds.is_empty()
+            && self.applied.as_ref().is_some_and(|applied| applied.microservices_hash == list_hash);
+        // An update sets `rebuild` before it changes the rest of the microservice. Acting on a new
+        // request at once could therefore replace the container twice.
+        let is_confirmed =
+            reading.candidate == Some(list_hash) && self.unsent_rebuilds.len() == known_rebuilds;
+        if is_unchanged || is_confirmed {
+            // A poll's first read of the list comes before the other definitions have been read.
+            if reading.queue.is_empty() {
+                self.apply(definitions, list_hash, effects);
+            }
+            return Ok(());
+        }
+        if reading.attempts == limits::IOFOG_CONFIRM_ATTEMPTS {
+            let cause = "the microservice list changes between every two reads";
+            return Err(response::bad_response(cause.to_owned()));
+        }
+        reading.attempts += 1;
+        reading.candidate = Some(list_hash);
+        reading.not_before = now + Millis(limits::IOFOG_CONFIRM_DELAY_MS);
+        reading.queue = DEFINITION_READS.into();
+        Ok(())
+    }
+
+    /// Gives the definitions to the node, unless it already has them.
+    fn apply(
+        &mut self,
+        mut definitions: ControllerDefinitions,
+        microservices_hash: u64,
+        effects: &mut Vec<SyncEffect>,
+    ) {
+        let hash = hash(&definitions);
+        let mut rebuilds = mem::take(&mut self.unsent_rebuilds);
+        rebuilds.retain(|uid| definitions.microservices.contains_key(uid));
+        if rebuilds.is_empty() && self.applied.as_ref().is_some_and(|last| last.hash == hash) {
+            return;
+        }
+        for (uid, microservice) in &mut definitions.microservices {
+            microservice.rebuild = rebuilds.contains(uid);
+        }
+        self.unstored_rebuilds.append(&mut rebuilds);
+        self.applied = Some(Applied {
+            hash,
+            microservices_hash,
+            microservices: definitions.microservices.keys().cloned().collect(),
+            volume_mounts: definitions.volume_mounts.len(),
+            is_stored: false,
+        });
+        effects.push(SyncEffect::Apply(Box::new(definitions)));
+    }
+}
+
+fn continue_reading(now: BootInstant, reading: Box<Reading>) -> Phase {
+    if reading.queue.is_empty() {
+        return Phase::Storing(reading.changes, now + Millis(limits::IOFOG_STORE_WAIT_MS));
+    }
+    Phase::Reading(reading)
+}
+
+fn hash(value: &impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}

@@ -1,0 +1,36 @@
+//! Intervals and bounds of the synchronization with an ioFog Controller.
+
+/// How often the agent asks the Controller for changes, until the Controller sets an interval.
+pub const IOFOG_POLL_INTERVAL_MS: u64 = 20_000;
+/// How often the agent sends a status report, until the Controller sets an interval.
+pub const IOFOG_STATUS_INTERVAL_MS: u64 = 10_000;
+/// The shortest interval between polls or status reports that the Controller can set.
+pub const IOFOG_INTERVAL_MIN_MS: u64 = 1_000;
+/// The longest interval between polls or status reports that the Controller can set.
+pub const IOFOG_INTERVAL_MAX_MS: u64 = 300_000;
+/// The delay after a failed request to the Controller. It doubles with each consecutive failure.
+pub const IOFOG_RETRY_MIN_MS: u64 = 1_000;
+/// The longest delay after a failed request to the Controller.
+pub const IOFOG_RETRY_MAX_MS: u64 = 60_000;
+/// How often the agent reads all definitions, in case the Controller did not announce a change.
+pub const IOFOG_FULL_READ_INTERVAL_MS: u64 = 300_000;
+/// The time between the two reads that must agree before a changed microservice list is used. A
+/// Controller's update of an application was measured to take up to 600 ms.
+pub const IOFOG_CONFIRM_DELAY_MS: u64 = 1_000;
+/// How often one poll tries to confirm a changed microservice list before the poll fails.
+pub const IOFOG_CONFIRM_ATTEMPTS: u32 = 5;
+/// How long a poll waits for the node to store the Controller's definitions. After that, the next
+/// poll acknowledges the changes.
+pub const IOFOG_STORE_WAIT_MS: u64 = 30_000;
+/// The space in a status report for the list of microservices.
+pub const IOFOG_REPORT_MICROSERVICES_BYTES: usize = 60 << 10;
+/// The space in a status report for the list of models, and again for that of knowledge bases.
+pub const IOFOG_REPORT_ITEMS_BYTES: usize = 12 << 10;
+/// The length at which each text in a status report is cut.
+pub const IOFOG_REPORT_TEXT_BYTES: usize = 512;
+
+const _: () = assert!(
+    IOFOG_REPORT_MICROSERVICES_BYTES + 2 * IOFOG_REPORT_ITEMS_BYTES + 16 * IOFOG_REPORT_TEXT_BYTES
+        < 100_000,
+    "the Controller rejects a request body of more than 100 KiB"
+);
