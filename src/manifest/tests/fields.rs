@@ -151,11 +151,11 @@ fn unknown_key_error_lists_allowed_keys() {
         ("  stop:\n    x: 1\n", "8: spec.stop.x: is unknown; allowed keys: signal, grace"),
         (
             "  hostnam: a\n",
-            "7: spec.hostnam: is unknown; did you mean hostname? Allowed keys: image, pull, \
-             platform, entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, \
+            "7: spec.hostnam: is unknown; did you mean hostname? Allowed keys: image, registry, \
+             pull, platform, entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, \
              tmpfs, devices, network, hostname, extraHosts, dns, privileged, readOnly, capAdd, \
-             capDrop, securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, \
-             restart, rerun, update, stop, healthCheck, dependsOn, schedule, log, models, knowledge",
+             capDrop, securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, \
+             rerun, update, stop, healthCheck, dependsOn, schedule, log, models, knowledge",
         ),
     ]);
 }

@@ -111,11 +111,11 @@ fn malformed_files_are_rejected() {
         &[
             "f.yaml:7: spec: YAML merge keys are not supported; write out the keys that << \
              stands for",
-            "f.yaml:7: spec.\"<<\": is unknown; allowed keys: image, pull, platform, entrypoint, \
-             command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, network, \
-             hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, securityOpt, \
-             sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, update, stop, \
-             healthCheck, dependsOn, schedule, log, models, knowledge",
+            "f.yaml:7: spec.\"<<\": is unknown; allowed keys: image, registry, pull, platform, \
+             entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, \
+             network, hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, \
+             securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, \
+             update, stop, healthCheck, dependsOn, schedule, log, models, knowledge",
         ],
     );
     let error = text("f.bin", b"a\n\xff\xfe".to_vec()).unwrap_err();
