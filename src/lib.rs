@@ -6,6 +6,7 @@
 
 pub mod agent;
 pub mod api;
+pub mod catalog;
 pub mod cli;
 pub mod cluster;
 pub mod config;

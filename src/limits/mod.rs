@@ -11,6 +11,7 @@ mod agent;
 mod api;
 mod cli;
 mod cluster;
+mod download;
 mod engine;
 mod iofog;
 mod manifest;
@@ -19,8 +20,8 @@ mod store;
 mod telemetry;
 
 pub use self::{
-    agent::*, api::*, cli::*, cluster::*, engine::*, iofog::*, manifest::*, reconciler::*,
-    store::*, telemetry::*,
+    agent::*, api::*, cli::*, cluster::*, download::*, engine::*, iofog::*, manifest::*,
+    reconciler::*, store::*, telemetry::*,
 };
 
 // Compile-time checks between limits that are defined in different modules.

@@ -9,7 +9,7 @@
 //!
 //! A container may have write access to the directory, and may plant symbolic links at any moment.
 //! Each version is therefore built outside of the directory and then renamed into it, and no link
-//! inside the directory is ever followed.
+//! inside the directory is followed to write or delete anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -100,6 +100,12 @@ pub fn update(
     Ok(is_new)
 }
 
+/// Returns true if `dir` has a version whose [`update`] was completed.
+pub fn is_complete(dir: &Path) -> bool {
+    let has_link = |entry: fs::DirEntry| dir.join(entry.file_name()).symlink_metadata().is_ok();
+    fs::read_dir(dir.join(DATA_LINK)).is_ok_and(|mut all| all.all(|one| one.is_ok_and(has_link)))
+}
+
 /// Sets the modes of all files (0644) and directories (0755) under `path`, and makes them durable.
 /// No container may have access to `path`.
 pub fn seal(path: &Path) -> io::Result<()> {
@@ -157,7 +163,7 @@ fn remove_outdated(dir: &Path, version: &str, names: &BTreeSet<&str>) -> io::Res
 }
 
 /// Durably creates `dir` and its missing parents, with mode 0755.
-fn create_directory(dir: &Path) -> io::Result<()> {
+pub fn create_directory(dir: &Path) -> io::Result<()> {
     let Some(parent) = dir.parent().filter(|_| !dir.exists()) else { return Ok(()) };
     create_directory(parent)?;
     fs::create_dir_all(dir)?;
@@ -241,7 +247,9 @@ mod tests {
         fs::create_dir_all(dir.join("..old/d")).unwrap();
         fs::create_dir_all(root.path().join("..m.tmp/d")).unwrap();
         symlink("..data/old", dir.join("old")).unwrap();
+        assert!(!is_complete(&dir));
         assert!(!write(&dir, &[("a", "1")]).unwrap());
+        assert!(is_complete(&dir));
         assert_eq!(read(dir.join("a")), "1");
         assert_eq!((count_entries(&dir), count_entries(root.path())), (3, 1));
     }

@@ -54,6 +54,11 @@ pub struct CatalogLayout {
     pub downloads: BTreeSet<ItemKey>,
     /// The directories that containers mount. `None` leaves a directory as it is.
     pub mounts: BTreeMap<MountKey, Option<MountContents>>,
+    /// If false, completed downloads that are not in `contents` are kept too. No download may run
+    /// while a layout that sets this is applied.
+    pub may_delete_contents: bool,
+    /// If false, directories that are not in `mounts` are kept too.
+    pub may_delete_mounts: bool,
 }
 
 /// The catalog items in a directory that a container mounts.

@@ -67,6 +67,12 @@ pub fn ureq_config(options: &ClientOptions) -> Result<ureq::tls::TlsConfig, TlsE
     Ok(builder.root_certs(roots).client_cert(client_cert).build())
 }
 
+/// Returns TLS settings for a ureq agent that accepts any server certificate.
+pub fn unverified_ureq_config() -> ureq::tls::TlsConfig {
+    let builder = ureq::tls::TlsConfig::builder().unversioned_rustls_crypto_provider(provider());
+    builder.disable_verification(true).build()
+}
+
 /// Returns the TLS settings for a client that uses rustls directly.
 pub fn client_config(options: &ClientOptions) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = RootCertStore::empty();

@@ -1,0 +1,138 @@
+//! Lists the files of a repository on the Hugging Face Hub. A model comes from a model repository,
+//! and a knowledge base from a dataset repository.
+
+use glob::{MatchOptions, Pattern};
+use serde::Deserialize;
+
+use super::client::{Client, parse_json};
+use super::error::{self, Result};
+use super::listing::{Hash, Listing, Part, Placement, check_file_count, hex_digits};
+use super::url::{Url, encode_path, encode_segment};
+use crate::domain::protocol::catalog::ItemPull;
+use crate::domain::runtime::PullErrorReason;
+use crate::domain::spec::ItemKind;
+use crate::limits::ITEM_LISTING_PAGES;
+use crate::util::text::{join_limited, quoted};
+
+const SHA1_DIGITS: usize = 40;
+
+#[derive(Deserialize)]
+struct Revision {
+    sha: String,
+}
+
+#[derive(Deserialize)]
+struct TreeEntry {
+    #[serde(rename = "type")]
+    kind: String,
+    path: String,
+    #[serde(default)]
+    size: u64,
+    oid: String,
+    /// Set for a large file. `oid` is then only the hash of Git's pointer to that file.
+    lfs: Option<LargeFile>,
+}
+
+#[derive(Deserialize)]
+struct LargeFile {
+    oid: String,
+    size: u64,
+}
+
+/// Resolves the catalog item's revision to a commit, and returns the files that `spec.files`
+/// selects from that commit.
+pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
+    let repo = &pull.spec.repo;
+    let (api, files) = match pull.key.kind {
+        ItemKind::Model => (format!("api/models/{repo}"), repo.clone()),
+        ItemKind::Knowledge => (format!("api/datasets/{repo}"), format!("datasets/{repo}")),
+    };
+    let revision = pull.spec.revision.as_deref().unwrap_or("main");
+    let commit = resolve(client, &api, revision)
+        .map_err(error::failed_to(format!("resolve revision {revision}")))?;
+    let patterns = pull.spec.files.iter().map(|text| Pattern::new(text).map_err(error::invalid));
+    let patterns = patterns.collect::<Result<Vec<_>>>()?;
+    let tree = client.url(&format!("{api}/tree/{commit}?recursive=true"))?;
+    let entries = read_tree(client, tree, &patterns)
+        .map_err(error::failed_to("list the repository's files"))?;
+    check_selection(&entries, &patterns)?;
+    let parts = entries.into_iter().map(|entry| {
+        let url = client.url(&format!("{files}/resolve/{commit}/{}", encode_path(&entry.path)))?;
+        let (hash, size) = entry.hash_and_size()?;
+        Ok(Part { url, hash, size, placement: Placement::File(entry.path) })
+    });
+    let parts = parts.collect::<Result<_>>()?;
+    Ok(Listing { is_floating: commit != revision, revision: commit, parts })
+}
+
+fn resolve(client: &mut Client, api: &str, revision: &str) -> Result<String> {
+    if let Ok(commit) = hex_digits(revision, SHA1_DIGITS) {
+        return Ok(commit);
+    }
+    let url = client.url(&format!("{api}/revision/{}", encode_segment(revision)))?;
+    let Revision { sha } = parse_json(&client.get(&url, &[])?.into_bytes()?)?;
+    hex_digits(&sha, SHA1_DIGITS)
+}
+
+/// Reads all pages of the file list at `url`, and returns the files that match any of `patterns`,
+/// or all files if there is no pattern.
+fn read_tree(client: &mut Client, mut url: Url, patterns: &[Pattern]) -> Result<Vec<TreeEntry>> {
+    let mut selected = Vec::new();
+    for _ in 0..ITEM_LISTING_PAGES {
+        let response = client.get(&url, &[])?;
+        let next = response.header("link").and_then(next_page).map(|link| response.url.join(link));
+        let page: Vec<TreeEntry> = parse_json(&response.into_bytes()?)?;
+        selected.extend(page.into_iter().filter(|entry| {
+            entry.kind == "file"
+                && (patterns.is_empty() || patterns.iter().any(|pattern| entry.matches(pattern)))
+        }));
+        check_file_count(selected.len())?;
+        let Some(next) = next else { return Ok(selected) };
+        url = next?;
+    }
+    Err(error::invalid(format_args!("the file list has more than {ITEM_LISTING_PAGES} pages")))
+}
+
+/// Returns the target with `rel="next"` in a `Link` header.
+fn next_page(header: &str) -> Option<&str> {
+    let mut links = header.split('<').filter_map(|link| link.split_once('>'));
+    let next = links.find(|(_, parameters)| parameters.replace('"', "").contains("rel=next"));
+    next.map(|(target, _)| target)
+}
+
+fn check_selection(entries: &[TreeEntry], patterns: &[Pattern]) -> Result<()> {
+    let is_unused = |pattern: &&Pattern| !entries.iter().any(|entry| entry.matches(pattern));
+    if let Some(pattern) = patterns.iter().find(is_unused) {
+        let pattern = quoted(pattern.as_str());
+        return Err(error::invalid(format_args!("no file matches {pattern} in spec.files")));
+    }
+    // Several GGUF files are usually the same model in different precisions, of which one is used.
+    let weights = entries.iter().filter(|entry| entry.path.to_lowercase().ends_with(".gguf"));
+    let weights: Vec<String> = weights.map(|entry| quoted(&entry.path)).collect();
+    if patterns.is_empty() && weights.len() > 1 {
+        return Err(error::invalid(format_args!(
+            "the repository has several GGUF files ({}); select those you need with spec.files",
+            join_limited(&weights, 5)
+        )));
+    }
+    Ok(())
+}
+
+impl TreeEntry {
+    fn matches(&self, pattern: &Pattern) -> bool {
+        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+        self.path == pattern.as_str() || pattern.matches_with(&self.path, options)
+    }
+
+    fn hash_and_size(&self) -> Result<(Hash, u64)> {
+        match &self.lfs {
+            // The Hub lists the files of a gated repository to everyone, but masks their hashes.
+            Some(large) if large.oid.starts_with('*') => Err(error::pull(
+                PullErrorReason::Auth,
+                "the repository is gated; use a registry whose token has been granted access",
+            )),
+            Some(large) => Ok((Hash::Sha256(hex_digits(&large.oid, 64)?), large.size)),
+            None => Ok((Hash::GitBlob(hex_digits(&self.oid, SHA1_DIGITS)?), self.size)),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Updates the directories that containers mount, and deletes the files that nothing needs.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::{CONTENTS, Catalog, DOWNLOADS, FILES, MOUNTS, TRASH, tree};
+use crate::domain::protocol::catalog::{CatalogLayout, LayoutOutcome, MountContents};
+use crate::os::projected_dir;
+
+impl Catalog {
+    /// Makes the catalog's directory match `layout`, and writes nothing if it already does. A mount
+    /// that cannot be updated keeps its files. Must not be called on two threads at once.
+    pub fn apply_layout(&self, layout: &CatalogLayout) -> LayoutOutcome {
+        // Deleting comes first, because the mounts may need the disk space.
+        if let Err(error) = self.delete_unlisted(layout) {
+            log::warn!("failed to delete unused files in {}: {error}", self.dir.display());
+        }
+        let mut outcome = LayoutOutcome::default();
+        for (key, contents) in &layout.mounts {
+            let dir = self.mount_path(key);
+            let result = match contents {
+                Some(contents) => self.update_mount(&dir, contents),
+                None if projected_dir::is_complete(&dir) => Ok(()),
+                None => Err(io::Error::other("the directory has not been written yet")),
+            };
+            if let Err(error) = result {
+                let message = format!("failed to prepare {}: {error}", dir.display());
+                outcome.failed_mounts.insert(key.clone(), message);
+            }
+        }
+        let missing = layout.contents.iter().filter(|digest| {
+            self.content_path(digest).join(FILES).try_exists().is_ok_and(|exists| !exists)
+        });
+        LayoutOutcome { missing: missing.cloned().collect(), ..outcome }
+    }
+
+    fn update_mount(&self, dir: &Path, contents: &MountContents) -> io::Result<()> {
+        self.create_directory()?;
+        let MountContents { items, is_writable } = contents;
+        let lines: Vec<_> = items.iter().map(|(name, digest)| format!("{name} {digest}")).collect();
+        let version = format!("{is_writable}\n{}", lines.join("\n"));
+        let names = items.keys().map(|name| name.as_str()).collect();
+        // With hard links, a container could change the files that other containers see.
+        let add_all = if *is_writable { tree::copy_all } else { tree::link_all };
+        let mut fill = |root: &Path| {
+            items.iter().try_for_each(|(name, digest)| {
+                let target = root.join(name.as_str());
+                fs::create_dir(&target)?;
+                add_all(&self.content_path(digest).join(FILES), &target).map_err(io::Error::other)
+            })
+        };
+        projected_dir::update(dir, version.as_bytes(), &names, &mut fill).map(drop)
+    }
+
+    fn delete_unlisted(&self, layout: &CatalogLayout) -> io::Result<()> {
+        let keep_only = |directory: &str, kept: BTreeSet<PathBuf>| {
+            self.retain(&self.dir.join(directory), |path| kept.contains(path))
+        };
+        if layout.may_delete_mounts {
+            keep_only(MOUNTS, layout.mounts.keys().map(|key| self.mount_path(key)).collect())?;
+        }
+        if layout.may_delete_contents {
+            let contents = layout.contents.iter().map(|digest| self.content_path(digest));
+            keep_only(CONTENTS, contents.collect())?;
+        }
+        // A download may have started since the layout was made. The lock makes a download that
+        // starts now wait until its old directory is gone.
+        let active = self.active_downloads.lock();
+        let listed = layout.downloads.iter().map(|key| self.download_path(key));
+        keep_only(DOWNLOADS, listed.chain(active.iter().cloned()).collect())?;
+        drop(active);
+        let trash = tree::children(&self.dir.join(TRASH))?;
+        let results: Vec<_> = trash.iter().map(|path| projected_dir::remove(path)).collect();
+        results.into_iter().collect()
+    }
+}

@@ -1,0 +1,127 @@
+//! The list of files that one revision of a catalog item consists of, in a form that is the same
+//! for OCI registries and Hugging Face.
+
+use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
+
+use super::error::{self, Result};
+use super::url::Url;
+use crate::domain::ids::ContentDigest;
+use crate::limits::ITEM_FILES;
+use crate::util::relative_path;
+use crate::util::text::{hex, quoted};
+
+/// The result of resolving a catalog item's revision.
+pub(super) struct Listing {
+    /// The OCI manifest digest or the Hugging Face commit.
+    pub revision: String,
+    /// True if the declared revision is a tag or a branch.
+    pub is_floating: bool,
+    pub parts: Vec<Part>,
+}
+
+/// One file to download: an OCI layer, or a file in a Hugging Face repository.
+pub(super) struct Part {
+    pub url: Url,
+    pub hash: Hash,
+    pub size: u64,
+    pub placement: Placement,
+}
+
+/// How a downloaded file becomes part of the catalog item's directory.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Placement {
+    /// The file is stored under this relative path.
+    File(String),
+    /// The file is a tar archive, which is unpacked.
+    Archive,
+}
+
+/// The expected hash of a file, in lowercase hexadecimal digits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Hash {
+    Sha256(String),
+    /// The SHA-1 of a header and the content, which is how Git identifies a file.
+    GitBlob(String),
+}
+
+impl Listing {
+    /// Checks the number and the names of the files, before any of them is downloaded.
+    pub fn check(&self) -> Result<()> {
+        if self.parts.is_empty() {
+            return Err(error::invalid("the repository contains no files at this revision"));
+        }
+        check_file_count(self.parts.len())?;
+        let paths = self.parts.iter().filter_map(Part::path);
+        paths.clone().try_for_each(relative_path::check).map_err(error::unsafe_path)?;
+        relative_path::check_all(paths).map_err(error::invalid)
+    }
+
+    /// Returns a digest that is the same for all revisions and registries with the same files.
+    pub fn content_digest(&self) -> ContentDigest {
+        let line = |part: &Part| format!("{} {}\n", part.name(), part.path().unwrap_or_default());
+        let mut lines: Vec<String> = self.parts.iter().map(line).collect();
+        lines.sort();
+        ContentDigest::new(sha256_digest(lines.concat().as_bytes()))
+    }
+}
+
+impl Part {
+    /// Returns the name under which the downloaded file or the unpacked archive is stored.
+    pub fn name(&self) -> String {
+        let (Hash::Sha256(digits) | Hash::GitBlob(digits)) = &self.hash;
+        match self.placement {
+            Placement::File(_) => digits.clone(),
+            Placement::Archive => format!("{digits}.archive"),
+        }
+    }
+
+    /// Returns the file's path in the catalog item, or `None` for an archive.
+    pub fn path(&self) -> Option<&str> {
+        match &self.placement {
+            Placement::File(path) => Some(path),
+            Placement::Archive => None,
+        }
+    }
+
+    /// Names the file in an error message.
+    pub fn describe(&self) -> String {
+        match self.path() {
+            Some(path) => format!("file {}", quoted(path)),
+            None => format!("layer {:.12}", self.name()),
+        }
+    }
+
+    /// Returns the hasher into which the file's content is fed before [`Self::matches`] is called.
+    pub fn hasher(&self) -> Context {
+        let Hash::GitBlob(_) = self.hash else { return Context::new(&SHA256) };
+        let mut hasher = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
+        hasher.update(format!("blob {}\0", self.size).as_bytes());
+        hasher
+    }
+
+    pub fn matches(&self, hasher: Context) -> bool {
+        let (Hash::Sha256(digits) | Hash::GitBlob(digits)) = &self.hash;
+        hex(hasher.finish().as_ref()) == *digits
+    }
+}
+
+pub(super) fn check_file_count(count: usize) -> Result<()> {
+    if count > ITEM_FILES {
+        return Err(error::invalid(format_args!("there are more than {ITEM_FILES} files")));
+    }
+    Ok(())
+}
+
+/// Returns `text` if it consists of `count` lowercase hexadecimal digits, which makes it safe to
+/// use in a file name or a URL.
+pub(super) fn hex_digits(text: &str, count: usize) -> Result<String> {
+    if text.len() != count || !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
+        return Err(error::invalid(format_args!("{} is not a supported hash", quoted(text))));
+    }
+    Ok(text.to_owned())
+}
+
+/// Returns `sha256:` and the hash of `bytes`.
+pub(super) fn sha256_digest(bytes: &[u8]) -> String {
+    format!("sha256:{}", hex(ring::digest::digest(&SHA256, bytes).as_ref()))
+}

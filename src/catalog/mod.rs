@@ -1,0 +1,114 @@
+//! Downloads catalog items (models and knowledge bases) from OCI registries and Hugging Face, and
+//! keeps the directories through which containers see them. `domain::catalog` decides what to
+//! download and what to keep.
+//!
+//! The catalog's directory contains:
+//!
+//! ```text
+//! downloads/KIND-NAME/   an unfinished download, which is renamed into contents/ when complete
+//!   partial/HASH         a file that is not verified yet
+//! contents/DIGEST/       a completed download, which never changes
+//!   parts/HASH           each verified file or unpacked archive, for reuse by later downloads
+//!   files/               the catalog item as a container sees it, hard-linked from parts/
+//! mounts/UID-KIND/       a directory that a container mounts; see os::projected_dir
+//! trash/                 directories that are being deleted
+//! ```
+
+mod archive;
+mod client;
+mod error;
+mod hub;
+mod layout;
+mod listing;
+mod oci;
+mod pull;
+mod transfer;
+mod tree;
+mod url;
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::domain::ids::ContentDigest;
+use crate::domain::protocol::catalog::MountKey;
+use crate::domain::spec::ItemKey;
+use crate::limits::PULL_STALL_MS;
+use crate::os::atomic_file::sync_directory;
+use crate::os::{projected_dir, random};
+
+const DOWNLOADS: &str = "downloads";
+const CONTENTS: &str = "contents";
+const MOUNTS: &str = "mounts";
+const TRASH: &str = "trash";
+const PARTS: &str = "parts";
+const FILES: &str = "files";
+
+/// The files of the node's models and knowledge bases. Different catalog items can be pulled at the
+/// same time, and while a layout is applied.
+#[derive(Debug)]
+pub struct Catalog {
+    dir: PathBuf,
+    stall_timeout: Duration,
+    /// The directories of the downloads in progress, which must not be deleted.
+    active_downloads: Mutex<BTreeSet<PathBuf>>,
+}
+
+impl Catalog {
+    /// Returns the catalog in `dir`. The directory is created when it is first needed.
+    pub fn new(dir: PathBuf) -> Self {
+        let stall_timeout = Duration::from_millis(PULL_STALL_MS);
+        Self { dir, stall_timeout, active_downloads: Mutex::default() }
+    }
+
+    /// Sets how long a registry may send nothing before a download fails.
+    #[cfg(feature = "testkit")]
+    pub fn with_stall_timeout(self, stall_timeout: Duration) -> Self {
+        Self { stall_timeout, ..self }
+    }
+
+    /// Returns the host directory through which a workload sees the catalog items of one kind.
+    pub fn mount_path(&self, (uid, kind): &MountKey) -> PathBuf {
+        self.dir.join(MOUNTS).join(format!("{uid}-{}", kind.plural()))
+    }
+
+    fn download_path(&self, key: &ItemKey) -> PathBuf {
+        self.dir.join(DOWNLOADS).join(format!("{}-{}", key.kind.as_str(), key.name))
+    }
+
+    fn content_path(&self, digest: &ContentDigest) -> PathBuf {
+        self.dir.join(CONTENTS).join(digest.as_str().replace(':', "-"))
+    }
+
+    /// Creates the catalog's directory. Other users get no access, because catalog items may be
+    /// private, and because a container can create setuid files in a writable mount.
+    fn create_directory(&self) -> io::Result<()> {
+        // The subdirectories exist from the start, so that deleting works on a full disk.
+        let subdirectories = [DOWNLOADS, CONTENTS, MOUNTS, TRASH].map(|name| self.dir.join(name));
+        if subdirectories.iter().all(|path| path.exists()) {
+            return Ok(());
+        }
+        for path in subdirectories {
+            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+        }
+        self.dir.ancestors().take(2).try_for_each(sync_directory)
+    }
+
+    /// Deletes the entries of `directory` that `is_kept` does not select. Each entry is first moved
+    /// to the trash, so that a half-deleted directory is never mistaken for a complete one.
+    fn retain(&self, directory: &Path, is_kept: impl Fn(&Path) -> bool) -> io::Result<()> {
+        for path in tree::children(directory)?.into_iter().filter(|path| !is_kept(path)) {
+            let trashed = self.dir.join(TRASH).join(random::number()?.to_string());
+            fs::rename(&path, &trashed)?;
+            sync_directory(directory)?;
+            // Applying a layout empties the trash, and logs the error if that fails too.
+            let _ = projected_dir::remove(&trashed);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,198 @@
+//! Downloads the files of one catalog item, and moves them into place once all are verified. Each
+//! step ends with a rename, so a download continues from where a crash interrupted it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::client::Client;
+use super::error::{self, Result};
+use super::listing::{Part, Placement};
+use super::transfer::Transfer;
+use super::{CONTENTS, Catalog, FILES, PARTS, archive, hub, oci, tree};
+use crate::domain::protocol::catalog::ItemPull;
+use crate::domain::spec::RegistryKind;
+use crate::domain::status::ItemContent;
+use crate::domain::status::workload::PullProgress;
+use crate::limits::PULL_PROGRESS_MS;
+use crate::os::atomic_file::sync_directory;
+use crate::os::cancel::Cancel;
+use crate::os::{clock, projected_dir};
+
+const PARTIAL: &str = "partial";
+/// The directory in which an archive is unpacked, before it is renamed into `parts`.
+const SCRATCH: &str = "scratch";
+
+/// Marks a download's directory as in use until it is dropped.
+struct Download<'a> {
+    catalog: &'a Catalog,
+    dir: PathBuf,
+    cancel: &'a Cancel,
+}
+
+impl Catalog {
+    /// Downloads a catalog item, reusing the files that are already on disk. The files are durable
+    /// when this function returns. After a failure, the next pull of the same catalog item resumes.
+    ///
+    /// `progress` is called at most twice a second. A catalog item must not be pulled on two
+    /// threads at once.
+    pub fn pull(
+        &self,
+        pull: &ItemPull,
+        progress: &mut dyn FnMut(PullProgress),
+        cancel: &Cancel,
+    ) -> Result<ItemContent> {
+        let download = Download { catalog: self, dir: self.download_path(&pull.key), cancel };
+        self.active_downloads.lock().insert(download.dir.clone());
+        let mut next_report_ms = 0;
+        let mut throttled = |current| {
+            if clock::boot_ms() >= next_report_ms {
+                next_report_ms = clock::boot_ms() + PULL_PROGRESS_MS;
+                progress(current);
+            }
+        };
+        let result = download.run(pull, &mut throttled);
+        result.map_err(|error| if cancel.is_cancelled() { error::canceled() } else { error })
+    }
+}
+
+impl Download<'_> {
+    fn run(&self, pull: &ItemPull, progress: &mut dyn FnMut(PullProgress)) -> Result<ItemContent> {
+        let mut client = Client::new(&pull.registry, self.catalog.stall_timeout, self.cancel)?;
+        let listing = match pull.registry.kind {
+            RegistryKind::Oci => oci::list(&mut client, pull)?,
+            RegistryKind::HuggingFace => hub::list(&mut client, pull)?,
+        };
+        listing.check()?;
+        let digest = listing.content_digest();
+        let content = self.catalog.content_path(&digest);
+        if !content.exists() {
+            self.fetch_parts(&mut client, &listing.parts, progress)?;
+            self.assemble(&listing.parts)?;
+            // Another catalog item with the same files may have finished in the meantime.
+            if let Err(error) = fs::rename(&self.dir, &content)
+                && !content.exists()
+            {
+                return Err(error.into());
+            }
+        }
+        sync_directory(&self.catalog.dir.join(CONTENTS))?;
+        Ok(ItemContent {
+            digest,
+            resolved_revision: listing.revision,
+            is_floating: listing.is_floating,
+            total_bytes: tree::total_bytes(&content.join(FILES))?,
+        })
+    }
+
+    /// Puts each of `parts` into the `parts` directory.
+    fn fetch_parts(
+        &self,
+        client: &mut Client,
+        parts: &[Part],
+        progress: &mut dyn FnMut(PullProgress),
+    ) -> Result<()> {
+        let parts: BTreeMap<String, &Part> = parts.iter().map(|part| (part.name(), part)).collect();
+        let missing = self.prepare(&parts)?;
+        let total_bytes = sum(parts.values().map(|part| part.size));
+        let mut done_bytes = total_bytes.saturating_sub(sum(missing.iter().map(|part| part.size)));
+        // Unpacking an archive takes at least its own size again, until the archive is deleted.
+        let archives = missing.iter().filter(|part| part.placement == Placement::Archive);
+        let unpacking_bytes = archives.map(|part| part.size).max();
+        let remaining = missing.iter().map(|part| {
+            let partial = self.path(PARTIAL, part).metadata();
+            part.size.saturating_sub(partial.map_or(0, |partial| partial.len()))
+        });
+        tree::require_space(&self.dir, sum(remaining.chain(unpacking_bytes)))?;
+        let mut entry_count = 0;
+        for part in missing {
+            let path = &self.path(PARTIAL, part);
+            let progress = &mut |length| {
+                progress(PullProgress { done_bytes: done_bytes + length, total_bytes });
+            };
+            let transfer = Transfer { client, part, path, cancel: self.cancel, progress };
+            transfer.run().map_err(error::failed_to(format!("download {}", part.describe())))?;
+            done_bytes += part.size;
+            if part.placement == Placement::Archive {
+                let unpack =
+                    |root: &Path| archive::unpack(path, root, &mut entry_count, self.cancel);
+                self.store_directory(part, unpack)
+                    .map_err(error::failed_to(format!("unpack {}", part.describe())))?;
+                fs::remove_file(path)?;
+            } else {
+                projected_dir::seal(path)?;
+                fs::rename(path, self.path(PARTS, part))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes what an earlier attempt left that is not needed now, and links to the files that
+    /// completed downloads already have. Returns the parts that must be downloaded.
+    fn prepare<'p>(&self, parts: &BTreeMap<String, &'p Part>) -> Result<Vec<&'p Part>> {
+        self.catalog.create_directory()?;
+        let is_needed = |path: &Path| {
+            path.file_name().is_some_and(|name| parts.contains_key(&*name.to_string_lossy()))
+        };
+        self.catalog.retain(&self.dir, |path| path.ends_with(PARTS) || path.ends_with(PARTIAL))?;
+        for directory in [PARTS, PARTIAL].map(|name| self.dir.join(name)) {
+            projected_dir::create_directory(&directory)?;
+            self.catalog.retain(&directory, is_needed)?;
+        }
+        let contents = tree::children(&self.catalog.dir.join(CONTENTS))?;
+        let mut missing = Vec::new();
+        for (name, part) in parts.iter().filter(|(_, part)| !self.path(PARTS, part).exists()) {
+            let mut candidates = contents.iter().map(|content| content.join(PARTS).join(name));
+            match candidates.find(|candidate| candidate.exists()) {
+                Some(found) if part.placement == Placement::Archive => {
+                    self.store_directory(part, |root| tree::link_all(&found, root))?;
+                }
+                Some(found) => fs::hard_link(found, self.path(PARTS, part))?,
+                None => missing.push(*part),
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Stores the unpacked form of the archive `part`, which `fill` writes to an empty directory.
+    fn store_directory(&self, part: &Part, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+        let scratch = self.dir.join(SCRATCH);
+        fs::create_dir(&scratch)?;
+        if let Err(error) = fill(&scratch) {
+            // Report the first error. The next attempt removes whatever is left.
+            let _ = projected_dir::remove(&scratch);
+            return Err(error);
+        }
+        projected_dir::seal(&scratch)?;
+        Ok(fs::rename(scratch, self.path(PARTS, part))?)
+    }
+
+    /// Builds the `files` directory from `parts`, and makes the whole download durable.
+    fn assemble(&self, parts: &[Part]) -> Result<()> {
+        let root = self.dir.join(FILES);
+        fs::create_dir(&root)?;
+        for part in parts {
+            let stored = self.path(PARTS, part);
+            match part.path() {
+                Some(path) => tree::add_entry(&root, path.as_ref(), |to| fs::hard_link(stored, to)),
+                None => tree::link_all(&stored, &root),
+            }?;
+        }
+        projected_dir::remove(&self.dir.join(PARTIAL))?;
+        Ok(projected_dir::seal(&self.dir)?)
+    }
+
+    fn path(&self, directory: &str, part: &Part) -> PathBuf {
+        self.dir.join(directory).join(part.name())
+    }
+}
+
+impl Drop for Download<'_> {
+    fn drop(&mut self) {
+        self.catalog.active_downloads.lock().remove(&self.dir);
+    }
+}
+
+fn sum(sizes: impl Iterator<Item = u64>) -> u64 {
+    sizes.fold(0, u64::saturating_add)
+}
