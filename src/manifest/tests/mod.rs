@@ -7,6 +7,7 @@ mod catalog;
 mod cluster;
 mod depends;
 mod docs;
+mod edgelet;
 mod fields;
 mod files;
 mod health;

@@ -94,6 +94,21 @@ fn reads_file_only_after_debounce_following_each_change() {
 }
 
 #[test]
+fn invalid_file_is_parsed_again_only_on_request() {
+    let (mut fixture, is_first_parse) = (Fixture::new(), std::cell::Cell::new(true));
+    let parser: reader::ManifestParser = Box::new(move |files| {
+        crate::manifest::parse(if is_first_parse.replace(false) { &[] } else { files }, None)
+    });
+    fixture.reader = Reader::new(&fixture.path(""), parser);
+    fixture.write("a.yaml", &manifest("web"));
+    fixture.scan();
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:!0");
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:!0");
+    fixture.reader.retry_invalid_files();
+    assert_eq!(fixture.describe_after(0), "a.yaml:web");
+}
+
+#[test]
 fn does_not_read_file_that_is_open_for_writing() {
     let mut fixture = Fixture::new();
     fixture.scan_after(0);
