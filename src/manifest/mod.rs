@@ -17,6 +17,7 @@ mod catalog;
 mod cluster;
 mod edgelet;
 mod enums;
+pub mod iofog;
 mod microservice;
 mod quantity;
 mod registry;

@@ -115,7 +115,8 @@ pub fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
     })
 }
 
-fn label_error(key: &str) -> Option<String> {
+/// Returns an error message if `key` is not a valid key for a user's label.
+pub fn label_error(key: &str) -> Option<String> {
     if key.starts_with(label::PREFIX) {
         return Some("the label uses the reserved prefix bargee.".to_owned());
     }

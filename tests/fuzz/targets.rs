@@ -11,6 +11,8 @@ use bargee::api::auth::{AccessControl, Listener};
 use bargee::api::http::body::BodyReader;
 use bargee::api::http::head::{self, BodyLength};
 use bargee::api::parse_route;
+use bargee::domain::ids::Uid;
+use bargee::domain::iofog::{ControllerDefinitions, ControllerRegistry, Microservice};
 use bargee::engine::fuzzing;
 use bargee::{config, manifest};
 
@@ -20,6 +22,22 @@ pub fn manifest(bytes: &[u8]) {
     let Ok(documents) = manifest::parse(&[("a".to_owned(), text)], None) else { return };
     for workload in documents.workloads {
         assert_eq!(manifest::parse_stored(&workload.json).unwrap(), workload);
+    }
+}
+
+/// Checks that an ioFog Controller's microservice is either rejected or converted to a manifest
+/// that parses to the same value from its stored form.
+pub fn iofog(bytes: &[u8]) {
+    let Ok(json) = serde_json::from_slice(bytes) else { return };
+    let registry = ControllerRegistry { id: 3, url: "r.example".to_owned(), ..Default::default() };
+    let definitions = ControllerDefinitions {
+        microservices: [(Uid::new("u1"), Microservice { json, rebuild: false })].into(),
+        registries: vec![registry],
+        ..Default::default()
+    };
+    let snapshot = manifest::iofog::convert(&definitions, Path::new("/d"), None).snapshot;
+    for workload in snapshot.workloads.into_values().flat_map(|workload| workload.manifest) {
+        assert_eq!(manifest::parse_stored(&workload.json).unwrap(), *workload);
     }
 }
 

@@ -31,6 +31,11 @@ fn manifest() {
 }
 
 #[test]
+fn iofog() {
+    replay("tests/fuzz/corpus/iofog", targets::iofog);
+}
+
+#[test]
 fn config() {
     let scratch_file = tempfile::NamedTempFile::new().unwrap();
     let path = scratch_file.path();

@@ -11,6 +11,7 @@ mod edgelet;
 mod fields;
 mod files;
 mod health;
+mod iofog;
 mod isolation;
 mod registry;
 mod round_trip;

@@ -1,0 +1,189 @@
+//! Converts one of the ioFog Controller's microservices to a workload manifest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value};
+use sha2::{Digest, Sha256};
+
+use super::{CONFIG_DIR, Environment, decode_json};
+use crate::domain::ids::{DnsLabel, Uid};
+use crate::domain::spec::WorkloadManifest;
+use crate::manifest::microservice::{self, Format, Volume, VolumeType};
+use crate::manifest::strings::label_error;
+use crate::manifest::translate::{self, Pair, copy_given, given, list, mapping, text};
+use crate::manifest::validate_set::ParseContext;
+use crate::manifest::workload::decode::Document;
+use crate::manifest::workload::render;
+use crate::util::text::{digits, hex};
+use crate::yaml::Node;
+use crate::yaml::field::{Field, Members};
+
+/// The application of a microservice from Controller 3.0, which sends no names.
+const DEFAULT_APPLICATION: &str = "iofog";
+/// The directory in a container that holds the microservice's `config.json`.
+const CONFIG_TARGET: &str = "/etc/bargee";
+/// Maximum length of the readable part of a derived name. A hyphen and 8 digits follow it.
+const DERIVED_PREFIX_BYTES: usize = 54;
+/// Maximum size of a label's key and value together, which is containerd's limit.
+const MAX_LABEL_BYTES: usize = 4096;
+/// Maximum number of characters of a microservice's name in messages.
+const MAX_DISPLAY_NAME_CHARS: usize = 200;
+
+/// Returns a microservice's application and name in the Controller.
+fn names<'a>(uid: &'a Uid, json: &'a Value) -> (&'a str, &'a str) {
+    let name = |key: &str| json[key].as_str().filter(|name| !name.is_empty());
+    (name("application").unwrap_or(DEFAULT_APPLICATION), name("name").unwrap_or(uid.as_str()))
+}
+
+/// Returns a microservice's `application/name` for messages.
+pub fn display_name(uid: &Uid, json: &Value) -> String {
+    let (application, name) = names(uid, json);
+    let text = format!("{application}/{name}");
+    text.chars().filter(|c| !c.is_control()).take(MAX_DISPLAY_NAME_CHARS).collect()
+}
+
+/// Returns `name` if it is a DNS label, and otherwise a similar label that ends in a hash of
+/// `name`. Changing this function would rename workloads and their volumes.
+fn dns_label(name: &str) -> String {
+    if DnsLabel::parse(name).is_ok() {
+        return name.to_owned();
+    }
+    let replace = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
+    let prefix: String = name.chars().map(replace).take(DERIVED_PREFIX_BYTES).collect();
+    let label = format!("{prefix}-{}", hex(&Sha256::digest(name)[..4]));
+    label.trim_start_matches('-').to_owned()
+}
+
+/// Converts a microservice. The error message names the Controller's fields that are invalid.
+pub fn manifest(
+    uid: &Uid,
+    json: &Value,
+    environment: &Environment,
+) -> Result<WorkloadManifest, String> {
+    let fields = json.as_object().ok_or("the microservice is not a JSON object")?;
+    let Document::Workload(mut manifest, _) = decode_json(&normalize(fields), |root| {
+        let members = root.mapping("a microservice")?;
+        let (application, name) = names(uid, json);
+        let metadata = [
+            ("name", Some(text(root, dns_label(name)))),
+            ("application", Some(text(root, dns_label(application)))),
+            ("labels", copy_given(&members, "annotations")),
+        ];
+        let spec = mapping(root, spec(root, &members, uid, environment)?);
+        let mut context = ParseContext::new(environment.engine);
+        translate::decode(root, "Workload", (mapping(root, metadata), spec), &mut context)
+    })?
+    else {
+        unreachable!("the document has the kind Workload");
+    };
+    let WorkloadManifest { key, labels, spec, json } = &mut *manifest;
+    for (kind, mount) in &spec.catalog {
+        let error =
+            |name: &DnsLabel| environment.invalid_items.get(&(*kind, name.as_str())).cloned();
+        if let Some(error) = mount.items.iter().find_map(error) {
+            return Err(format!("{}: {error}", kind.plural()));
+        }
+    }
+    // The Controller lists ports and volumes in varying order, and the spec hash depends on it.
+    spec.ports.sort();
+    spec.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+    *json = render::manifest(key, labels, spec).into();
+    Ok(*manifest)
+}
+
+/// Brings the fields of all Controller versions into one form, and removes those that have no
+/// effect and that a workload would reject.
+fn normalize(fields: &Map<String, Value>) -> Value {
+    let mut fields = fields.clone();
+    let is_true = |fields: &Map<String, Value>, key: &str| fields.get(key) == Some(&true.into());
+    fields.remove("config");
+    if is_true(&fields, "rootHostAccess") {
+        fields.extend(["hostNetworkMode", "isPrivileged"].map(|key| (key.to_owned(), true.into())));
+    }
+    if is_true(&fields, "hostNetworkMode") {
+        fields.remove("portMappings");
+    }
+    if is_true(&fields, "isPrivileged") {
+        fields.remove("capDrop");
+    }
+    for key in ["capAdd", "capDrop"] {
+        if let Some(Value::Array(capabilities)) = fields.get_mut(key) {
+            let mut seen = BTreeSet::new();
+            capabilities.retain(|capability| seen.insert(capability.to_string()));
+        }
+    }
+    if let Some(annotations) = fields.get_mut("annotations") {
+        *annotations = labels(annotations).into_iter().collect();
+    }
+    Value::Object(fields)
+}
+
+/// Returns the annotations that are valid labels. The others are left out, because labels do not
+/// affect how a container runs. `annotations` is an object, or a string that holds one as JSON.
+fn labels(annotations: &Value) -> BTreeMap<String, String> {
+    let parsed = annotations.as_str().and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let entries = parsed.as_ref().unwrap_or(annotations).as_object().into_iter().flatten();
+    let labels = entries.map(|(key, value)| {
+        (key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    });
+    let is_valid = |(key, value): &(String, String)| {
+        label_error(key).is_none()
+            && !key.contains('=')
+            && !value.contains('\0')
+            && key.len() + value.len() <= MAX_LABEL_BYTES
+    };
+    labels.filter(is_valid).collect()
+}
+
+/// Translates the microservice `root`, whose entries are `members`, to a workload's `spec`.
+fn spec(
+    root: &Field,
+    members: &Members,
+    uid: &Uid,
+    environment: &Environment,
+) -> Option<Vec<Pair<'static>>> {
+    let mut pairs = microservice::container(members, Format::Controller);
+    if given(members, "commands").is_none() {
+        pairs.push(("command", copy_given(members, "cmd")));
+    }
+    let ports = given(members, "portMappings");
+    pairs.extend([
+        ("ports", ports.map(|field| microservice::ports(&field, Format::Controller))),
+        ("volumes", Some(volumes(root, members, uid, environment))),
+        ("schedule", copy_given(members, "schedule")),
+    ]);
+    pairs.extend(microservice::catalog_mounts(members, Format::Controller));
+    let image_field = members.required_field("imageId")?;
+    let image = image_field.text("an image such as nginx:1.27")?;
+    let source = members.required_field("registryId")?.parse("a number", |id| {
+        environment.registries.for_image(digits(id).ok_or("must be a number")?, image)
+    })?;
+    pairs.extend(source.pairs(&image_field));
+    Some(pairs)
+}
+
+/// Translates `volumeMappings`, and adds the mount for `config`. Every microservice gets that
+/// mount, so that setting `config` later does not recreate its container.
+fn volumes(root: &Field, members: &Members, uid: &Uid, environment: &Environment) -> Node {
+    let source = |volume: Volume| match volume.kind {
+        VolumeType::Bind => Ok(volume.name.to_owned()),
+        // The workloads of an application share volume names, but microservices do not.
+        VolumeType::Private => Ok(format!("{}-{uid}", volume.name)),
+        VolumeType::Shared => Err("a volume with scope: shared is not supported; use type bind \
+             to share a host directory"
+            .to_owned()),
+        VolumeType::VolumeMount => {
+            environment.volume_mounts.host_path(volume.name).map(|path| path.display().to_string())
+        }
+    };
+    let config = environment.directory.join(CONFIG_DIR).join(uid.as_str());
+    let config = [
+        ("source", Some(text(root, config.display()))),
+        ("target", Some(text(root, CONFIG_TARGET))),
+        ("readOnly", Some(text(root, true))),
+    ];
+    let config = Node { original_path: Some("config".into()), ..mapping(root, config) };
+    let field = given(members, "volumeMappings");
+    let volumes = field.map(|field| microservice::volumes(&field, Format::Controller, source));
+    list(field.as_ref().unwrap_or(root), volumes.into_iter().flatten().chain([config]))
+}
