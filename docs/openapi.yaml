@@ -2262,7 +2262,7 @@ components:
           type: string
           enum: [NotInspected, Queued, WaitingForDependency, WaitingForDependents,
             WaitingForRemoval, WaitingForHostPort, HostPathUnavailable, ForeignContainer,
-            EngineReplaced,
+            EngineReplaced, WaitingForCatalogItem, CatalogItemFailed,
             ImagePullQueued, PullingImage, ImagePullBackOff, ContainerCreating, ContainerStarting,
             StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
             Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
@@ -2281,6 +2281,8 @@ components:
             - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
             - `ForeignContainer`: The workload's container was created by an agent with a different database.
             - `EngineReplaced`: The engine was replaced and does not have the workload's container.
+            - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
+            - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be downloaded or mounted.
             - `ImagePullQueued`: The pull waits for other pulls to finish.
             - `PullingImage`: The image is being pulled.
             - `ImagePullBackOff`: The pull failed and will be retried; see `pullError`.

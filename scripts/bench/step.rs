@@ -202,6 +202,7 @@ impl Harness {
             quiesce: None,
             migration: Default::default(),
             registries: Default::default(),
+            catalog: Default::default(),
             image_gc: Default::default(),
             pulled: Default::default(),
         };
@@ -367,6 +368,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
         image: None,
         image_id: None,
         repo_digest: None,
+        adopted_from: None,
         resources: AppliedResources::default(),
     };
     let uid = Uid::new(format!("00000000-0000-4000-8000-{n:012x}"));

@@ -294,6 +294,7 @@ fn create_reconciler(
         applied_change: opened.applied_change.take(),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),
+        catalog: opened.catalog.clone(),
         pulled: take(&mut opened.managed_images),
         image_gc: ImageGcThresholds {
             high_percent: config.image_gc_high_percent.value,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::message::Message;
 use crate::domain::protocol::{Effect, Rejection};
-use crate::domain::runtime::EngineError;
+use crate::domain::runtime::PullErrorReason;
 use crate::domain::state::Cx;
 use crate::domain::status::{PullProgress, State, Task, TaskAction, TaskState, WorkloadStatus};
 use crate::domain::workload::Workload;
@@ -113,11 +113,17 @@ impl Tasks {
     }
 
     /// Fails a pull task with the pull's error.
-    pub fn fail_pull(&mut self, cx: &mut Cx, id: TaskId, error: &EngineError) {
+    pub fn fail_pull(
+        &mut self,
+        cx: &mut Cx,
+        id: TaskId,
+        reason: Option<PullErrorReason>,
+        message: String,
+    ) {
         if let Some(open) = self.open.get_mut(&id) {
-            open.task.pull_error_reason = error.kind.pull_error_reason();
+            open.task.pull_error_reason = reason;
         }
-        self.end(cx, id, TaskState::Failed, error.to_string());
+        self.end(cx, id, TaskState::Failed, message);
     }
 
     /// Finishes the workload's open tasks as superseded by a later request, and discards any signal

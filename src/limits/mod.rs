@@ -9,6 +9,7 @@
 
 mod agent;
 mod api;
+mod catalog;
 mod cli;
 mod cluster;
 mod download;
@@ -20,8 +21,8 @@ mod store;
 mod telemetry;
 
 pub use self::{
-    agent::*, api::*, cli::*, cluster::*, download::*, engine::*, iofog::*, manifest::*,
-    reconciler::*, store::*, telemetry::*,
+    agent::*, api::*, catalog::*, cli::*, cluster::*, download::*, engine::*, iofog::*,
+    manifest::*, reconciler::*, store::*, telemetry::*,
 };
 
 // Compile-time checks between limits that are defined in different modules.

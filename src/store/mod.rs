@@ -14,6 +14,7 @@ use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
 use crate::domain::ids::{EngineId, EngineKind, StoreId, Uid};
 use crate::domain::protocol::Commit;
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::record::{
     AppliedChange, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
@@ -96,6 +97,8 @@ pub struct OpenedStore {
     pub quiesce: Option<Quiesce>,
     /// The configured image registries.
     pub registries: Arc<Registries>,
+    /// The declared models and knowledge bases, and their last downloads.
+    pub catalog: Arc<StoredCatalog>,
     /// The ID of the last change to its cluster assignments that this node applied.
     pub applied_change: Option<AppliedChange>,
     /// The images that bargee pulled. Empty if the database had to be rebuilt.
@@ -304,7 +307,7 @@ impl Store {
             }
             Ok(false) => Err(StoreError::sqlite("write", file, error)),
             Err(read_error) => {
-                self.uncertain.record(group, &self.snapshot.registries);
+                self.uncertain.record(group, &self.snapshot);
                 let cause = format!("{error}; failed to verify the commit: {read_error}");
                 Err(StoreError::Unknown { file: file.clone(), cause })
             }

@@ -15,10 +15,12 @@ use super::StoredManifestParser;
 use super::checksum::{Checksum, DIGITS};
 use super::identity::RandomId;
 use super::rows::assignment::AssignmentRow;
+use super::rows::catalog::{self, ItemRow};
 use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
 use super::rows::meta;
 use super::rows::registry::{self, RegistryRow};
 use crate::domain::ids::{Origin, Source, Uid};
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{AppliedAssignment, AppliedChange, Desired, OneOffRun, WorkloadRecord};
 use crate::domain::spec::Registries;
@@ -30,7 +32,7 @@ const CHECKSUM_PREFIX: &str = ",\"sum\":\"";
 /// The text that follows the checksum and ends `workloads.json`.
 const CHECKSUM_SUFFIX: &str = "\"}\n";
 
-/// The desired state of all workloads and registries, as stored in `workloads.json`.
+/// The desired state of all workloads, registries and catalog items, as stored in `workloads.json`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Snapshot {
     /// ID of the store to which `workloads.json` belongs.
@@ -42,6 +44,7 @@ pub struct Snapshot {
     /// entry.
     pub last_seq: u64,
     pub registries: Arc<Registries>,
+    pub catalog: Arc<StoredCatalog>,
     /// The ID of the last change to its cluster assignments that this node applied.
     pub applied_change: Option<AppliedChange>,
     /// The desired state of each workload.
@@ -105,8 +108,8 @@ impl Snapshot {
     /// Builds the contents of `workloads.json` from the desired state in the workload `records`.
     pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
         let entries = records.iter().map(|record| (record.uid.clone(), Entry::from_record(record)));
-        let (registries, entries) = (Arc::default(), entries.collect());
-        Self { id, revision, last_seq: 0, registries, applied_change: None, entries }
+        let (registries, catalog, entries) = (Arc::default(), Arc::default(), entries.collect());
+        Self { id, revision, last_seq: 0, registries, catalog, applied_change: None, entries }
     }
 
     /// Returns true if the upper bound on journal sequence numbers in `workloads.json` should be
@@ -131,6 +134,7 @@ impl Snapshot {
                 .get(uid)
                 .is_some_and(|old| commit.changes_desired_state || old.desired != Desired::Deleted),
             Write::Registries(all) => commit.changes_desired_state && **all != *self.registries,
+            Write::Catalog(all) => **all != *self.catalog,
             Write::SetAppliedChange(applied) => *applied != self.applied_change,
             _ => false,
         })
@@ -145,6 +149,7 @@ impl Snapshot {
             }
             Write::Delete(uid) => drop(self.entries.remove(uid)),
             Write::Registries(all) => self.registries = all.clone(),
+            Write::Catalog(all) => self.catalog = all.clone(),
             Write::SetAppliedChange(applied) => self.applied_change.clone_from(applied),
             _ => {}
         }
@@ -179,6 +184,9 @@ impl Snapshot {
         if !self.registries.is_empty() {
             write!(out, "\"registries\":{},", registry::encode(&self.registries))?;
         }
+        if !self.catalog.is_empty() {
+            write!(out, "\"catalog\":{},", catalog::encode(&self.catalog))?;
+        }
         if let Some(applied) = &self.applied_change {
             let text = serde_json::Value::from(meta::encode_applied_change(applied));
             write!(out, "\"appliedChange\":{text},")?;
@@ -207,9 +215,12 @@ impl Snapshot {
         let entries = entries.map_err(|error| format!("contains an invalid workload: {error}"))?;
         let registries = registry::from_rows(file.registries)
             .map_err(|error| format!("contains an invalid registry: {error}"))?;
+        let catalog = catalog::from_rows(file.catalog)
+            .map_err(|error| format!("contains an invalid catalog item: {error}"))?
+            .into();
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
         let applied_change = meta::decode_applied_change(&file.applied_change);
-        Ok(Self { id, revision, last_seq, registries, applied_change, entries })
+        Ok(Self { id, revision, last_seq, registries, catalog, applied_change, entries })
     }
 }
 
@@ -276,6 +287,9 @@ struct SnapshotJson<'a> {
     /// The configured image registries. Absent from `workloads.json` if there are none.
     #[serde(default)]
     registries: Vec<RegistryRow>,
+    /// The catalog items. Absent from `workloads.json` if there are none.
+    #[serde(default)]
+    catalog: Vec<ItemRow>,
     /// The ID of the last applied change to the node's cluster assignments. Absent if there is
     /// none.
     #[serde(default)]

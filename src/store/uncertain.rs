@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::database::{WriteError, Writer};
+use super::snapshot::Snapshot;
 use crate::domain::ids::Uid;
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::Seq;
 use crate::domain::spec::Registries;
@@ -23,18 +25,21 @@ pub struct UncertainWrites {
     pub damaged: BTreeSet<Uid>,
     /// The registries to restore, if a commit with an unknown outcome may have overwritten them.
     registries: Option<Arc<Registries>>,
+    /// The catalog items to restore, for the same reason.
+    catalog: Option<Arc<StoredCatalog>>,
 }
 
 impl UncertainWrites {
-    /// Records the writes of a commit group whose outcome is unknown. `registries` is the registry
-    /// configuration from before that group.
-    pub fn record(&mut self, group: &[Commit], registries: &Arc<Registries>) {
+    /// Records the writes of a commit group whose outcome is unknown. `before` is the desired state
+    /// from before that group.
+    pub fn record(&mut self, group: &[Commit], before: &Snapshot) {
         for write in group.iter().flat_map(|commit| &commit.writes) {
             match write {
                 Write::Insert(record) => drop(self.inserted.insert(record.uid.clone())),
                 Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
                 Write::JournalAppend(entry) => drop(self.appended_entries.insert(entry.seq)),
-                Write::Registries(_) => self.registries = Some(registries.clone()),
+                Write::Registries(_) => self.registries = Some(before.registries.clone()),
+                Write::Catalog(_) => self.catalog = Some(before.catalog.clone()),
                 // The remaining kinds of database write need no undo: they are idempotent, and the
                 // agent retries them after a failure.
                 _ => {}
@@ -42,8 +47,10 @@ impl UncertainWrites {
         }
     }
 
-    /// Undoes the inserts, journal appends and registry changes of commits whose outcome is
-    /// unknown. Must run before the other writes of a transaction.
+    /// Undoes the inserts, journal appends, and registry and catalog changes of commits whose
+    /// outcome is unknown.
+    ///
+    /// Must run before the other writes of a transaction.
     pub fn undo(&self, writer: &Writer<'_>) -> Result<(), WriteError> {
         for uid in &self.inserted {
             writer.delete(uid)?;
@@ -53,6 +60,9 @@ impl UncertainWrites {
         }
         if let Some(registries) = &self.registries {
             writer.write(&Write::Registries(registries.clone()))?;
+        }
+        if let Some(catalog) = &self.catalog {
+            writer.write(&Write::Catalog(catalog.clone()))?;
         }
         Ok(())
     }
@@ -69,6 +79,7 @@ impl UncertainWrites {
         self.inserted.clear();
         self.appended_entries.clear();
         self.registries = None;
+        self.catalog = None;
         for write in group.iter().flat_map(|commit| &commit.writes) {
             match write {
                 Write::Update(record) => {

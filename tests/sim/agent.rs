@@ -109,6 +109,7 @@ impl World {
             known_engine_kind: durable.engine_kind,
             quiesce: durable.quiesce.clone(),
             registries: durable.registries.clone(),
+            catalog: Default::default(),
             image_gc: Default::default(),
             pulled: ManagedImages::clone(&durable.managed_images),
             migration: durable.migration.clone(),

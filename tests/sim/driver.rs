@@ -173,6 +173,7 @@ impl World {
             source,
             manifests,
             registries: Vec::new(),
+            items: Vec::new(),
             uids,
             dry_run: false,
             prune,

@@ -163,6 +163,7 @@ impl Store {
             Write::SetEngineId(id) => durable.engine_id = Some(id.clone()),
             Write::SetEngineKind(name) => durable.engine_kind = Some(*name),
             Write::Registries(all) => durable.registries = all.clone(),
+            Write::Catalog(_) => return Err("the simulation declares no catalog items"),
             Write::PulledImages(all) => durable.managed_images = all.clone(),
             Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
             Write::SetAppliedChange(applied) => durable.applied_change.clone_from(applied),

@@ -79,6 +79,7 @@ pub fn trigger(event: &Event) -> &'static str {
         | Event::ImagePulled(..)
         | Event::ImageUpToDate(..)
         | Event::PullDone(..) => "pull",
+        Event::Catalog(_) => "catalog",
         Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
         Event::Assignments(_) | Event::ClusterConnection(_) => "cluster",
         Event::Managed(_) | Event::ControllerConnection(_) => "iofog",

@@ -97,7 +97,7 @@ impl AgentBackend {
     /// Sends the reconciler a request to apply manifests, and returns the resulting changes.
     fn send_apply(&self, request: Request) -> BackendResult<Changes> {
         match self.send_request(request)? {
-            (Response::Applied(workloads, registries), revision) => {
+            (Response::Applied(workloads, registries, _), revision) => {
                 Ok(Changes { workloads, registries, revision })
             }
             (other, _) => Err(unexpected(&other)),
@@ -184,7 +184,7 @@ impl StatusReader for AgentBackend {
 
 impl Commands for AgentBackend {
     fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
-        let Documents { workloads, registries, .. } = self.parse(files)?;
+        let Documents { workloads, registries, items } = self.parse(files)?;
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
         let host_listeners = self.find_listeners(&workloads);
         let manifests = workloads.into_iter().map(Arc::new).collect();
@@ -194,6 +194,7 @@ impl Commands for AgentBackend {
             source,
             manifests,
             registries,
+            items,
             uids,
             dry_run,
             prune,

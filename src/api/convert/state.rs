@@ -45,6 +45,14 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::WaitingForHostPort(_) | Detail::Updating(_, UpdateStep::WaitingForHostPort(_)) => {
             Reason::WaitingForHostPort
         }
+        Detail::WaitingForCatalog(wait)
+        | Detail::Updating(_, UpdateStep::WaitingForCatalog(wait)) => {
+            if wait.is_failure() {
+                Reason::CatalogItemFailed
+            } else {
+                Reason::WaitingForCatalogItem
+            }
+        }
         Detail::HostPathUnavailable(_) => Reason::HostPathUnavailable,
         Detail::ForeignContainer(_) => Reason::ForeignContainer,
         Detail::EngineLost { .. } => Reason::EngineReplaced,

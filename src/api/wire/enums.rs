@@ -69,6 +69,7 @@ api_enum! {
     Reason {
         NotInspected, Queued, WaitingForDependency, WaitingForDependents, WaitingForRemoval,
         WaitingForHostPort, HostPathUnavailable, ForeignContainer, EngineReplaced,
+        WaitingForCatalogItem, CatalogItemFailed,
         ImagePullQueued, PullingImage, ImagePullBackOff,
         ContainerCreating, ContainerStarting, StartBackOff, SpecRejected,
         Running, Unhealthy, Updating, VerifyingRollout, RolledBack,

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use crate::domain::ids::{Origin, Source, Uid, WorkloadKey, format_names};
 use crate::domain::message::Message;
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Change, WorkloadAction, Write};
 use crate::domain::record::{
     AppliedAssignment, AppliedChange, Backoff, Desired, EngineMigration, NextStart, OneOffRun,
     WorkloadRecord,
 };
 use crate::domain::spec::hash::spec_hash;
-use crate::domain::spec::{Registries, WorkloadManifest};
+use crate::domain::spec::{ItemKey, Registries, WorkloadManifest};
 use crate::domain::state::{Cx, OldManifests};
 use crate::domain::workload::Workload;
 
@@ -36,6 +37,10 @@ pub(crate) enum PendingChange {
     AcceptEngine(Uid),
     /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
+    /// Replaces the full set of catalog items.
+    Catalog(Arc<StoredCatalog>),
+    /// Retries the failed download of a catalog item. Needs no store write of its own.
+    RetryItem(ItemKey),
     /// Skips removing the containers left on previously used container engines. Carries the
     /// resulting state of the engine migration.
     SkipCleanup(EngineMigration),
@@ -57,6 +62,8 @@ impl PendingChange {
         match self {
             Self::Insert(_)
             | Self::Registries(_)
+            | Self::Catalog(_)
+            | Self::RetryItem(_)
             | Self::SkipCleanup(_)
             | Self::SetAppliedChange(_) => None,
             Self::UpdateSpec(uid, ..)
@@ -81,6 +88,7 @@ impl PendingChange {
         match self {
             Self::Insert(record) => Some(Write::Insert(Arc::new((**record).clone()))),
             Self::Registries(all) => Some(Write::Registries(all.clone())),
+            Self::Catalog(all) => Some(Write::Catalog(all.clone())),
             Self::SkipCleanup(state) => Some(Write::SetEngineMigration(state.clone())),
             Self::SetAppliedChange(applied) => Some(Write::SetAppliedChange(applied.clone())),
             _ => None,
@@ -135,6 +143,9 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
             PendingChange::Registries(_) => ("registries changed", None),
+            PendingChange::Catalog(_) | PendingChange::RetryItem(_) => {
+                ("catalog items changed", None)
+            }
             PendingChange::SkipCleanup(_) | PendingChange::SetAppliedChange(_) => continue,
         };
         groups.entry(label).or_default().extend(key);
@@ -173,6 +184,8 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
     match change {
         PendingChange::Insert(_)
         | PendingChange::Registries(_)
+        | PendingChange::Catalog(_)
+        | PendingChange::RetryItem(_)
         | PendingChange::SkipCleanup(_)
         | PendingChange::SetAppliedChange(_) => {}
         PendingChange::Assign(_, assignment, one_off) => {

@@ -11,9 +11,11 @@ use crate::domain::ids::{RequestId, Source, Uid};
 use crate::domain::mode::draining_rejection;
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::{Rejection, Request, Response, Write};
+use crate::domain::spec::ItemKey;
 use crate::domain::state::Cx;
 use crate::limits;
 
+mod catalog;
 mod change;
 mod checks;
 mod validator;
@@ -60,6 +62,8 @@ pub(crate) enum Reply {
         /// one.
         done_message: String,
     },
+    /// Respond with the ID of a background task that tracks the download of this catalog item.
+    ItemPull(ItemKey),
 }
 
 /// The requester of a change to the desired state, which is notified of the commit's outcome.
@@ -72,7 +76,7 @@ pub(crate) enum Requester {
     /// retry if the commit fails. `summary` is logged on success.
     Source { source: Source, summary: String },
     /// The agent itself requested the change, and detects the need for it again if the commit
-    /// fails. `summary` is logged on success.
+    /// fails. `summary` is logged on success, unless it is empty.
     Internal { summary: String },
 }
 

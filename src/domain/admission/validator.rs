@@ -10,6 +10,7 @@ use super::checks::{
     port_claims,
 };
 use super::{Proposal, Reply, Verdict};
+use crate::domain::catalog::Catalog;
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey};
 use crate::domain::mode::NodeMode;
 use crate::domain::ports::check_host_processes;
@@ -31,6 +32,7 @@ pub(crate) struct Validator<'a> {
 
     pub resources: &'a ResourceManager,
     pub registries: &'a Registries,
+    pub catalog: &'a Catalog,
 
     /// The directory that holds the manifest files, for error messages.
     pub manifests_dir: &'a str,
@@ -97,6 +99,7 @@ impl Validator<'_> {
             applied.push(Applied { key, uid, generation, change: Change::Removed });
         }
         let (registries, all) = self.merge_registries(apply.registries)?;
+        let items = self.apply_items(apply.items, &all, &mut changes)?;
         changes.extend(plan_registry_change(self.registries, all)?);
         check_workloads(self.cx, &changes)?;
         check_host_processes(self.cx, &port_claims(self.cx, &changes), &apply.host_listeners)?;
@@ -104,7 +107,7 @@ impl Validator<'_> {
         if apply.dry_run {
             changes.clear();
         }
-        Ok(Proposal::new(changes, Response::Applied(applied, registries)))
+        Ok(Proposal::new(changes, Response::Applied(applied, registries, items)))
     }
 
     /// Returns the workloads that `deploy --prune` removes: those that have the same source and
@@ -138,13 +141,14 @@ impl Validator<'_> {
         }
         let change = if is_retry { Change::Unchanged } else { Change::Created };
         let applied = Applied { key, uid: uid.clone(), generation: 1, change };
-        let response = Response::Applied(vec![applied], Vec::new());
+        let response = Response::Applied(vec![applied], Vec::new(), Vec::new());
         if is_retry {
             return Ok(response.into());
         }
         let record = WorkloadRecord::new(uid, Source::Local, manifest, self.cx.env.now.wall_ms);
         let record = WorkloadRecord { one_off: Some(one_off), ..record };
-        let changes = vec![PendingChange::Insert(Box::new(record))];
+        let mut changes = vec![PendingChange::Insert(Box::new(record))];
+        self.apply_items(Vec::new(), self.registries, &mut changes)?;
         check_workloads(self.cx, &changes)?;
         self.check_capacity(&changes, false)?;
         Ok(Proposal::new(changes, response))
@@ -174,7 +178,7 @@ impl Validator<'_> {
             Arc::new(manifest.with_secret_digests_from(&workload.record().manifest).into_owned());
         let (generation, change) = classify_change(workload, &manifest);
         let applied = Applied { key, uid: uid.clone(), generation, change };
-        let response = Response::Applied(vec![applied], Vec::new());
+        let response = Response::Applied(vec![applied], Vec::new(), Vec::new());
         if change == Change::Unchanged {
             return Ok(response.into());
         }

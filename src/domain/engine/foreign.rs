@@ -58,6 +58,9 @@ impl EngineMonitor {
             return None;
         }
         let (key, mut container) = (key.clone(), ContainerRecord::from_summary(found));
+        if !workload.record().manifest.spec.catalog.is_empty() {
+            container.adopted_from = Some(found.labels.uid.clone());
+        }
         if force {
             // After `bargee adopt`, the agent must update the adopted container to the current
             // manifest. Limit the generation from the container's label to the workload's

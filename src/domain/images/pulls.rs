@@ -379,7 +379,9 @@ impl ImageManager {
                 (Waiter::Task(task), Ok(())) => {
                     tasks.end(cx, *task, TaskState::Done, message.clone())
                 }
-                (Waiter::Task(task), Err(error)) => tasks.fail_pull(cx, *task, error),
+                (Waiter::Task(task), Err(error)) => {
+                    tasks.fail_pull(cx, *task, error.kind.pull_error_reason(), error.to_string())
+                }
                 (Waiter::Workload(uid), _) => cx.update_and_mark(uid, |workload, context| {
                     workload.on_pull_done(&pull.image, result, context)
                 }),

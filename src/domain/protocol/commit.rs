@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{CommitId, EngineId, EngineKind, Uid};
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::record::{
     AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
@@ -79,6 +80,8 @@ pub enum Write {
     SetEngineKind(EngineKind),
     /// Replace the stored set of registries.
     Registries(Arc<Registries>),
+    /// Replace the stored set of catalog items.
+    Catalog(Arc<StoredCatalog>),
     /// Replace the stored set of images that the agent pulled and has not removed.
     PulledImages(Arc<ManagedImages>),
     /// Store the state of a current or past engine migration.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{ListId, OperationId, PullId, RequestId, TaskId, Uid};
+use crate::domain::protocol::catalog::CatalogEffect;
 use crate::domain::protocol::commit::Commit;
 use crate::domain::protocol::operation::Operation;
 use crate::domain::protocol::response::Response;
@@ -45,6 +46,8 @@ pub enum Effect {
     RecoverEngine,
     /// Use these registry settings for all later pulls.
     UseRegistries(Arc<Registries>),
+    /// Download or mount catalog items.
+    Catalog(CatalogEffect),
     /// Send the response to an API request.
     Respond(RequestId, Response),
     /// Publish a workload's new status. `None` means that the workload was removed.

@@ -8,6 +8,7 @@ use crate::domain::ids::{
     CommitId, ContainerId, EngineId, EngineKind, ImageId, ListId, OperationId, PullId, RequestId,
     Source, StoreId, Uid,
 };
+use crate::domain::protocol::catalog::CatalogEvent;
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::managed::ManagedSnapshot;
 use crate::domain::protocol::operation::OperationResult;
@@ -78,6 +79,8 @@ pub enum Event {
     ImageGcStepDone(ImageGcStep),
     /// An image pull succeeded or failed.
     PullDone(PullId, Result<(), EngineError>),
+    /// A download or a mount of catalog items made progress or ended.
+    Catalog(CatalogEvent),
     /// A migration to another container engine reported progress.
     Migration(MigrationProgress),
     /// A source of manifests, such as the manifests directory, reported everything that it

@@ -21,7 +21,7 @@ pub use operation::{
 };
 pub use request::{Apply, HostListener, Request, WorkloadAction};
 pub(crate) use response::Outcome;
-pub use response::{Applied, AppliedRegistry, Change, Rejection, Response};
+pub use response::{Applied, AppliedItem, AppliedRegistry, Change, Rejection, Response};
 pub(crate) use scan::UniqueName;
 pub use scan::{DirectoryListing, FileContents, FileState, ManifestDirPath, Scan, ScanResult};
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Source, Uid};
+use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::record::{OneOffRun, Seq};
-use crate::domain::spec::{Image, Port, Registry, WorkloadManifest};
+use crate::domain::spec::{CatalogItem, Image, Port, Registry, WorkloadManifest};
 use crate::domain::status::{ConditionType, TaskAction};
 use crate::domain::time::Millis;
 
@@ -42,6 +43,8 @@ pub enum Request {
     Pull(Image),
     /// Cancel the pulls of this image that clients requested.
     CancelPull(String),
+    /// Pull or remove catalog items.
+    Catalog(CatalogRequest),
     /// Pause reconciliation for this long, starting now.
     Quiesce(Millis),
     /// Resume reconciliation.
@@ -51,7 +54,7 @@ pub enum Request {
     LeaveCluster,
 }
 
-/// A request to apply a set of workload and registry manifests.
+/// A request to apply a set of workload, registry and catalog item manifests.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Apply {
     /// The source of the manifests to apply: an API client or the manifests directory.
@@ -60,6 +63,8 @@ pub struct Apply {
     pub manifests: Vec<Arc<WorkloadManifest>>,
     /// The registries to apply along with the workloads. Their names are unique.
     pub registries: Vec<Registry>,
+    /// The catalog items to apply along with the workloads. No two have the same kind and name.
+    pub items: Vec<CatalogItem>,
     /// Newly generated UIDs, one per manifest. A UID is only used if its workload is new.
     pub uids: Vec<Uid>,
     /// If true, report what applying the manifests would change, without changing anything.

@@ -1,12 +1,16 @@
 //! Responses of the reconciler to API requests, and its reasons for rejecting one.
 
 use crate::domain::ids::{DnsLabel, TaskId, Uid, WorkloadKey};
+use crate::domain::spec::ItemKey;
+use crate::domain::status::ItemStatus;
 
 /// The reconciler's response to an API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
-    /// The result of an apply, for each workload and each registry.
-    Applied(Vec<Applied>, Vec<AppliedRegistry>),
+    /// The result of an apply, for each workload, registry and catalog item.
+    Applied(Vec<Applied>, Vec<AppliedRegistry>, Vec<AppliedItem>),
+    /// The catalog items that a prune removed, or that a dry run would remove.
+    PrunedItems(Vec<ItemStatus>),
     /// The result of a request that concerns the agent itself, as a one-sentence message.
     Done(String),
     /// A workload action was accepted, and this task will carry it out.
@@ -40,6 +44,15 @@ pub struct AppliedRegistry {
     pub change: Change,
 }
 
+/// The effect of an apply, or of a dry run, on one catalog item.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AppliedItem {
+    /// The catalog item's kind and name.
+    pub key: ItemKey,
+    /// Whether the catalog item was created, updated, retried or left as it was.
+    pub change: Change,
+}
+
 /// The kind of change that an apply made, or that a dry run would make.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
@@ -51,7 +64,8 @@ pub enum Change {
     UpdatedInPlace,
     /// The manifest is identical to the stored one.
     Unchanged,
-    /// The manifest is unchanged, but the workload's desired state was set back to running.
+    /// The manifest is unchanged, but the workload's desired state was set back to running, or the
+    /// catalog item's failed download is retried.
     Started,
     /// The workload is being removed.
     Removed,

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
-use crate::domain::spec::{Registry, ValidationError, WorkloadManifest};
+use crate::domain::spec::{CatalogItem, ItemKey, Registry, ValidationError, WorkloadManifest};
 
 /// The location of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -63,7 +63,7 @@ pub enum FileState {
     Invalid(Arc<[ValidationError]>),
 }
 
-/// The workloads and registries that a valid manifest file defines.
+/// The workloads, registries and catalog items that a valid manifest file defines.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FileContents {
     /// The workloads that one manifest file defines, validated and with defaults filled in.
@@ -71,29 +71,34 @@ pub struct FileContents {
     /// The image registries that one manifest file defines. Their `source` and `origin` fields are
     /// ignored.
     pub registries: Arc<[Registry]>,
+    /// The catalog items that one manifest file defines. Their `source` and `origin` fields are
+    /// ignored.
+    pub items: Arc<[CatalogItem]>,
 }
 
 impl FromIterator<Arc<WorkloadManifest>> for FileContents {
     fn from_iter<I: IntoIterator<Item = Arc<WorkloadManifest>>>(workloads: I) -> Self {
-        Self { workloads: workloads.into_iter().collect(), registries: Arc::default() }
+        Self { workloads: workloads.into_iter().collect(), ..Self::default() }
     }
 }
 
 impl FileContents {
     pub(crate) fn names(&self) -> impl Iterator<Item = UniqueName<'_>> {
         let workloads = self.workloads.iter().map(|one| UniqueName::Workload(&one.key));
-        workloads.chain(self.registries.iter().flat_map(|one| {
+        let items = self.items.iter().map(|one| UniqueName::Item(&one.key));
+        workloads.chain(items).chain(self.registries.iter().flat_map(|one| {
             let host = one.default_for_host().map(UniqueName::Host);
             [UniqueName::Registry(&one.name)].into_iter().chain(host)
         }))
     }
 }
 
-/// A workload name, registry name or registry host, each of which only one manifest file may
-/// define.
+/// The name of a workload, catalog item or registry, or a registry host, each of which only one
+/// manifest file may define.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum UniqueName<'a> {
     Workload(&'a WorkloadKey),
+    Item(&'a ItemKey),
     Registry(&'a DnsLabel),
     /// A registry host, which may only be defined under one registry name.
     Host(&'a str),
@@ -103,6 +108,7 @@ impl fmt::Display for UniqueName<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Workload(key) => key.fmt(f),
+            Self::Item(key) => key.fmt(f),
             Self::Registry(name) => write!(f, "registry {name}"),
             Self::Host(host) => write!(f, "the registry at {host}"),
         }

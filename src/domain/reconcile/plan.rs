@@ -145,7 +145,7 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
             stop.unwrap_or_else(|| defer_start(workload, plan_running(workload, inputs)))
         }
     };
-    let decision = unless_in_backoff(workload, decision, now);
+    let decision = unless_waiting_for_catalog(workload, unless_in_backoff(workload, decision, now));
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
     if is_idle && removal != Decision::Nothing { removal } else { decision }
 }
@@ -161,6 +161,20 @@ fn unless_in_backoff(workload: &Workload, decision: Decision, now: BootInstant) 
         _ => return decision,
     };
     if workload.is_call_in_backoff(call, now) { Decision::Nothing } else { decision }
+}
+
+/// Returns `decision`, unless it would create or start a container whose catalog items are not
+/// mounted yet.
+fn unless_waiting_for_catalog(workload: &Workload, decision: Decision) -> Decision {
+    match decision {
+        _ if workload.catalog_wait().is_none() => decision,
+        // A download can take hours, so give up the name that was reserved for the container.
+        Decision::Create if workload.record().next.is_some() && workload.is_absent(Slot::Next) => {
+            RELEASE_RESERVED_NAME
+        }
+        Decision::Create | Decision::Start(_) => Decision::Nothing,
+        _ => decision,
+    }
 }
 
 /// Returns the planned step `next`, unless it would start a container while the workload must wait
@@ -215,6 +229,9 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         return Decision::Retire(Slot::Next);
     }
     if workload.needs_update() {
+        if workload.catalog_wait().is_some() && !workload.is_pulling() {
+            return Decision::Nothing;
+        }
         if workload.never_ran() && !workload.is_verifying_rollout() {
             // The container being replaced never ran, so the update has nothing to roll back to.
             // Treat the update as a first deployment.

@@ -8,9 +8,9 @@ use crate::domain::record::{Desired, Exit, Retry, Run, WorkloadRecord};
 use crate::domain::runtime::{ContainerState, HealthResult, Observation};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{
-    ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus, Replacement,
-    RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause, UpdateStep,
-    WaitStatus, WorkloadStatus,
+    CatalogWait, ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus,
+    Replacement, RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause,
+    UpdateStep, WaitStatus, WorkloadStatus,
 };
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
@@ -322,7 +322,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         };
         return running(reason).until(workload.update_retry_at());
     }
-    if workload.needs_update() {
+    if workload.needs_update() || workload.update_catalog_wait().is_some() {
         return summary(State::RunningOk, RuntimeState::Updating, updating(workload));
     }
     if workload.is_verifying_rollout() {
@@ -353,6 +353,14 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
         };
         return summary(State::PendingWaitingToStart, idle, reason);
     }
+    if let Some(wait) = reported_catalog_wait(workload, context) {
+        let state = match wait.is_permanent() {
+            true => State::PendingStartingFailed,
+            false => State::PendingWaitingToStart,
+        };
+        let runtime = if wait.is_failure() { RuntimeState::Failed } else { pulling_or_idle };
+        return summary(state, runtime, StatusReason::WaitingForCatalog(wait.clone()));
+    }
     if let Some(wait) = workload.awaited_port() {
         let reason = StatusReason::WaitingForHostPort(wait.clone());
         return summary(State::PendingWaitingToStart, idle, reason);
@@ -366,6 +374,16 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
         _ => return summarize_idle(workload, context),
     };
     summary(State::PendingStarting, runtime, reason)
+}
+
+/// Returns the wait for catalog items that keeps a workload which is not running from starting.
+fn reported_catalog_wait<'a>(workload: &'a Workload, context: Context) -> Option<&'a CatalogWait> {
+    let has_ended = workload.record().current.is_some() || workload.is_finished_one_off();
+    if has_ended && workload.will_not_restart(context) {
+        // Only an update can make the workload run again.
+        return workload.update_catalog_wait().filter(|_| !workload.update_in_backoff());
+    }
+    workload.catalog_wait()
 }
 
 /// Returns the runtime state of a container that is not running and has no operation in progress.
@@ -459,6 +477,9 @@ fn updating(workload: &Workload) -> StatusReason {
     };
     if let Some(wait) = workload.awaited_port() {
         return StatusReason::Updating(replacement, UpdateStep::WaitingForHostPort(wait.clone()));
+    }
+    if let Some(wait) = workload.update_catalog_wait() {
+        return StatusReason::Updating(replacement, UpdateStep::WaitingForCatalog(wait.clone()));
     }
     let step = match in_flight_kind(workload) {
         _ if workload.is_pulling() => UpdateStep::Pulling(pull(workload)),

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::domain::admission::Admission;
+use crate::domain::catalog::Catalog;
 use crate::domain::cluster::assignment::AssignmentSnapshot;
 use crate::domain::dependencies::{DependencyGraph, release_affected_dependents};
 use crate::domain::engine::EngineMonitor;
@@ -28,6 +29,7 @@ use crate::domain::mode::NodeMode;
 use crate::domain::operations::Operations;
 use crate::domain::persistence::Persistence;
 use crate::domain::ports::PortHandover;
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Effect, Event, ManifestDirPath};
 use crate::domain::record::{
     AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
@@ -103,6 +105,8 @@ pub struct InitialState {
     pub quiesce: Option<Quiesce>,
     /// The configured image registries.
     pub registries: Arc<Registries>,
+    /// The declared models and knowledge bases, and their last downloads.
+    pub catalog: Arc<StoredCatalog>,
     /// The images that bargee pulled and may prune.
     pub pulled: ManagedImages,
     /// The disk usage at which unused images are removed.
@@ -121,6 +125,7 @@ pub struct InitialState {
 pub struct Reconciler {
     cx: Cx,
     admission: Admission,
+    catalog: Catalog,
     dependencies: DependencyGraph,
     engine: EngineMonitor,
     engine_recovery: EngineRecovery,
@@ -172,6 +177,7 @@ impl Reconciler {
         let mut reconciler = Self {
             cx: Cx { env, workloads: WorkloadTable::default(), store, out: Outbox::default() },
             admission: Admission::default(),
+            catalog: Catalog::new(initial.catalog),
             dependencies: DependencyGraph::default(),
             engine: EngineMonitor::new(now.instant, identity, initial.migration),
             engine_recovery: EngineRecovery::new(initial.engine_recovery),
@@ -209,7 +215,9 @@ impl Reconciler {
         resources.assign_cpus(cx);
         mode.restore_quiesce(cx, initial.quiesce);
         journal.start_replay(cx, initial.entries);
+        reconciler.advance_downloads();
         reconciler.run_pass();
+        reconciler.catalog.send_layout(&mut reconciler.cx);
         reconciler.sync_engine_identity();
         reconciler.publish_status();
         let effects = reconciler.cx.out.take_effects();
@@ -253,6 +261,7 @@ impl Reconciler {
             Event::ImageGcStepDone(step) => images.on_gc_step_done(cx, tasks, step),
             Event::ImageRemoved(id) => images.on_image_removed(cx, id.as_str()),
             Event::PullDone(pull, result) => images.on_pull_done(cx, tasks, pull, &result),
+            Event::Catalog(event) => self.catalog.on_event(cx, tasks, event),
             Event::SourceSnapshot(source, scan) => self.sources.on_snapshot(source, *scan),
             Event::DirectoryMoved(location) => {
                 self.sources.directory = DirectorySource::new(location)
@@ -263,12 +272,15 @@ impl Reconciler {
             Event::ControllerConnection(state) => self.sources.managed.on_connection(cx, state),
         }
         self.process_expired_deadlines();
+        self.advance_downloads();
         self.run_pass();
+        self.catalog.send_layout(&mut self.cx);
         self.advance_drain();
         self.sync_engine_identity();
         self.advance_engine_recovery();
         self.run_journal_work();
         self.undo_rejected_resizes();
+        self.record_finished_downloads();
         self.sync_sources();
         self.flush();
         self.publish_status();
@@ -280,6 +292,7 @@ impl Reconciler {
         let deadlines = [
             self.cx.workloads.next_deadline(),
             self.cx.store.next_deadline(),
+            self.catalog.next_deadline(&self.cx, self.can_commit_changes()),
             self.dependencies.remote.startup_deadline(),
             self.engine.next_deadline(),
             self.engine_recovery.next_deadline().filter(|_| self.can_clean_up()),
@@ -309,6 +322,10 @@ impl Reconciler {
         self.with_possible_resume(|Self { cx, mode, .. }| mode.end_quiesce_if_expired(cx));
         self.engine.check_list_deadline(&mut self.cx);
         self.engine.expire_waits(&mut self.cx);
+    }
+
+    fn advance_downloads(&mut self) {
+        self.catalog.advance_downloads(&mut self.cx, &mut self.tasks, self.images.registries());
     }
 
     fn sync_engine_identity(&mut self) {
@@ -357,6 +374,7 @@ impl Reconciler {
         let Some(workload) = self.cx.workloads.remove(uid) else { return };
         self.operations.stop_waiting(&workload);
         self.images.leave_pull(&mut self.cx, &mut self.tasks, uid);
+        self.catalog.forget_workload(uid);
         self.mode.remove_from_drain(&workload);
         self.engine.stop_waiting(uid);
         self.cx.store.cancel_flush(uid);

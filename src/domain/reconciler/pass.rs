@@ -90,6 +90,7 @@ impl Reconciler {
     /// Plans and executes decisions for one workload until nothing is left to do, then schedules
     /// its next timer and publishes its status.
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
+        self.catalog.update_workload(&mut self.cx, uid);
         self.ports.begin_pass(&mut self.cx, uid);
         let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
         self.engine_recovery.track(&mut self.cx, uid);
@@ -106,7 +107,9 @@ impl Reconciler {
         }
         self.engine.check_start_event_received(&mut self.cx, uid);
         self.operations.end_overdue_waits(&mut self.cx, uid);
-        self.engine.adopt(&mut self.cx, uid, false);
+        if self.engine.adopt(&mut self.cx, uid, false).is_some() {
+            self.catalog.update_workload(&mut self.cx, uid);
+        }
         self.images.leave_pull_if_unneeded(&mut self.cx, &mut self.tasks, uid);
         self.cx.update(uid, Workload::apply_pull_error);
         self.dependencies.update_old_revision_active(&mut self.cx, uid);

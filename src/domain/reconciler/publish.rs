@@ -92,6 +92,7 @@ impl Reconciler {
                 ..self.sources.cluster.status()
             },
             managed: self.sources.managed.status().clone(),
+            catalog: self.catalog.statuses(),
             conditions: self.cx.out.conditions.clone(),
             loop_overruns: self.loop_overruns,
             ..self.engine.status()

@@ -41,6 +41,7 @@ impl Reconciler {
             }
             Request::Run(manifest, uid, one_off) => self.validator().run(manifest, uid, one_off),
             Request::RemoveRegistry(name) => self.validator().remove_registry(&name),
+            Request::Catalog(request) => self.validator().catalog_request(request),
             Request::LeaveCluster => self.sources.cluster.leave(cx, images.registries()),
             Request::Action(action, uid) => self.handle_action(&action, &uid),
             Request::Cascade(action, uid) => self.handle_cascade(&action, &uid),
@@ -73,6 +74,7 @@ impl Reconciler {
             mode: &self.mode,
             resources: &self.resources,
             registries: self.images.registries(),
+            catalog: &self.catalog,
             manifests_dir: self.sources.directory.path(),
         }
     }
@@ -141,7 +143,7 @@ impl Reconciler {
         let (cx, engine, registries) = (&mut self.cx, &mut self.engine, self.images.registries());
         match kind {
             ConditionType::ManifestSyncSuspended => {
-                self.sources.directory.confirm(cx, registries, &self.resources)
+                self.sources.directory.confirm(cx, registries, &self.resources, &self.catalog)
             }
             ConditionType::EngineReplaced => {
                 let lost = engine.lost_workloads(cx);
@@ -174,10 +176,25 @@ impl Reconciler {
     /// workload sources, such as the manifests directory, if one of them has changed.
     pub(super) fn sync_sources(&mut self) {
         if self.can_commit_changes()
-            && let Some(change_set) =
-                self.sources.sync(&mut self.cx, self.images.registries(), &self.resources)
+            && let Some(change_set) = self.sources.sync(
+                &mut self.cx,
+                self.images.registries(),
+                &self.resources,
+                &self.catalog,
+            )
         {
             self.admission.commit(&mut self.cx, change_set);
+        }
+    }
+
+    /// Records in the store the downloads of catalog items whose files are durable, which makes
+    /// those items `Ready`.
+    pub(super) fn record_finished_downloads(&mut self) {
+        if self.can_commit_changes()
+            && let Some(all) = self.catalog.plan_finished(&self.cx)
+        {
+            let changes = vec![PendingChange::Catalog(all)];
+            self.admission.commit_internal(&mut self.cx, changes, String::new());
         }
     }
 
@@ -240,12 +257,16 @@ impl Reconciler {
             // was still being committed when the shutdown began may affect that order.
             self.mode.reorder_drain(&mut self.cx);
         }
-        let Self { cx, sources, .. } = self;
+        let Self { cx, catalog, sources, tasks, .. } = self;
         match (set.requester, result) {
             (Requester::Api(id, Reply::Response(response)), Ok(())) => cx.out.respond(id, response),
             // The API client already got its response when the background task for its action was
             // created.
             (Requester::Api(_, Reply::Task { .. }), Ok(())) => {}
+            (Requester::Api(id, Reply::ItemPull(key)), Ok(())) => {
+                let task = catalog.follow_pull(cx, tasks, &key);
+                cx.out.respond(id, Response::Accepted(task));
+            }
             (Requester::Api(id, _), Err(error)) => {
                 let text = "failed to write the change to the store, so it was not applied";
                 cx.out.reject(id, Rejection::Store(format!("{text}: {error}")));
@@ -253,6 +274,7 @@ impl Reconciler {
             // A commit that only records the ID of the last applied assignment change is not worth
             // a log line.
             (_, Ok(())) if matches!(set.changes[..], [PendingChange::SetAppliedChange(_)]) => {}
+            (Requester::Internal { summary }, Ok(())) if summary.is_empty() => {}
             (Requester::Source { summary, .. } | Requester::Internal { summary }, Ok(())) => {
                 cx.out.info(summary)
             }
@@ -274,7 +296,15 @@ impl Reconciler {
             PendingChange::Insert(record) => return self.insert(Workload::new((**record).clone())),
             PendingChange::AcceptEngine(uid) => return engine.accept_replacement(cx, uid),
             PendingChange::SkipCleanup(_) => return engine.on_cleanup_skipped(cx),
-            PendingChange::Registries(all) => return self.images.set_registries(cx, all.clone()),
+            PendingChange::Registries(all) => {
+                self.catalog.on_registries_changed(cx, self.images.registries(), all);
+                return self.images.set_registries(cx, all.clone());
+            }
+            PendingChange::Catalog(all) => {
+                self.sources.directory.on_catalog_changed();
+                return self.catalog.set_items(cx, tasks, all.clone());
+            }
+            PendingChange::RetryItem(key) => return self.catalog.retry(cx, key),
             PendingChange::Action(uid, action) => (uid, Some(action)),
             PendingChange::UpdateSpec(uid, ..)
             | PendingChange::SetResources(uid, _)

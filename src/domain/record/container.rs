@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use crate::domain::ids::{ContainerId, ContainerName, SpecHash};
+use crate::domain::ids::{ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::record::BootScopedInstant;
 use crate::domain::record::resources::AppliedResources;
 use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, Health};
@@ -42,6 +42,9 @@ pub struct ContainerRecord {
     /// The image reference by digest from which a rollback recreates this container. Set before an
     /// update with the strategy `remove-first` removes the container's image.
     pub repo_digest: Option<String>,
+    /// The UID of the workload that the container was created for with another state database. Only
+    /// kept if the workload mounts catalog items, whose directories are named after that UID.
+    pub adopted_from: Option<Uid>,
     /// The resource limits that have been applied to the container.
     pub resources: AppliedResources,
 }
@@ -61,6 +64,7 @@ impl ContainerRecord {
             image: None,
             image_id: None,
             repo_digest: None,
+            adopted_from: None,
             resources: AppliedResources::default(),
         }
     }

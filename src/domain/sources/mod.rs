@@ -7,6 +7,7 @@
 //! [`Source`] variant and a field of `Sources`.
 
 use crate::domain::admission::ChangeSet;
+use crate::domain::catalog::Catalog;
 use crate::domain::ids::Source;
 use crate::domain::protocol::Scan;
 use crate::domain::resources::ResourceManager;
@@ -48,10 +49,11 @@ impl Sources {
         cx: &mut Cx,
         registries: &Registries,
         resources: &ResourceManager,
+        catalog: &Catalog,
     ) -> Option<ChangeSet> {
         self.managed
-            .sync(cx, registries, resources)
-            .or_else(|| self.directory.sync(cx, registries, resources))
+            .sync(cx, registries, resources, catalog)
+            .or_else(|| self.directory.sync(cx, registries, resources, catalog))
             .or_else(|| self.cluster.sync(cx, registries, resources))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::catalog::CatalogMounts;
+use super::catalog::{CatalogMounts, ItemKey};
 use super::dependency::Dependency;
 use super::health_check::HealthCheck;
 use super::security::SecurityContext;
@@ -401,6 +401,13 @@ impl Spec {
     pub fn image_ref(&self) -> Image {
         let platform = self.platform.as_deref().map(Arc::from);
         Image { name: self.image.as_str().into(), platform, registry: self.registry.clone() }
+    }
+
+    /// Returns the catalog items that the container mounts.
+    pub fn catalog_items(&self) -> impl Iterator<Item = ItemKey> {
+        self.catalog.iter().flat_map(|(&kind, mount)| {
+            mount.items.iter().map(move |name| ItemKey { kind, name: name.clone() })
+        })
     }
 
     /// Returns the host paths that must exist before the container starts, each with a flag that is

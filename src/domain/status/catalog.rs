@@ -1,15 +1,17 @@
 //! The published status of catalog items (models and knowledge bases).
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::domain::ids::ContentDigest;
 use crate::domain::runtime::PullErrorReason;
-use crate::domain::spec::CatalogItem;
+use crate::domain::spec::{CatalogItem, ItemKey, ItemKind};
 use crate::domain::status::workload::PullProgress;
 use crate::domain::time::BootInstant;
 
 /// The declaration and download state of a model or a knowledge base.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ItemStatus {
     /// The catalog item as it was declared.
     pub item: CatalogItem,
@@ -21,7 +23,7 @@ pub struct ItemStatus {
 }
 
 /// The state of a catalog item's latest download.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ItemState {
     /// The download is queued behind other downloads.
     Pending,
@@ -67,6 +69,8 @@ pub struct ItemError {
 pub enum ItemErrorReason {
     /// A cause that image pulls have too, such as a network error or a full disk.
     Pull(PullErrorReason),
+    /// The catalog item names a registry that does not exist.
+    UnknownRegistry,
     /// A downloaded file does not have the digest or size that the registry announced.
     DigestMismatch,
     /// A file name or link in the repository points outside of the catalog item's directory.
@@ -75,4 +79,62 @@ pub enum ItemErrorReason {
     InvalidContent,
     /// Any other failure, such as a server error or a disk error.
     Other,
+}
+
+/// Why a workload's catalog items are not ready for its container.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CatalogWait {
+    /// The catalog item is not declared, or belongs to a source that the workload may not use.
+    Unknown(ItemKey),
+    /// The catalog item's download is queued.
+    Pending(ItemKey),
+    /// The catalog item is being downloaded.
+    Pulling(ItemKey),
+    /// The download of a catalog item failed.
+    Failed {
+        /// The catalog item whose download failed.
+        key: ItemKey,
+        /// Why the download failed.
+        error: ItemError,
+        /// True if the agent retries the download on its own.
+        is_retried: bool,
+    },
+    /// The agent is writing or checking the directory with the catalog items of this kind.
+    Mounting(ItemKind),
+    /// The agent failed to write the directory with the catalog items of this kind, and retries.
+    MountFailed(ItemKind, String),
+}
+
+impl CatalogWait {
+    /// Returns true if the workload waits because something has failed.
+    pub fn is_failure(&self) -> bool {
+        matches!(self, Self::Unknown(_) | Self::Failed { .. } | Self::MountFailed(..))
+    }
+
+    /// Returns true if the workload waits until the user or the ioFog Controller changes something.
+    pub fn is_permanent(&self) -> bool {
+        matches!(self, Self::Unknown(_) | Self::Failed { is_retried: false, .. })
+    }
+}
+
+impl fmt::Display for CatalogWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unknown(key) => write!(
+                f,
+                "{key} is not defined for this workload; managed workloads mount only the ioFog \
+                 Controller's catalog items, and other workloads only local ones"
+            ),
+            Self::Pending(key) => write!(f, "waiting for {key}, which is Pending"),
+            Self::Pulling(key) => write!(f, "waiting for {key}, which is Pulling"),
+            Self::Failed { key, error, is_retried } => {
+                let next = if *is_retried { "; the pull is retried" } else { "" };
+                write!(f, "waiting for {key}, which is Failed: {error}{next}")
+            }
+            Self::Mounting(kind) => write!(f, "preparing the mount of spec.{}", kind.plural()),
+            Self::MountFailed(kind, error) => {
+                write!(f, "failed to prepare the mount of spec.{}: {error}", kind.plural())
+            }
+        }
+    }
 }

@@ -13,7 +13,7 @@ pub mod task;
 pub mod transition;
 pub mod workload;
 
-pub use catalog::{ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
+pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
 pub use cluster::{ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus};
 pub use condition::{ConditionType, Conditions};
 pub use managed::{

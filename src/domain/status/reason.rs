@@ -8,6 +8,7 @@ use crate::domain::message::Message;
 use crate::domain::record::{Exit, ExitReason};
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::UnmetDependency;
+use crate::domain::status::catalog::CatalogWait;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::join_limited;
@@ -31,6 +32,8 @@ pub enum StatusReason {
     WaitingForOldWorkload,
     /// The workload cannot start until another workload has released a host port.
     WaitingForHostPort(PortWait),
+    /// The workload cannot start until its catalog items are downloaded and mounted.
+    WaitingForCatalog(CatalogWait),
     /// The container with this name belongs to the workload, but was created by an agent with a
     /// different state store.
     ForeignContainer(String),
@@ -201,6 +204,8 @@ pub enum UpdateStep {
     WaitingForDependents(Vec<WorkloadKey>),
     /// The update waits until another workload has released a host port.
     WaitingForHostPort(PortWait),
+    /// The old container keeps running until the new one's catalog items are mounted.
+    WaitingForCatalog(CatalogWait),
     /// The update waits for its turn, because the number of concurrent starts is limited.
     StartQueued,
     /// The update waits because the user has paused reconciliation.
@@ -268,6 +273,7 @@ impl StatusReason {
                 "the previous workload with this name is still being removed".into()
             }
             Self::WaitingForHostPort(wait) => wait.to_string().into(),
+            Self::WaitingForCatalog(wait) => wait.to_string().into(),
             Self::ForeignContainer(name) => Message::from(format!(
                 "container {name} was created by an agent with a different database; restore \
                  that database, or adopt the container with `bargee adopt`"
@@ -347,6 +353,7 @@ impl fmt::Display for UpdateStep {
             Self::WaitingForDependencies(unmet) => f.write_str(&waiting_for_dependencies(unmet)),
             Self::WaitingForDependents(keys) => f.write_str(&after_dependents("replaced", keys)),
             Self::WaitingForHostPort(wait) => wait.fmt(f),
+            Self::WaitingForCatalog(wait) => wait.fmt(f),
             Self::StartQueued => {
                 let limit = limits::MAX_CONCURRENT_STARTS;
                 write!(f, "waiting for other containers to start ({limit} at a time)")

@@ -10,6 +10,7 @@
 mod adopt;
 mod anonymous_volumes;
 mod call_failure;
+mod catalog;
 mod compare;
 pub mod dependency_state;
 mod engine_lost;
@@ -40,6 +41,7 @@ use crate::domain::spec::WorkloadManifest;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
 use crate::domain::status::WorkloadStatus;
 
+pub use catalog::CatalogGate;
 pub use compare::Comparison;
 pub use events::EventOutcome;
 pub use operation::{Dispatch, InFlight, InFlightKind};
@@ -89,6 +91,8 @@ pub struct Workload {
     desired_hash: SpecHash,
     /// The external condition that keeps the workload from starting, if any.
     blocked_on: Option<BlockedOn>,
+    /// Set while the workload's catalog items are not mounted with their latest content.
+    catalog_gate: Option<Box<CatalogGate>>,
     /// The CPUs assigned to the workload while any workload has dedicated CPUs.
     assigned_cpus: Option<Arc<str>>,
     /// The workload's last published status.
@@ -116,6 +120,7 @@ impl Workload {
             desired_hash: record.drop_unrecoverable_revisions(),
             record,
             blocked_on: None,
+            catalog_gate: None,
             assigned_cpus: None,
             status: None,
             persist: Default::default(),
@@ -223,6 +228,8 @@ impl Workload {
     /// canceling pending waits and retries. `action` is the user's request that caused the change,
     /// if any.
     pub fn reset_for_new_spec(&mut self, action: Option<&WorkloadAction>) {
+        // The next reconcile pass determines what the new desired state has to wait for.
+        self.catalog_gate = None;
         match action {
             Some(WorkloadAction::Rebuild) => {
                 self.rollout.stopped_until_pulled = !self.may_be_running(Slot::Current)

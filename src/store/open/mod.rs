@@ -16,11 +16,12 @@ use super::events::EventBuffer;
 use super::identity::RandomId;
 use super::journal::{Journal, JournalContents};
 use super::reserve::ReserveFile;
-use super::rows::{meta, registry};
+use super::rows::{catalog, meta, registry};
 use super::snapshot::{Snapshot, SnapshotFile};
 use super::uncertain::UncertainWrites;
 use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
 use crate::domain::ids::{EngineId, EngineKind};
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::record::{AppliedChange, Entry, Seq, WorkloadRecord};
 use crate::domain::spec::Registries;
 use crate::store::rows::meta::Meta;
@@ -81,6 +82,7 @@ struct Loaded {
     /// An upper bound on the journal sequence numbers ever used.
     last_seq: u64,
     registries: Arc<Registries>,
+    catalog: Arc<StoredCatalog>,
     applied_change: Option<AppliedChange>,
     /// Messages for the operator about stored data that was dropped or ignored.
     notices: Vec<String>,
@@ -187,7 +189,22 @@ impl Opener<'_> {
             is_complete,
             revision,
             last_seq,
-            registries: load_registries(connection, snapshot, is_behind)?,
+            registries: load_with_backup(
+                connection,
+                Meta::Registries,
+                snapshot.map(|snapshot| &snapshot.registries),
+                is_behind,
+                registry::decode,
+                registry::encode,
+            )?,
+            catalog: load_with_backup(
+                connection,
+                Meta::Catalog,
+                snapshot.map(|snapshot| &snapshot.catalog),
+                is_behind,
+                catalog::decode,
+                catalog::encode,
+            )?,
             applied_change: load_applied_change(connection, snapshot, is_behind)?,
             notices: [lost_workload_notices(&plan), journal.notices()].concat(),
             repair_notice: describe_repairs(&plan),
@@ -239,7 +256,7 @@ impl Opener<'_> {
     /// Rewrites `store-id` and `workloads.json` where they disagree with the database, and returns
     /// the opened store.
     fn finish(mut self, connection: Connection, loaded: Loaded) -> Result<OpenedStore, StoreError> {
-        let Loaded { id, last_seq, records, registries, applied_change, .. } = loaded;
+        let Loaded { id, last_seq, records, registries, catalog, applied_change, .. } = loaded;
         let read = |key| {
             get_meta(&connection, key)
                 .map_err(|e| StoreError::sqlite("read", &self.files.database, e))
@@ -253,6 +270,7 @@ impl Opener<'_> {
         self.ensure_id_file(&id);
         let mut snapshot = Snapshot::from_records(id.clone(), loaded.revision, &records);
         snapshot.registries = registries.clone();
+        snapshot.catalog = catalog.clone();
         snapshot.applied_change.clone_from(&applied_change);
         snapshot.last_seq = self.snapshot_for(&id).map_or(0, |found| found.last_seq);
         let is_stale = self.check_snapshot(&snapshot);
@@ -288,6 +306,7 @@ impl Opener<'_> {
             next_seq: Seq(last_seq.saturating_add(1)),
             quiesce,
             registries,
+            catalog,
             applied_change,
             managed_images,
         })
@@ -329,6 +348,7 @@ impl Opener<'_> {
         let file = self.files.snapshot.display();
         let is_empty = snapshot.entries.is_empty()
             && snapshot.registries.is_empty()
+            && snapshot.catalog.is_empty()
             && snapshot.applied_change.is_none();
         let problem = match &self.sidecars.snapshot {
             SnapshotFile::Valid(found) if found == snapshot => return false,
@@ -353,22 +373,24 @@ impl Opener<'_> {
     }
 }
 
-/// Loads the registries from the database, or from `workloads.json` if the database lost them or is
-/// out of date.
-fn load_registries(
+/// Loads the registries or the catalog items from the `meta` row `key`, or from their `backup` in
+/// `workloads.json` if the database lost them or is out of date.
+fn load_with_backup<T: Default + PartialEq>(
     connection: &Connection,
-    snapshot: Option<&Snapshot>,
+    key: Meta,
+    backup: Option<&Arc<T>>,
     is_behind: bool,
-) -> Result<Arc<Registries>, WriteError> {
-    let stored = get_meta(connection, Meta::Registries)?;
-    let stored = stored.as_deref().and_then(registry::decode);
-    let Some(snapshot) = snapshot.filter(|_| is_behind || stored.is_none()) else {
+    decode: fn(&str) -> Option<T>,
+    encode: fn(&T) -> String,
+) -> rusqlite::Result<Arc<T>> {
+    let stored = get_meta(connection, key)?.as_deref().and_then(decode);
+    let Some(backup) = backup.filter(|_| is_behind || stored.is_none()) else {
         return Ok(stored.unwrap_or_default().into());
     };
-    if is_behind || !snapshot.registries.is_empty() {
-        put_meta(connection, Meta::Registries, &registry::encode(&snapshot.registries))?;
+    if **backup != stored.unwrap_or_default() {
+        put_meta(connection, key, &encode(backup))?;
     }
-    Ok(snapshot.registries.clone())
+    Ok(backup.clone())
 }
 
 /// Loads the ID of the last applied change to the node's cluster assignments from the database, or

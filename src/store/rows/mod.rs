@@ -2,6 +2,7 @@
 //! must not change.
 
 pub(crate) mod assignment;
+pub(crate) mod catalog;
 pub(crate) mod common;
 pub(crate) mod meta;
 pub(crate) mod registry;

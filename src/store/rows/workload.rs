@@ -179,6 +179,8 @@ struct ContainerRow<'a> {
     image_id: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     repo_digest: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    adopted_from: Option<Uid>,
     #[serde(rename = "given", default, skip_serializing_if = "is_default")]
     resources: AppliedResourcesRow,
 }
@@ -417,6 +419,7 @@ impl<'a> ContainerRow<'a> {
             image: container.image.clone(),
             image_id: container.image_id.clone(),
             repo_digest: container.repo_digest.clone(),
+            adopted_from: container.adopted_from.clone(),
             resources: AppliedResourcesRow::from_domain(&container.resources),
         })
     }
@@ -439,6 +442,7 @@ impl<'a> ContainerRow<'a> {
             image: self.image,
             image_id: self.image_id,
             repo_digest: self.repo_digest,
+            adopted_from: self.adopted_from,
             resources: self.resources.into_domain(),
         }
     }

@@ -311,6 +311,7 @@ fn container_record(number: u64) -> ContainerRecord {
         image: Some("app:1".into()),
         image_id: Some("sha256:4567".into()),
         repo_digest: None,
+        adopted_from: Some(Uid::new("old")),
         resources: AppliedResources::default(),
     }
 }

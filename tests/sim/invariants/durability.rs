@@ -98,7 +98,7 @@ impl DurabilityChecker {
     ) -> CheckResult {
         let request = self.pending.remove(&request_id)?;
         match (request, response) {
-            (Request::Apply(apply), Response::Applied(applied, _)) => {
+            (Request::Apply(apply), Response::Applied(applied, ..)) => {
                 return self.on_applied(&apply, applied, statuses);
             }
             (Request::Action(action, uid), Response::Accepted(_)) => {

@@ -323,9 +323,10 @@ fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
 fn parse(name: String, bytes: Vec<u8>, parser: &ManifestParser) -> FileState {
     let text = manifest::text(&name, bytes).map_err(|error| vec![error]);
     match text.and_then(|text| parser(&[(name, text)])) {
-        Ok(Documents { workloads, registries, .. }) => FileState::Valid(FileContents {
+        Ok(Documents { workloads, registries, items }) => FileState::Valid(FileContents {
             workloads: workloads.into_iter().map(Arc::new).collect(),
             registries: registries.into(),
+            items: items.into(),
         }),
         Err(errors) => FileState::Invalid(errors.into()),
     }

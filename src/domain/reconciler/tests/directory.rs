@@ -337,7 +337,7 @@ fn prune_removes_only_local_workloads_of_same_application() {
             panic!()
         };
         match world.send_request(Request::Apply(Apply { prune: true, dry_run, ..apply })) {
-            Response::Applied(applied, _) => applied
+            Response::Applied(applied, ..) => applied
                 .iter()
                 .map(|workload| {
                     format!("{} {}", workload.key, crate::api::wire::Change::from(workload.change))
@@ -369,7 +369,7 @@ fn apply_with_start_flag_starts_stopped_workloads() {
         panic!()
     };
     let response = world.send_request(Request::Apply(Apply { start: true, ..apply }));
-    let Response::Applied(applied, _) = response else { panic!("{response:?}") };
+    let Response::Applied(applied, ..) = response else { panic!("{response:?}") };
     let changes: Vec<Change> = applied.iter().map(|workload| workload.change).collect();
     assert_eq!(changes, [Change::Replaced, Change::Started]);
     for (name, generation) in [("web", 2), ("db", 1)] {

@@ -25,7 +25,7 @@ fn try_run(
 /// Starts a job called `name`, as `bargee run` does, and asserts that this created a new workload.
 fn run(world: &mut World, name: &str, one_off: OneOffRun) {
     match try_run(world, &job(name), name, one_off) {
-        Response::Applied(applied, _) => assert_eq!(applied[0].change, Change::Created),
+        Response::Applied(applied, ..) => assert_eq!(applied[0].change, Change::Created),
         other => panic!("{other:?}"),
     }
 }
@@ -106,7 +106,7 @@ fn run_request_is_idempotent_and_rejects_conflicts() {
     let mut world = World::new();
     run(&mut world, "job", AUTO_REMOVE);
     let again = try_run(&mut world, &job("job"), "job", AUTO_REMOVE);
-    let Response::Applied(applied, _) = again else { panic!("{again:?}") };
+    let Response::Applied(applied, ..) = again else { panic!("{again:?}") };
     assert_eq!(applied[0].change, Change::Unchanged);
     let other = try_run(&mut world, &job("job"), "another", AUTO_REMOVE);
     assert!(matches!(other, Response::Rejected(Rejection::Conflict(_))), "{other:?}");

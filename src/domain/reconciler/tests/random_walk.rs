@@ -86,7 +86,7 @@ fn assert_no_live_duplicates(world: &World, seed: u64) {
 /// Applies a manifest and records the generation that the agent acknowledged.
 fn apply(world: &mut World, acknowledged: &mut Acknowledged, manifest: &Arc<WorkloadManifest>) {
     let request = world.build_apply(&[manifest]);
-    if let Some(Response::Applied(applied, _)) = world.try_request(request) {
+    if let Some(Response::Applied(applied, ..)) = world.try_request(request) {
         let new = (applied[0].change == Change::Created).then_some(Desired::Running);
         let expected = acknowledged.entry(applied[0].uid.clone()).or_insert((None, new));
         expected.0 = Some(applied[0].generation);

@@ -30,7 +30,7 @@ fn apply_registries(
 ) -> Result<Vec<Change>, Rejection> {
     let Request::Apply(apply) = world.build_apply(&[]) else { unreachable!() };
     match world.send_request(Request::Apply(Apply { registries, ..apply })) {
-        Response::Applied(_, applied) => {
+        Response::Applied(_, applied, _) => {
             Ok(applied.iter().map(|AppliedRegistry { change, .. }| *change).collect())
         }
         Response::Rejected(rejection) => Err(rejection),

@@ -11,8 +11,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::domain::ids::{Origin, Source, Uid, WorkloadKey};
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{DirectoryListing, FileContents, FileState, ScanResult, UniqueName};
-use crate::domain::spec::{Registries, Registry, ValidationError, WorkloadManifest};
+use crate::domain::spec::{CatalogItem, Registries, Registry, ValidationError, WorkloadManifest};
 use crate::limits;
 
 #[cfg(test)]
@@ -79,6 +80,8 @@ pub struct SyncPlan {
     pub changes: Vec<DirectoryChange>,
     /// The complete set of registries after syncing with the manifests directory.
     pub registries: Registries,
+    /// The catalog items that come from the manifests directory after syncing with it.
+    pub items: Vec<CatalogItem>,
     /// The errors of each rejected manifest file. The workloads that a rejected file defined before
     /// remain unchanged.
     pub rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
@@ -119,8 +122,9 @@ pub fn plan_sync(
     new_uids: &[Uid],
     existing: &BTreeMap<&WorkloadKey, ExistingWorkload<'_>>,
     registries: &Registries,
+    catalog: &StoredCatalog,
 ) -> SyncPlan {
-    let mut planner = SyncPlanner::new(path, listing, existing, registries);
+    let mut planner = SyncPlanner::new(path, listing, existing, registries, catalog);
     while planner.reject_conflicting_files() {}
     let mut changes = Vec::new();
     let mut kept = BTreeSet::new();
@@ -148,7 +152,8 @@ pub fn plan_sync(
             changes.push(DirectoryChange::Move(owner.uid.clone(), origin));
         }
     }
-    SyncPlan { changes, registries: registries_after_sync(&planner), rejected: planner.rejected }
+    let (registries, items) = (registries_after_sync(&planner), items_after_sync(&planner));
+    SyncPlan { changes, registries, items, rejected: planner.rejected }
 }
 
 /// Returns the manifest files that define any of the workloads in `keys`, each marked invalid with
@@ -224,12 +229,32 @@ fn registries_after_sync(planner: &SyncPlanner<'_>) -> Registries {
     all
 }
 
+fn items_after_sync(planner: &SyncPlanner<'_>) -> Vec<CatalogItem> {
+    let mount = &planner.listing.mount;
+    let mut all = BTreeMap::new();
+    for item in planner.catalog.values().map(|stored| &stored.item) {
+        if let Some(origin) = item.origin.as_ref().filter(|_| item.source == Source::Directory)
+            && !planner.is_gone(UniqueName::Item(&item.key), origin)
+        {
+            let mount = if mount.is_empty() { &origin.mount } else { mount };
+            all.insert(&item.key, (item, Origin { mount: mount.clone(), ..origin.clone() }));
+        }
+    }
+    for (file, contents) in planner.valid_files().filter(|(file, _)| planner.is_accepted(file)) {
+        let origin = Origin { file: file.clone(), mount: mount.clone() };
+        all.extend(contents.items.iter().map(|item| (&item.key, (item, origin.clone()))));
+    }
+    let items = all.into_values();
+    items.map(|(item, origin)| CatalogItem { origin: Some(origin), ..item.clone() }).collect()
+}
+
 /// Working state for evaluating one scan of the manifests directory.
 struct SyncPlanner<'a> {
     path: &'a str,
     listing: &'a DirectoryListing,
     existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
     registries: &'a Registries,
+    catalog: &'a StoredCatalog,
     /// For each workload name, registry name and registry host, the parsable manifest files that
     /// define it, including files that are rejected for a conflict.
     claims: BTreeMap<UniqueName<'a>, Vec<&'a Arc<str>>>,
@@ -255,13 +280,15 @@ impl<'a> SyncPlanner<'a> {
         listing: &'a DirectoryListing,
         existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
         registries: &'a Registries,
+        catalog: &'a StoredCatalog,
     ) -> Self {
         let rejected = listing.files.iter().filter_map(|(file, content)| match content {
             FileState::Invalid(errors) => Some((file.clone(), errors.to_vec())),
             _ => None,
         });
         let (claims, rejected, waiting) = (BTreeMap::new(), rejected.collect(), BTreeSet::new());
-        let mut planner = Self { path, listing, existing, registries, claims, rejected, waiting };
+        let mut planner =
+            Self { path, listing, existing, registries, catalog, claims, rejected, waiting };
         for (file, contents) in planner.valid_files() {
             for name in contents.names() {
                 planner.claims.entry(name).or_default().push(file);
@@ -320,6 +347,11 @@ impl<'a> SyncPlanner<'a> {
             UniqueName::Workload(key) => {
                 let ExistingWorkload { source, origin, .. } = *self.existing.get(key)?;
                 return Some((source, origin, format!("bargee rm {key}")));
+            }
+            UniqueName::Item(key) => {
+                let item = &self.catalog.get(key)?.item;
+                let removal = format!("bargee {} rm {}", key.kind.as_str(), key.name);
+                return Some((item.source, item.origin.as_ref(), removal));
             }
             UniqueName::Registry(name) => self.registries.get(name)?,
             UniqueName::Host(host) => self

@@ -12,6 +12,7 @@ use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Requester, check_workloads, classify_change,
     find_blocked_removal, find_problem, plan_registry_change, summarize_changes,
 };
+use crate::domain::catalog::{Catalog, check_item_count};
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::{
     Change, DirectoryListing, FileState, ManifestDirPath, Rejection, Response, Scan, ScanResult,
@@ -19,7 +20,7 @@ use crate::domain::protocol::{
 };
 use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
-use crate::domain::spec::{Registries, Registry};
+use crate::domain::spec::{CatalogItem, Registries, Registry};
 use crate::domain::state::Cx;
 use crate::domain::status::{ConditionType, ManifestDirStatus};
 use crate::domain::time::BootInstant;
@@ -73,6 +74,12 @@ impl DirectorySource {
         }
     }
 
+    /// Requests another evaluation of the latest scan of the manifests directory, because another
+    /// source may have taken or released the name of a catalog item that a file defines.
+    pub fn on_catalog_changed(&mut self) {
+        self.schedule.request();
+    }
+
     /// Returns true if the agent should set a node condition to report that syncing from the
     /// manifests directory is suspended. A default manifests directory that has never existed is
     /// not reported.
@@ -119,13 +126,14 @@ impl DirectorySource {
         cx: &mut Cx,
         registries: &Registries,
         resources: &ResourceManager,
+        catalog: &Catalog,
     ) -> Option<ChangeSet> {
         if !self.schedule.take_due(cx.now()) {
             return None;
         }
         let scan = self.scan.clone()?;
-        let suspend_reason = self.evaluate_suspend_reason(cx, registries, &scan);
-        let keys = object_names(cx, registries);
+        let suspend_reason = self.evaluate_suspend_reason(cx, registries, catalog, &scan);
+        let keys = object_names(cx, registries, catalog);
         let path = &self.location.path;
         let reported =
             suspend_reason.as_ref().filter(|found| self.should_report(found, keys.len()));
@@ -147,7 +155,8 @@ impl DirectorySource {
             cx.out.conditions.clear(ConditionType::ManifestsRejected);
             return None;
         };
-        let changes = self.plan_changes(cx, registries, resources, listing, &scan.new_uids);
+        let changes =
+            self.plan_changes(cx, registries, resources, catalog, listing, &scan.new_uids);
         let summary = format!("manifests directory: {}", summarize_changes(cx, &changes));
         let requester = Requester::Source { source: Source::Directory, summary };
         (!changes.is_empty()).then_some(ChangeSet { changes, requester })
@@ -161,16 +170,18 @@ impl DirectorySource {
         cx: &mut Cx,
         registries: &Registries,
         resources: &ResourceManager,
+        catalog: &Catalog,
     ) -> Option<Proposal> {
         let scan = self.scan.clone()?;
-        let reason = self.evaluate_suspend_reason(cx, registries, &scan)?;
-        if !self.should_report(&reason, object_names(cx, registries).len()) {
+        let reason = self.evaluate_suspend_reason(cx, registries, catalog, &scan)?;
+        if !self.should_report(&reason, object_names(cx, registries, catalog).len()) {
             return None;
         }
         let empty = DirectoryListing::default();
         let listing =
             if let ScanResult::Present(listing) = &scan.result { listing } else { &empty };
-        let changes = self.plan_changes(cx, registries, resources, listing, &scan.new_uids);
+        let changes =
+            self.plan_changes(cx, registries, resources, catalog, listing, &scan.new_uids);
         let text =
             format!("{} {reason}: confirmed; {}", self.path(), summarize_changes(cx, &changes));
         // Only schedule another evaluation of the manifests directory. The `ManifestSyncSuspended`
@@ -186,12 +197,14 @@ impl DirectorySource {
         &mut self,
         cx: &Cx,
         registries: &Registries,
+        catalog: &Catalog,
         scan: &Scan,
     ) -> Option<SuspendReason> {
         let origins = directory_records(cx).filter_map(|record| record.origin.as_ref());
         let registry_origins =
             directory_registries(registries).filter_map(|registry| registry.origin.as_ref());
-        let origins = origins.chain(registry_origins);
+        let item_origins = directory_items(catalog).filter_map(|item| item.origin.as_ref());
+        let origins = origins.chain(registry_origins).chain(item_origins);
         let suspend_reason = diff::suspend_reason(&scan.result, origins, self.had_files);
         match (&suspend_reason, &scan.result) {
             (None, ScanResult::Present(listing)) => self.had_files |= !listing.files.is_empty(),
@@ -207,6 +220,7 @@ impl DirectorySource {
         cx: &mut Cx,
         registries: &Registries,
         resources: &ResourceManager,
+        catalog: &Catalog,
         listing: &DirectoryListing,
         new_uids: &[Uid],
     ) -> Vec<PendingChange> {
@@ -220,7 +234,8 @@ impl DirectorySource {
         let mut listing = Cow::Borrowed(all);
         let (plan, mut changes) = loop {
             let new_uids = diff::uids_for_remaining(all, &listing, new_uids);
-            let mut plan = diff::plan_sync(path, &listing, &new_uids, &owners, registries);
+            let mut plan =
+                diff::plan_sync(path, &listing, &new_uids, &owners, registries, catalog.items());
             let mut changes = Vec::new();
             for change in mem::take(&mut plan.changes) {
                 add_changes(cx, change, &mut changes);
@@ -240,6 +255,10 @@ impl DirectorySource {
         let mut message = diff::summarize_rejected(&plan.rejected);
         let validation = plan_registry_change(registries, plan.registries).and_then(|change| {
             changes.extend(change);
+            if let Some(all) = catalog.plan_source(Source::Directory, &plan.items) {
+                check_item_count(&all)?;
+                changes.push(PendingChange::Catalog(all));
+            }
             check_workloads(cx, &changes)
         });
         if let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) = validation {
@@ -258,18 +277,24 @@ fn directory_registries(all: &Registries) -> impl Iterator<Item = &Registry> {
     all.values().filter(|registry| registry.source == Source::Directory)
 }
 
+fn directory_items(catalog: &Catalog) -> impl Iterator<Item = &CatalogItem> {
+    let items = catalog.items().values().map(|stored| &stored.item);
+    items.filter(|item| item.source == Source::Directory)
+}
+
 fn directory_records(cx: &Cx) -> impl Iterator<Item = &WorkloadRecord> {
     let records = cx.workloads.active().map(Workload::record);
     records.filter(|record| record.source == Source::Directory)
 }
 
-/// Returns the display names of all workloads and registries that come from the manifests
-/// directory.
-fn object_names(cx: &Cx, registries: &Registries) -> Vec<String> {
+/// Returns the display names of all workloads, registries and catalog items that come from the
+/// manifests directory.
+fn object_names(cx: &Cx, registries: &Registries, catalog: &Catalog) -> Vec<String> {
     let workloads = directory_records(cx).map(|record| record.manifest.key.to_string());
     let registries =
         directory_registries(registries).map(|registry| format!("registry {}", registry.name));
-    workloads.chain(registries).collect()
+    let items = directory_items(catalog).map(|item| item.key.to_string());
+    workloads.chain(registries).chain(items).collect()
 }
 
 fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange>) {

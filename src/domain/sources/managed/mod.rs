@@ -9,7 +9,8 @@ use std::mem;
 
 use super::schedule::SyncSchedule;
 use super::update_condition;
-use crate::domain::admission::{ChangeSet, Requester, summarize_changes};
+use crate::domain::admission::{ChangeSet, PendingChange, Requester, summarize_changes};
+use crate::domain::catalog::Catalog;
 use crate::domain::ids::{Source, Uid, format_names};
 use crate::domain::protocol::ManagedSnapshot;
 use crate::domain::resources::ResourceManager;
@@ -110,6 +111,7 @@ impl ManagedSource {
         cx: &mut Cx,
         registries: &Registries,
         resources: &ResourceManager,
+        catalog: &Catalog,
     ) -> Option<ChangeSet> {
         if !self.schedule.take_due(cx.now()) {
             return None;
@@ -118,6 +120,8 @@ impl ManagedSource {
         let plan::Plan { mut changes, rejections, awaits_removal } =
             plan::workloads(cx, resources, snapshot, &self.rebuilds);
         changes.extend(plan::registries(registries, snapshot));
+        let items = catalog.plan_source(Source::Managed, &snapshot.items);
+        changes.extend(items.map(PendingChange::Catalog));
         // A rejected microservice keeps its container, so its rebuild waits until it is admitted.
         (self.rebuilds, self.planned_rebuilds) =
             mem::take(&mut self.rebuilds).into_iter().partition(|uid| rejections.contains_key(uid));

@@ -74,6 +74,9 @@ impl Workload {
     /// desired spec or a rebuild was requested.
     pub fn needs_update(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
+        if self.is_update_postponed() {
+            return false;
+        }
         if self.rebuild_pending() {
             return true;
         }

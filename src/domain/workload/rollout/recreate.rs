@@ -250,11 +250,14 @@ impl WorkloadRecord {
     /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
     /// is true or the manifest has a tmpfs, so that the containers can be recreated. A manifest
     /// that uses host ports is kept too, because it tells which ports the containers have.
+    /// The same goes for catalog items.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
         let Spec { ports, network, security_context, .. } = &self.manifest.spec;
         let leaves_host_network = *network == Network::Host && !new.spec.ports.is_empty();
         let uses_ports = !ports.is_empty() || leaves_host_network;
-        let keep_manifest = keep_manifest || uses_ports || !security_context.tmpfs.is_empty();
+        let uses_catalog = !self.manifest.spec.catalog.is_empty();
+        let keep_manifest =
+            keep_manifest || uses_ports || uses_catalog || !security_context.tmpfs.is_empty();
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
         // Keep the old manifest whenever the image changes. The user may retry the update with the

@@ -57,6 +57,7 @@ impl World {
             source: Source::Local,
             manifests: manifest,
             registries: Vec::new(),
+            items: Vec::new(),
             uids,
             dry_run: false,
             prune: false,
@@ -69,7 +70,7 @@ impl World {
     pub fn apply(&mut self, manifests: &[&Arc<WorkloadManifest>]) -> Vec<(u64, Change)> {
         let request = self.build_apply(manifests);
         match self.send_request(request) {
-            Response::Applied(applied, _) => {
+            Response::Applied(applied, ..) => {
                 applied.iter().map(|a| (a.generation, a.change)).collect()
             }
             other => panic!("{other:?}"),

@@ -165,6 +165,7 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         applied_change: store.durable.applied_change.clone(),
         quiesce: store.durable.quiesce.clone(),
         registries: store.durable.registries.clone(),
+        catalog: store.durable.catalog.clone(),
         image_gc: Default::default(),
         pulled: ManagedImages::clone(&store.durable.managed_images),
         migration: store.durable.migration.clone(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerName, EngineId, EngineKind, Uid};
+use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
     AppliedChange, EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
@@ -26,6 +27,7 @@ pub struct DurableState {
     /// The kind of engine that answered last.
     pub engine_name: Option<EngineKind>,
     pub registries: Arc<Registries>,
+    pub catalog: Arc<StoredCatalog>,
     pub managed_images: Arc<ManagedImages>,
 }
 
@@ -132,6 +134,7 @@ impl UndoLog {
             | Write::SetEngineId(_)
             | Write::SetEngineKind(_)
             | Write::Registries(_)
+            | Write::Catalog(_)
             | Write::PulledImages(_)
             | Write::SetAppliedChange(_)
             | Write::SetEngineMigration(_) => {}
@@ -196,6 +199,7 @@ fn apply(durable: &mut DurableState, write: &Write, token: &str) -> Result<(), &
         Write::SetEngineId(id) => durable.engine = Some(id.clone()),
         Write::SetEngineKind(name) => durable.engine_name = Some(*name),
         Write::Registries(all) => durable.registries = all.clone(),
+        Write::Catalog(all) => durable.catalog = all.clone(),
         Write::PulledImages(all) => durable.managed_images = all.clone(),
         Write::JournalAppend(entry) => {
             if entry.seq.0 <= durable.last_seq {

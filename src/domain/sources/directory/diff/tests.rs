@@ -51,7 +51,14 @@ fn sync_summary(rows: &[StoredWorkload], files: &[(&str, FileState)]) -> String 
         (key, ExistingWorkload { uid, source, origin: origin.as_ref() })
     });
     let new_uids: Vec<Uid> = (0..20).map(|n| Uid::new(format!("fresh-{n}"))).collect();
-    let plan = plan_sync("/m", &listing(files), &new_uids, &existing.collect(), &Registries::new());
+    let plan = plan_sync(
+        "/m",
+        &listing(files),
+        &new_uids,
+        &existing.collect(),
+        &Registries::new(),
+        &BTreeMap::new(),
+    );
     let changes = plan.changes.iter().map(|change| match change {
         DirectoryChange::Apply { existing: owner, manifest, origin, .. } => {
             let new = if owner.is_none() { "+" } else { "=" };
@@ -163,7 +170,14 @@ fn registry_summary(before: &[(&str, &str, Option<&str>)], files: &[(&str, FileS
         let entry = Registry { source, origin: file.map(origin), ..registry(name, host) };
         (entry.name.clone(), entry)
     });
-    let plan = plan_sync("/m", &listing(files), &[], &BTreeMap::new(), &before.collect());
+    let plan = plan_sync(
+        "/m",
+        &listing(files),
+        &[],
+        &BTreeMap::new(),
+        &before.collect(),
+        &BTreeMap::new(),
+    );
     let all = plan.registries.values().map(|entry| {
         let file = entry.origin.as_ref().map_or("", |origin| &origin.file);
         assert_eq!(entry.source == Source::Directory, entry.origin.is_some());
@@ -175,7 +189,7 @@ fn registry_summary(before: &[(&str, &str, Option<&str>)], files: &[(&str, FileS
 
 fn file_with_registries(all: &[(&str, &str)]) -> FileState {
     let registries = all.iter().map(|(name, host)| registry(name, host)).collect();
-    FileState::Valid(FileContents { workloads: Arc::default(), registries })
+    FileState::Valid(FileContents { registries, ..FileContents::default() })
 }
 
 #[test]
@@ -235,7 +249,7 @@ fn rejected_file_does_not_shift_uids_of_other_workloads() {
     let existing = BTreeMap::from([(&rows, owner)]);
     let files = listing(&[("a.yaml", valid(&["own", "x"])), ("b.yaml", valid(&["web"]))]);
     let new_uids: Vec<Uid> = (0..3).map(|n| Uid::new(format!("fresh-{n}"))).collect();
-    let plan = plan_sync("/m", &files, &new_uids, &existing, &Registries::new());
+    let plan = plan_sync("/m", &files, &new_uids, &existing, &Registries::new(), &BTreeMap::new());
     let DirectoryChange::Apply { new_uid: new_uids, .. } = &plan.changes[0] else {
         panic!("{plan:?}")
     };
@@ -254,6 +268,7 @@ fn origin_is_updated_after_confirmed_file_system_change() {
         &[],
         &existing,
         &Registries::new(),
+        &BTreeMap::new(),
     );
     assert_eq!(plan.changes, [DirectoryChange::Move(uid.clone(), origin("a.yaml"))]);
 }

@@ -1,0 +1,302 @@
+//! Decides what the directories that containers mount should contain, and keeps a workload from
+//! starting until the agent has confirmed its directories.
+//!
+//! A directory switches to new content only when all catalog items of the workload's manifest are
+//! `Ready`. Until then it is left as it is, so that the workload keeps running and can restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+
+use super::downloads::Download;
+use super::{Catalog, find_item, retry_delay};
+use crate::domain::ids::Uid;
+use crate::domain::protocol::Effect;
+use crate::domain::protocol::catalog::{
+    CatalogEffect, CatalogLayout, LayoutOutcome, MountContents, MountKey,
+};
+use crate::domain::spec::{ItemKey, ItemKind};
+use crate::domain::state::Cx;
+use crate::domain::status::{CatalogWait, ItemState};
+use crate::domain::time::BootInstant;
+use crate::domain::workload::{CatalogGate, Workload};
+
+/// The directories that containers mount, and the progress of writing them.
+#[derive(Debug, Default)]
+pub(super) struct Mounts {
+    /// The workloads that mount catalog items.
+    users: BTreeMap<Uid, Usage>,
+    /// What the agent has reported about each directory since it started.
+    confirmed: BTreeMap<MountKey, Directory>,
+    /// The layout that the agent is applying.
+    in_flight: Option<Arc<CatalogLayout>>,
+    needs_layout: bool,
+    /// True if the last layout could not delete unknown directories because the store may not know
+    /// all containers.
+    awaits_complete_store: bool,
+    /// The number of times in a row that a directory could not be written.
+    failures: u32,
+    /// When the directories that could not be written are tried again.
+    retry_at: Option<BootInstant>,
+}
+
+/// The catalog items that one workload and its containers mount.
+#[derive(Debug, Default)]
+struct Usage {
+    items: BTreeSet<ItemKey>,
+    /// The wanted contents of each directory. `None` leaves the directory as it is.
+    directories: BTreeMap<MountKey, Option<MountContents>>,
+    /// True if one of the workload's catalog items has become `Ready`, so that the workload skips
+    /// its backoff once its directories have the new content.
+    has_new_content: bool,
+}
+
+#[derive(Clone, PartialEq, Debug, Default)]
+struct Directory {
+    /// True if the directory was completely written at some time, so a container can mount it.
+    exists: bool,
+    /// The directory's contents, if they are known.
+    contents: Option<MountContents>,
+    /// The wanted contents that the agent last failed to write, and its error.
+    failure: Option<(MountContents, String)>,
+}
+
+impl Mounts {
+    pub fn new(needs_layout: bool) -> Self {
+        Self { needs_layout, ..Self::default() }
+    }
+
+    /// Makes the reconciler send a new layout as soon as it can.
+    pub fn request_layout(&mut self) {
+        self.needs_layout = true;
+    }
+
+    pub fn is_deleting_contents(&self) -> bool {
+        self.in_flight.as_ref().is_some_and(|layout| layout.may_delete_contents)
+    }
+
+    fn can_send_layout(&self, cx: &Cx) -> bool {
+        self.in_flight.is_none() && !cx.env.suspended
+    }
+
+    pub fn next_deadline(&self, cx: &Cx) -> Option<BootInstant> {
+        self.retry_at.filter(|_| self.can_send_layout(cx))
+    }
+
+    /// Queues the workloads that name the catalog item `key` for reconciliation.
+    pub fn wake_users(&mut self, cx: &mut Cx, key: &ItemKey, has_new_content: bool) {
+        for (uid, usage) in self.users.iter_mut().filter(|(_, usage)| usage.items.contains(key)) {
+            usage.has_new_content |= has_new_content;
+            cx.workloads.mark(uid);
+        }
+    }
+
+    /// Returns why a workload must wait for the directory `key`, unless `is_usable` accepts it.
+    fn check(&self, key: &MountKey, is_usable: impl Fn(&Directory) -> bool) -> Option<CatalogWait> {
+        match self.confirmed.get(key) {
+            Some(directory) if is_usable(directory) => None,
+            Some(Directory { failure: Some((_, error)), .. }) => {
+                Some(CatalogWait::MountFailed(key.1, error.clone()))
+            }
+            _ => Some(CatalogWait::Mounting(key.1)),
+        }
+    }
+
+    /// Returns the directories of the next layout, and forgets what that layout may overwrite. A
+    /// directory that could not be written is left as it is until `is_retry`.
+    fn begin_update(&mut self, is_retry: bool) -> BTreeMap<MountKey, Option<MountContents>> {
+        let wanted = self.users.values().flat_map(|usage| usage.directories.clone());
+        let mut all: BTreeMap<_, _> = wanted.collect();
+        self.confirmed.retain(|key, directory| {
+            let Some(wanted) = all.get_mut(key) else { return false };
+            directory.failure.take_if(|(failed, _)| wanted.as_ref() != Some(&*failed));
+            if directory.failure.is_some() && !is_retry {
+                *wanted = None;
+            }
+            directory.contents.take_if(|old| wanted.as_ref().is_some_and(|new| *new != *old));
+            true
+        });
+        all
+    }
+}
+
+impl Catalog {
+    /// Recomputes the directories that a workload needs, and tells the workload whether it may
+    /// start. Called each time the workload is reconciled.
+    pub fn update_workload(&mut self, cx: &mut Cx, uid: &Uid) {
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        if !workload.uses_catalog() {
+            self.forget_workload(uid);
+            return workload.set_catalog_gate(CatalogGate::default());
+        }
+        let unready = self.find_unready_item(workload);
+        let mut usage = self.plan_usage(workload, unready.is_none());
+        let old = self.mounts.users.remove(uid).unwrap_or_default();
+        self.mounts.needs_layout |= usage.directories != old.directories;
+
+        let outdated = workload.record().manifest.spec.catalog.keys().find_map(|&kind| {
+            let key = (uid.clone(), kind);
+            let wanted = usage.directories.get(&key)?;
+            self.mounts.check(&key, |directory| directory.contents == *wanted)
+        });
+        let mounted = workload.mounted_directories();
+        let missing = mounted.iter().find_map(|key| self.mounts.check(key, |found| found.exists));
+        // A directory that does not exist is written once the catalog items are `Ready`.
+        let restart = missing.map(|wait| unready.clone().unwrap_or(wait));
+        let new_revision = unready.or(outdated);
+
+        usage.has_new_content = old.has_new_content && new_revision.is_some();
+        if old.has_new_content && new_revision.is_none() {
+            workload.skip_backoff(cx.env.context());
+        }
+        workload.set_catalog_gate(CatalogGate { new_revision, restart });
+        self.mounts.users.insert(uid.clone(), usage);
+    }
+
+    /// Deletes the directories of a workload that was removed or no longer mounts catalog items.
+    pub fn forget_workload(&mut self, uid: &Uid) {
+        self.mounts.needs_layout |= self.mounts.users.remove(uid).is_some();
+    }
+
+    /// Returns a catalog item of the workload's manifest that is not `Ready`, preferably one that
+    /// has failed.
+    fn find_unready_item(&self, workload: &Workload) -> Option<CatalogWait> {
+        let record = workload.record();
+        let waits = record.manifest.spec.catalog_items().filter_map(|key| {
+            if find_item(&self.stored, &key, record.source).is_none() {
+                return Some(CatalogWait::Unknown(key));
+            }
+            match self.state_of(&key) {
+                ItemState::Ready => None,
+                ItemState::Pending => Some(CatalogWait::Pending(key)),
+                ItemState::Pulling(_) => Some(CatalogWait::Pulling(key)),
+                ItemState::Failed { error, retry_at } => {
+                    Some(CatalogWait::Failed { key, error, is_retried: retry_at.is_some() })
+                }
+            }
+        });
+        waits.min_by_key(|wait| (!wait.is_permanent(), !wait.is_failure()))
+    }
+
+    /// Returns the directories of a workload. `is_ready` is true if all catalog items of its
+    /// manifest are `Ready`.
+    ///
+    /// An old and a new container share a directory during an update. The directory therefore keeps
+    /// the old container's catalog items for a rollback, and holds copies as long as either
+    /// container may write to it.
+    fn plan_usage(&self, workload: &Workload, is_ready: bool) -> Usage {
+        let record = workload.record();
+        let containers = workload.container_manifests();
+        let containers =
+            containers.map(|(owner, known)| (owner, known.unwrap_or(&record.manifest)));
+        let mut usage = Usage::default();
+        let mut by_kind: BTreeMap<ItemKind, MountContents> = BTreeMap::new();
+        for (owner, manifest) in containers.chain([(&record.uid, &record.manifest)]) {
+            for (&kind, mount) in &manifest.spec.catalog {
+                usage.directories.insert((owner.clone(), kind), None);
+                let contents = by_kind.entry(kind).or_default();
+                contents.is_writable |= !mount.read_only;
+                contents.items.extend(mount.items.iter().filter_map(|name| {
+                    let key = ItemKey { kind, name: name.clone() };
+                    let content = find_item(&self.stored, &key, record.source)?.content.as_ref()?;
+                    Some((key.name, content.digest.clone()))
+                }));
+            }
+            usage.items.extend(manifest.spec.catalog_items());
+        }
+        for ((_, kind), wanted) in &mut usage.directories {
+            *wanted = by_kind.get(kind).filter(|new| is_ready && !new.items.is_empty()).cloned();
+        }
+        usage
+    }
+
+    /// Tells the agent what the catalog's directory should contain, if that has changed. Must run
+    /// after the reconcile pass, which updates the directories of the workloads.
+    pub fn send_layout(&mut self, cx: &mut Cx) {
+        let mounts = &mut self.mounts;
+        if !mounts.can_send_layout(cx) {
+            return;
+        }
+        let is_complete = cx.store.is_complete();
+        let is_retry = mounts.retry_at.take_if(|at| *at <= cx.now()).is_some();
+        let is_due = is_retry || mounts.awaits_complete_store && is_complete;
+        if !mem::take(&mut mounts.needs_layout) && !is_due {
+            return;
+        }
+        mounts.awaits_complete_store = !is_complete;
+        let committed = self.stored.values().filter_map(|stored| stored.content.as_ref());
+        let contents = committed.chain(self.downloads.values().filter_map(Download::uncommitted));
+        // A running download may have produced content that the reconciler does not know yet. So
+        // may a queued one, just before the previous agent process exited.
+        let is_pulling =
+            !self.active_pulls.is_empty() || self.downloads.values().any(Download::is_queued);
+        let layout = Arc::new(CatalogLayout {
+            contents: contents.map(|content| content.digest.clone()).collect(),
+            downloads: self.downloads.keys().chain(self.active_pulls.values()).cloned().collect(),
+            mounts: mounts.begin_update(is_retry),
+            may_delete_contents: is_complete && !is_pulling,
+            may_delete_mounts: is_complete,
+        });
+        mounts.in_flight = Some(layout.clone());
+        cx.out.emit(Effect::Catalog(CatalogEffect::ApplyLayout(layout)));
+    }
+
+    pub(super) fn on_layout_applied(&mut self, cx: &mut Cx, outcome: &LayoutOutcome) {
+        let Some(layout) = self.mounts.in_flight.take() else { return };
+        for (key, stored) in self.stored.clone().iter() {
+            let digest = stored.content.as_ref().map(|content| &content.digest);
+            let is_missing = digest.is_some_and(|digest| outcome.missing.contains(digest));
+            if is_missing && !self.downloads.contains_key(key) {
+                cx.out.warn(format!("the files of {key} are missing; pulling it again"));
+                self.downloads.insert(key.clone(), Download::default());
+                self.on_item_changed(cx, key);
+            }
+        }
+        self.mounts.record_outcome(cx, &layout, outcome);
+    }
+}
+
+impl Mounts {
+    /// Records the state of each directory after `layout`, and queues the workloads whose
+    /// directories have changed for reconciliation.
+    fn record_outcome(&mut self, cx: &mut Cx, layout: &CatalogLayout, outcome: &LayoutOutcome) {
+        let mut changed = BTreeSet::new();
+        for (key, wanted) in &layout.mounts {
+            let directory = self.confirmed.entry(key.clone()).or_default();
+            let before = directory.clone();
+            match (wanted.clone(), outcome.failed_mounts.get(key)) {
+                (None, None) => directory.exists = true,
+                (None, Some(_)) => (directory.exists, directory.contents) = (false, None),
+                (contents, None) => {
+                    *directory = Directory { exists: true, contents, failure: None }
+                }
+                (Some(contents), Some(error)) => {
+                    if directory.failure.is_none() {
+                        let (uid, kind) = (&key.0, key.1.plural());
+                        let workload = cx.workloads.format_keys([uid]);
+                        cx.out.warn(format!("failed to mount the {kind} of {workload}: {error}"));
+                    }
+                    (directory.contents, directory.failure) =
+                        (None, Some((contents, error.clone())));
+                    // The next layout leaves the directory as it is, which tells whether the
+                    // workload can restart with the old content.
+                    self.needs_layout |= !directory.exists;
+                }
+            }
+            if *directory != before {
+                changed.insert(key);
+            }
+        }
+        for (uid, usage) in &self.users {
+            if usage.directories.keys().any(|key| changed.contains(key)) {
+                cx.workloads.mark(uid);
+            }
+        }
+        if self.confirmed.values().all(|directory| directory.failure.is_none()) {
+            (self.failures, self.retry_at) = (0, None);
+        } else if self.retry_at.is_none() {
+            self.failures = self.failures.saturating_add(1);
+            self.retry_at = Some(cx.now() + retry_delay(self.failures));
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Keeps a workload from starting, and postpones its update, until its catalog items (models and
+//! knowledge bases) are mounted.
+
+use std::sync::Arc;
+
+use crate::domain::ids::Uid;
+use crate::domain::protocol::catalog::MountKey;
+use crate::domain::spec::WorkloadManifest;
+use crate::domain::status::CatalogWait;
+use crate::domain::timing::Context;
+use crate::domain::workload::{Slot, Workload};
+
+/// What a workload waits for before it may create or start a container that mounts catalog items.
+#[derive(PartialEq, Debug, Default)]
+pub struct CatalogGate {
+    /// The wait of the workload's first container, or of the new container in an update. That
+    /// container needs the latest content of all its catalog items.
+    pub new_revision: Option<CatalogWait>,
+    /// The wait of a restart or a rollback, for which older content is enough.
+    pub restart: Option<CatalogWait>,
+}
+
+impl Workload {
+    /// Records what the workload waits for before it may start a container.
+    pub fn set_catalog_gate(&mut self, gate: CatalogGate) {
+        self.catalog_gate = (gate != CatalogGate::default()).then(|| Box::new(gate));
+    }
+
+    /// Returns the manifest of each of the workload's containers, if it is known. Each comes with
+    /// the workload UID that names the directories in which the container sees catalog items.
+    pub fn container_manifests(
+        &self,
+    ) -> impl Iterator<Item = (&Uid, Option<&Arc<WorkloadManifest>>)> {
+        let record = &self.record;
+        let previous = record.previous.iter().map(|previous| &previous.container);
+        let all = record.current.iter().chain(&record.next).chain(previous).chain(&record.retired);
+        all.map(|one| (one.adopted_from.as_ref().unwrap_or(&record.uid), self.manifest_for(one)))
+    }
+
+    /// Returns true if the workload's manifest or one of its containers mounts catalog items.
+    pub fn uses_catalog(&self) -> bool {
+        let old = self.container_manifests().filter_map(|(_, manifest)| manifest);
+        old.chain([&self.record.manifest]).any(|manifest| !manifest.spec.catalog.is_empty())
+    }
+
+    /// Returns the directories of catalog items that a restart or a rollback may mount.
+    pub fn mounted_directories(&self) -> Vec<MountKey> {
+        let is_desired = self.record.current.is_none() || self.current_has_desired_spec();
+        let desired = (self.uid(), Some(&self.record.manifest).filter(|_| is_desired));
+        let mut all = Vec::new();
+        for (owner, manifest) in self.container_manifests().chain([desired]) {
+            let kinds = manifest.iter().flat_map(|manifest| manifest.spec.catalog.keys());
+            all.extend(kinds.map(|&kind| (owner.clone(), kind)));
+        }
+        all
+    }
+
+    /// Returns why the workload may not create or start a container now, if that is because of its
+    /// catalog items.
+    pub fn catalog_wait(&self) -> Option<&CatalogWait> {
+        let gate = self.catalog_gate.as_ref()?;
+        let is_restart = match self.record.current {
+            None => self.record.observed_generation == self.record.generation,
+            Some(_) => !self.needs_update() || self.is_pulling() || !self.awaits_new_revision(),
+        };
+        if is_restart { gate.restart.as_ref() } else { gate.new_revision.as_ref() }
+    }
+
+    /// Returns why the workload's update may not begin, if that is because of its catalog items.
+    pub fn update_catalog_wait(&self) -> Option<&CatalogWait> {
+        self.catalog_gate.as_ref()?.new_revision.as_ref().filter(|_| self.awaits_new_revision())
+    }
+
+    /// Returns true if the workload's update may have to wait for catalog items for a long time.
+    /// Until then the old container is kept running, and is restarted if it exits.
+    pub(super) fn is_update_postponed(&self) -> bool {
+        let wait = self.update_catalog_wait();
+        wait.is_some_and(|wait| !matches!(wait, CatalogWait::Mounting(_)))
+            && (!self.rollout.stopped_until_pulled || self.may_be_running(Slot::Current))
+    }
+
+    /// Returns true if the workload has a container with an outdated spec, and the creation of its
+    /// replacement has not begun.
+    fn awaits_new_revision(&self) -> bool {
+        let next = self.record.next.as_ref();
+        self.record.current.is_some()
+            && !self.current_has_desired_spec()
+            && next.is_none_or(|next| next.spec_hash != self.desired_hash)
+    }
+
+    /// Ends the delay before the workload's next start, or before the retry of its failed update.
+    pub fn skip_backoff(&mut self, context: Context) {
+        self.persist.dirty |= self.record.backoff.until.take().is_some();
+        self.retry_update_now(context);
+    }
+}
