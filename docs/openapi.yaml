@@ -998,6 +998,77 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/system/controlplane:
+    get:
+      description: Returns the workload of the control plane, the ioFog Controller on this device.
+      responses:
+        "200":
+          description: The control plane's workload.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Workload"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    delete:
+      description: Deletes the control plane. Fails while the device is provisioned.
+      parameters:
+        - name: volumes
+          in: query
+          example: true
+          description: Also delete the Controller's database and logs.
+          schema: {type: boolean}
+      responses:
+        "202":
+          description: The request was accepted as a background task.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/system/controlplane/manifest:
+    get:
+      description: Returns the control plane's manifest, with secrets replaced by `***`.
+      responses:
+        "200":
+          description: A manifest of kind `ControlPlane`.
+          content: {application/json: {schema: {type: object}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/system/controlplane/restart:
+    post:
+      description: Restarts the control plane, which keeps its UUID and its volumes.
+      parameters:
+        - name: pull
+          in: query
+          example: true
+          description: Pull the image again and recreate the container.
+          schema: {type: boolean}
+      responses:
+        "202":
+          description: The request was accepted as a background task.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/system/version:
     get:
       description: Returns the version of bargee.

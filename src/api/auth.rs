@@ -191,7 +191,7 @@ impl AccessControl {
         match route {
             Unary(Live | Ready) if self.public.contains(&"health") => Role::Anonymous,
             Unary(Metrics) if self.public.contains(&"metrics") => Role::Anonymous,
-            Unary(Live | Ready | Metrics | Status | Version)
+            Unary(Live | Ready | Metrics | Status | Version | ShowControlPlane)
             | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
             | Unary(ListJournal | ShowJournalEntry(_) | ListRegistries)
             | Streaming(Events(_) | Inventory(ListImages | ListVolumes)) => Role::ReadOnly,

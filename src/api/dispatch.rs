@@ -4,8 +4,8 @@ use super::context::RequestContext;
 use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
-    cluster, debug, deploy, events, exec, inventory, journal, logs, node, output, registries,
-    system, workloads,
+    cluster, control_plane, debug, deploy, events, exec, inventory, journal, logs, node, output,
+    registries, system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -44,6 +44,9 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
         ShowNodeResources => node::show_resources(backend, role)?,
         FixNodeResources => node::fix_resources(backend)?,
         Status => system::status(backend, membership),
+        ShowControlPlane => control_plane::show(backend, role)?,
+        ShowControlPlaneManifest => control_plane::show_manifest(backend)?,
+        ChangeControlPlane(action) => control_plane::change(backend, action)?,
         Version => system::version(backend),
         Config => Reply::ok(&backend.config()),
         Adopt(name) => system::adopt(backend, name.as_deref())?,

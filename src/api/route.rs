@@ -66,6 +66,10 @@ pub enum UnaryRoute {
     /// Report the node's resources, and reapply the container limits that differ from their spec.
     FixNodeResources,
     Status,
+    ShowControlPlane,
+    ShowControlPlaneManifest,
+    /// Restart or delete the control plane.
+    ChangeControlPlane(WorkloadAction),
     Version,
     Config,
     /// `bargee adopt`: make the agent manage existing containers that are labeled with another
@@ -215,6 +219,12 @@ fn local_route(
         ["v1", "node", "resources"] => ("GET", Unary(ShowNodeResources)),
         ["v1", "node", "resources:fix"] => ("POST", Unary(FixNodeResources)),
         ["v1", "system", "status"] => ("GET", Unary(Status)),
+        ["v1", "system", "controlplane"] => match method {
+            "DELETE" => ("DELETE", delete_control_plane(query)?),
+            _ => ("GET, DELETE", Unary(ShowControlPlane)),
+        },
+        ["v1", "system", "controlplane", "manifest"] => ("GET", Unary(ShowControlPlaneManifest)),
+        ["v1", "system", "controlplane", "restart"] => ("POST", restart_control_plane(query)?),
         ["v1", "system", "version"] => ("GET", Unary(Version)),
         ["v1", "system", "config"] => ("GET", Unary(Config)),
         ["v1", "system", "confirm"] => {
@@ -282,6 +292,20 @@ fn change_workload(name: &str, action: &str, query: &mut Query) -> ApiResult<Rou
     };
     let cascade = action == WorkloadAction::Stop && query.flag("cascade")?;
     Ok(Unary(ChangeWorkload { name: name.into(), action, cascade }))
+}
+
+fn restart_control_plane(query: &mut Query) -> ApiResult<Route> {
+    let action =
+        if query.flag("pull")? { WorkloadAction::Rebuild } else { WorkloadAction::Restart };
+    Ok(Unary(ChangeControlPlane(action)))
+}
+
+fn delete_control_plane(query: &mut Query) -> ApiResult<Route> {
+    let action = match query.flag("volumes")? {
+        true => WorkloadAction::RemoveWithVolumes { force: true },
+        false => WorkloadAction::RemoveNow,
+    };
+    Ok(Unary(ChangeControlPlane(action)))
 }
 
 /// Returns the full name, such as `SIGHUP`, of a signal given as `HUP`, `sighup` or `1`. Defaults

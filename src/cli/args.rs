@@ -7,9 +7,9 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
-    adopt, agent, cluster, completion, config, confirm, debug, deploy, events, exec, graph, image,
-    inspect, journal, lifecycle, logs, node, pool, ps, quiesce, registry, run, set, status, token,
-    version, volume,
+    adopt, agent, cluster, completion, config, confirm, controlplane, debug, deploy, events, exec,
+    graph, image, inspect, journal, lifecycle, logs, node, pool, ps, quiesce, registry, run, set,
+    status, token, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -91,6 +91,8 @@ pub(crate) enum ClientCommand {
     #[command(subcommand)]
     Cluster(cluster::Command),
     #[command(subcommand)]
+    Controlplane(controlplane::Command),
+    #[command(subcommand)]
     Image(image::Command),
     #[command(subcommand)]
     Volume(volume::Command),
@@ -127,6 +129,7 @@ impl ClientCommand {
             Self::Node(command) => command.run(cx),
             Self::Pool(command) => command.run(cx),
             Self::Cluster(command) => command.run(cx),
+            Self::Controlplane(command) => command.run(cx),
             Self::Image(command) => command.run(cx),
             Self::Volume(command) => command.run(cx),
             Self::Registry(command) => command.run(cx),

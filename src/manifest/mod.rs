@@ -15,6 +15,7 @@ use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
 mod catalog;
 mod cluster;
+pub(crate) mod control_plane;
 mod edgelet;
 mod enums;
 pub mod iofog;
@@ -53,6 +54,8 @@ pub struct Documents {
     pub registries: Vec<Registry>,
     /// The models and knowledge bases defined in the manifest files. No two have the same key.
     pub items: Vec<CatalogItem>,
+    /// The workload that a manifest of kind `ControlPlane` defines. It is not in `workloads`.
+    pub control_plane: Option<WorkloadManifest>,
 }
 
 /// Parses manifest files that are applied together, given as `(name, text)`. Fields that `engine`
@@ -86,6 +89,7 @@ pub fn parse_with_registries(
             Document::Workload(workload, _) => all.workloads.push(*workload),
             Document::Registry(registry) => all.registries.push(registry),
             Document::Item(item) => all.items.push(item),
+            Document::ControlPlane(manifest) => all.control_plane = Some(*manifest),
             Document::Node(..) => unreachable!("a node is only decoded for a cluster"),
         }
     }
@@ -110,6 +114,7 @@ pub fn parse_for_cluster(
             }
             Document::Registry(registry) => all.registries.push(cluster::registry(registry)),
             Document::Item(_) => unreachable!("a catalog item is rejected in a cluster"),
+            Document::ControlPlane(_) => unreachable!("a control plane is rejected in a cluster"),
             Document::Node(name, settings) => all.nodes.push((name, settings)),
         }
     }

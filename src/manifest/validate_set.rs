@@ -28,6 +28,7 @@ pub struct ParseContext<'a> {
     registries: BTreeMap<DnsLabel, Location<'a>>,
     items: BTreeMap<ItemKey, Location<'a>>,
     nodes: BTreeMap<NodeName, Location<'a>>,
+    control_plane: Option<Location<'a>>,
     /// The application and name of the workload being parsed, once they are known.
     current_workload: Option<Rc<WorkloadKey>>,
     ports: BTreeMap<PortKey, PortClaim<'a>>,
@@ -146,6 +147,17 @@ impl<'a> ParseContext<'a> {
             "node {name} is already defined in {}:{}",
             first.file, first.line
         ));
+        false
+    }
+
+    /// Registers a manifest of kind `ControlPlane`. Reports an error and returns false if another
+    /// manifest being applied has that kind.
+    pub fn claim_control_plane(&mut self, kind: &Field) -> bool {
+        let location = Location { file: self.file, line: kind.line() };
+        let Some(Location { file, line }) = self.control_plane.replace(location) else {
+            return true;
+        };
+        kind.report(format_args!("a device has one ControlPlane, and {file}:{line} defines it"));
         false
     }
 

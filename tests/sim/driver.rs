@@ -172,6 +172,7 @@ impl World {
         self.send_request(Request::Apply(Apply {
             source,
             manifests,
+            control_plane: None,
             registries: Vec::new(),
             items: Vec::new(),
             uids,

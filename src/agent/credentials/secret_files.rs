@@ -43,7 +43,7 @@ impl Secrets {
         registries: &[RegistryStatus],
     ) -> Result<Documents, Vec<ValidationError>> {
         let mut documents = manifest::parse_with_registries(files, engine, registries)?;
-        for manifest in &mut documents.workloads {
+        for manifest in documents.workloads.iter_mut().chain(&mut documents.control_plane) {
             self.add_digests(manifest).map_err(|message| {
                 let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
                 vec![ValidationError { file, line: 0, field: String::new(), message }]

@@ -106,9 +106,10 @@ impl AgentBackend {
 
     /// Parses manifest files that must contain one workload and nothing else.
     fn parse_one_workload(&self, files: &[ManifestFile]) -> BackendResult<Arc<WorkloadManifest>> {
-        let Documents { workloads, registries, items } = self.parse(files)?;
+        let Documents { workloads, registries, items, control_plane } = self.parse(files)?;
+        let is_alone = registries.is_empty() && items.is_empty() && control_plane.is_none();
         match <[_; 1]>::try_from(workloads) {
-            Ok([workload]) if registries.is_empty() && items.is_empty() => Ok(Arc::new(workload)),
+            Ok([workload]) if is_alone => Ok(Arc::new(workload)),
             _ => {
                 let text = "a one-off run takes exactly one workload and no other documents";
                 Err(Rejection::Manifest(text.to_owned()).into())
@@ -184,7 +185,9 @@ impl StatusReader for AgentBackend {
 
 impl Commands for AgentBackend {
     fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
-        let Documents { workloads, registries, items } = self.parse(files)?;
+        let Documents { mut workloads, registries, items, control_plane } = self.parse(files)?;
+        let control_plane_key = control_plane.as_ref().map(|manifest| manifest.key.clone());
+        workloads.splice(..0, control_plane);
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
         let host_listeners = self.find_listeners(&workloads);
         let manifests = workloads.into_iter().map(Arc::new).collect();
@@ -193,6 +196,7 @@ impl Commands for AgentBackend {
         let apply = Apply {
             source,
             manifests,
+            control_plane: control_plane_key,
             registries,
             items,
             uids,

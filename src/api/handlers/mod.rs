@@ -1,6 +1,7 @@
 //! Request handlers, one module per resource.
 
 pub mod cluster;
+pub mod control_plane;
 pub mod debug;
 pub mod deploy;
 pub mod events;

@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod completion;
 pub(crate) mod config;
 pub(crate) mod confirm;
+pub(crate) mod controlplane;
 pub(crate) mod debug;
 pub(crate) mod deploy;
 pub(crate) mod events;

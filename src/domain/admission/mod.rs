@@ -18,6 +18,7 @@ use crate::limits;
 mod catalog;
 mod change;
 mod checks;
+mod control_plane;
 mod validator;
 
 pub(crate) use change::{PendingChange, change_record, classify_change, summarize_changes};

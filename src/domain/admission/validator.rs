@@ -9,7 +9,7 @@ use super::checks::{
     changed_manifests, check_ports, check_workloads, find_blocked_removal, plan_registry_change,
     port_claims,
 };
-use super::{Proposal, Reply, Verdict};
+use super::{Proposal, Reply, Verdict, control_plane};
 use crate::domain::catalog::Catalog;
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey};
 use crate::domain::mode::NodeMode;
@@ -36,27 +36,34 @@ pub(crate) struct Validator<'a> {
 
     /// The directory that holds the manifest files, for error messages.
     pub manifests_dir: &'a str,
+    /// True if the node is provisioned with an ioFog Controller.
+    pub is_provisioned: bool,
 }
 
 impl Validator<'_> {
     /// Plans an apply of workload and registry manifests. A dry run has a response but no changes.
     pub fn apply(&self, apply: Apply) -> Verdict {
+        if let Some(key) = &apply.control_plane {
+            control_plane::check_singleton(self.cx, key)?;
+        }
         let mut changes = Vec::new();
         let mut applied = Vec::new();
         let pruned = if apply.prune { self.records_to_prune(&apply) } else { Vec::new() };
         for (manifest, new_uid) in apply.manifests.into_iter().zip(apply.uids) {
             let key = manifest.key.clone();
-            let blocked_removal = || find_blocked_removal(self.cx, &key, apply.source);
+            let is_control_plane = apply.control_plane.as_ref() == Some(&key);
+            let source = if is_control_plane { Source::ControlPlane } else { apply.source };
+            let blocked_removal = || find_blocked_removal(self.cx, &key, source);
             let Some(workload) = self.cx.workloads.by_key(&key).or_else(blocked_removal) else {
                 let record =
-                    WorkloadRecord::new(new_uid, apply.source, manifest, self.cx.env.now.wall_ms);
+                    WorkloadRecord::new(new_uid, source, manifest, self.cx.env.now.wall_ms);
                 let uid = record.uid.clone();
                 applied.push(Applied { key, uid, generation: 1, change: Change::Created });
                 changes.push(PendingChange::Insert(Box::new(record)));
                 continue;
             };
             let record = workload.record();
-            if record.source != apply.source {
+            if record.source != source {
                 return Err(self.source_conflict(record));
             }
             // A regular workload's anonymous volumes have other names than those of a job that is
@@ -116,7 +123,8 @@ impl Validator<'_> {
     fn records_to_prune(&self, apply: &Apply) -> Vec<&WorkloadRecord> {
         let kept: BTreeSet<&WorkloadKey> =
             apply.manifests.iter().map(|manifest| &manifest.key).collect();
-        let applications: BTreeSet<&DnsLabel> = kept.iter().map(|key| &key.application).collect();
+        let workloads = kept.iter().filter(|key| apply.control_plane.as_ref() != Some(**key));
+        let applications: BTreeSet<&DnsLabel> = workloads.map(|key| &key.application).collect();
         let is_pruned = |record: &&WorkloadRecord| {
             let key = &record.manifest.key;
             let is_missing = applications.contains(&key.application) && !kept.contains(key);
@@ -196,6 +204,24 @@ impl Validator<'_> {
             if all.is_empty() { keys } else { format!("including dependents {keys}") };
         all.push(uid.clone());
         all.iter().try_for_each(|uid| self.check_action_allowed(action, uid))?;
+        self.plan_task(action, uid, all, done_message)
+    }
+
+    /// Plans `bargee controlplane restart` or `delete` for the control plane, which has `uid`.
+    pub fn control_plane_action(&self, action: &WorkloadAction, uid: &Uid) -> Verdict {
+        let key = self.action_target(action, uid)?.key();
+        control_plane::check_own_action(key, action, self.is_provisioned)?;
+        self.plan_task(action, uid, vec![uid.clone()], String::new())
+    }
+
+    /// Plans an allowed `action` on the workloads `all`, with a task that tracks it for `uid`.
+    fn plan_task(
+        &self,
+        action: &WorkloadAction,
+        uid: &Uid,
+        all: Vec<Uid>,
+        done_message: String,
+    ) -> Verdict {
         // Skip the limit on background tasks if this action replaces an unfinished task of the
         // workload. The user can then always stop or remove a workload that is waiting for an
         // unreachable engine.
@@ -210,8 +236,10 @@ impl Validator<'_> {
 
     /// Checks that `action` is currently allowed for the workload.
     fn check_action_allowed(&self, action: &WorkloadAction, uid: &Uid) -> Result<(), Rejection> {
-        let workload =
-            if action.is_removal() { self.workload(uid)? } else { self.active_workload(uid)? };
+        let workload = self.action_target(action, uid)?;
+        if workload.record().source == Source::ControlPlane {
+            control_plane::check_workload_action(workload.key(), action, self.is_provisioned)?;
+        }
         if !workload.record().source.allows(action) {
             return Err(self.source_conflict(workload.record()));
         }
@@ -233,6 +261,12 @@ impl Validator<'_> {
             self.mode.check_signal_not_quiesced(self.cx)?;
         }
         Ok(())
+    }
+
+    /// Returns the workload that `action` targets. Only a removal may target one that is already
+    /// being removed.
+    fn action_target(&self, action: &WorkloadAction, uid: &Uid) -> Result<&Workload, Rejection> {
+        if action.is_removal() { self.workload(uid) } else { self.active_workload(uid) }
     }
 
     fn workload(&self, uid: &Uid) -> Result<&Workload, Rejection> {
@@ -260,6 +294,9 @@ impl Validator<'_> {
                 "{key} is managed by source {source}, in {}/{file}; change it there, or remove \
                  it from that file first",
                 self.manifests_dir
+            ),
+            None if record.source == Source::ControlPlane => format!(
+                "{key} is the control plane; change it by deploying its ControlPlane manifest"
             ),
             None if record.source == Source::Cluster => {
                 format!("{key} is managed by the cluster; {}", cluster_advice(self.cx))

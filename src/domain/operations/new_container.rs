@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::domain::ids::{EngineKind, ImageId};
+use crate::domain::ids::{EngineKind, ImageId, Source};
 use crate::domain::ports;
 use crate::domain::protocol::{AppNetwork, NewContainer};
 use crate::domain::record::ContainerRecord;
@@ -55,6 +55,9 @@ pub(crate) fn new_container(
         ("BARGEE_SOURCE", source),
         ("BARGEE_ENGINE", engine.map_or("", EngineKind::as_str)),
     ]));
+    if workload.record().source == Source::ControlPlane {
+        variables.extend(owned([("CONTROLLER_UUID", workload.uid().as_str())]));
+    }
     let aliases = vec![key.name.to_string(), format!("{}.{}", key.name, key.application)];
     let network = match &manifest.spec.network {
         Network::Bridge => {

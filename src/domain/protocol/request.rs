@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::domain::ids::{DnsLabel, Source, Uid};
+use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::record::{OneOffRun, Seq};
 use crate::domain::spec::{CatalogItem, Image, Port, Registry, WorkloadManifest};
@@ -27,6 +27,9 @@ pub enum Request {
     /// Perform an action on a workload and on all its dependents, which are stopped or removed
     /// first.
     Cascade(WorkloadAction, Uid),
+    /// Restart or delete the control plane, which has this UID. Unlike [`Request::Action`], this
+    /// may delete it, and may restart it while the node is provisioned.
+    ControlPlane(WorkloadAction, Uid),
     /// Replay this journal entry now. `None` replays all failed entries.
     Replay(Option<Seq>),
     /// Delete this journal entry without replaying it.
@@ -61,6 +64,9 @@ pub struct Apply {
     pub source: Source,
     /// The workload manifests to apply. No two have the same `application/name`.
     pub manifests: Vec<Arc<WorkloadManifest>>,
+    /// Names the one of `manifests` that is the control plane, if any. Its source is always
+    /// [`Source::ControlPlane`].
+    pub control_plane: Option<WorkloadKey>,
     /// The registries to apply along with the workloads. Their names are unique.
     pub registries: Vec<Registry>,
     /// The catalog items to apply along with the workloads. No two have the same kind and name.
@@ -109,7 +115,8 @@ pub enum WorkloadAction {
     Remove,
     /// Remove the workload without waiting for its dependents.
     RemoveNow,
-    /// Remove the workload, its containers and its anonymous volumes.
+    /// Remove the workload, its containers and its anonymous volumes. For the control plane, also
+    /// remove its named volumes.
     RemoveWithVolumes {
         /// If true, remove the workload without waiting for the workloads that depend on it.
         force: bool,

@@ -45,6 +45,7 @@ impl Reconciler {
             Request::LeaveCluster => self.sources.cluster.leave(cx, images.registries()),
             Request::Action(action, uid) => self.handle_action(&action, &uid),
             Request::Cascade(action, uid) => self.handle_cascade(&action, &uid),
+            Request::ControlPlane(action, uid) => self.handle_control_plane_action(&action, &uid),
             Request::Confirm(kind) => self.handle_confirm(kind),
             Request::ReapplyResources(uids) => Ok(reapply_resources(cx, &uids).into()),
             Request::Replay(seq) => journal.handle_replay(cx, seq).map(Into::into),
@@ -76,6 +77,7 @@ impl Reconciler {
             registries: self.images.registries(),
             catalog: &self.catalog,
             manifests_dir: self.sources.directory.path(),
+            is_provisioned: self.sources.managed.status().connection.is_some(),
         }
     }
 
@@ -91,6 +93,12 @@ impl Reconciler {
         // A stop or removal requested for a single workload does not wait for the workloads that
         // depend on it, even if an earlier cascading stop was waiting for them.
         cx.update(uid, |workload, _| workload.on_action_requested(false));
+        Ok(proposal)
+    }
+
+    fn handle_control_plane_action(&mut self, action: &WorkloadAction, uid: &Uid) -> Verdict {
+        let proposal = self.validator().control_plane_action(action, uid)?;
+        self.cx.update(uid, |workload, _| workload.on_action_requested(false));
         Ok(proposal)
     }
 

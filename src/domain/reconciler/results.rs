@@ -208,9 +208,7 @@ impl Reconciler {
             InFlightKind::RemoveVolumes(cleanup) => {
                 workload.on_volume_cleanup_done(cleanup);
                 let key = workload.key();
-                self.cx
-                    .out
-                    .warn(format!("failed to remove the anonymous volumes of {key}: {error}"));
+                self.cx.out.warn(format!("failed to remove the volumes of {key}: {error}"));
             }
             InFlightKind::RemoveNetwork => {
                 workload.on_network_removal_done();

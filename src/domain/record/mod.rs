@@ -84,6 +84,7 @@ pub struct WorkloadRecord {
     /// begun or was forced.
     pub removal_unblocked: bool,
     /// True if the user asked to delete the workload's anonymous volumes along with the workload.
+    /// For the control plane, this includes its named volumes.
     pub remove_volumes: bool,
     /// The paths at which the workload's containers have had anonymous volumes. A path stays here
     /// when a new image no longer declares it, because its volume stays too.

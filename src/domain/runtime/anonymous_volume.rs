@@ -26,6 +26,8 @@ pub struct VolumeOwner {
     /// The start of each volume's name on the engine: `bargee-APPLICATION._WORKLOAD`. A volume name
     /// in a manifest cannot start with `_`, so the two kinds of volume never collide.
     prefix: String,
+    /// The engine's names of the named volumes that are deleted with the workload as well.
+    named: Vec<String>,
 }
 
 impl VolumeOwner {
@@ -38,7 +40,12 @@ impl VolumeOwner {
             prefix.push('.');
             prefix.extend(uid.as_str().chars().take(8));
         }
-        Self { prefix }
+        Self { prefix, named: Vec::new() }
+    }
+
+    /// Makes the workload also own the named volumes that have these names on the engine.
+    pub fn with_named(self, named: Vec<String>) -> Self {
+        Self { named, ..self }
     }
 
     /// Returns the owner of a container's anonymous volumes, or `None` if the container is not
@@ -63,9 +70,10 @@ impl VolumeOwner {
         name
     }
 
-    /// Returns true if the engine's volume `name` is one of this workload's anonymous volumes.
+    /// Returns true if the engine's volume `name` belongs to this workload.
     pub fn owns(&self, name: &str) -> bool {
         name.strip_prefix(&self.prefix).is_some_and(|path| path.starts_with('_'))
+            || self.named.iter().any(|named| named == name)
     }
 }
 

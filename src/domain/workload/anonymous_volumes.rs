@@ -1,8 +1,11 @@
 //! Tracks a workload's anonymous volumes, and decides which of them are deleted with the workload.
 
 use super::{Slot, Workload};
+use crate::domain::ids::Source;
 use crate::domain::runtime::ContainerDetails;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
+use crate::domain::runtime::inventory::volume_prefix;
+use crate::domain::spec::MountSource;
 
 impl Workload {
     /// Returns true if the workload is a `bargee run --rm` job.
@@ -20,9 +23,20 @@ impl Workload {
                 || is_unknown(Slot::Next))
     }
 
-    /// Returns the value from which the names of the workload's anonymous volumes are derived.
+    /// Identifies the volumes that may be deleted with the workload: its anonymous volumes, and
+    /// after `bargee controlplane delete --volumes` also its named volumes.
     pub fn volume_owner(&self) -> VolumeOwner {
-        VolumeOwner::new(self.key(), self.is_auto_removed().then_some(self.uid()))
+        let owner = VolumeOwner::new(self.key(), self.is_auto_removed().then_some(self.uid()));
+        if self.record.source != Source::ControlPlane || !self.record.remove_volumes {
+            return owner;
+        }
+        let prefix = volume_prefix(&self.key().application);
+        let named =
+            self.record.manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
+                MountSource::Volume(name) => Some(format!("{prefix}{name}")),
+                MountSource::Host { .. } => None,
+            });
+        owner.with_named(named.collect())
     }
 
     /// Records the image `VOLUME` paths at which an inspected container has a volume.

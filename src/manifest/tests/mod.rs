@@ -5,6 +5,7 @@ use super::*;
 
 mod catalog;
 mod cluster;
+mod control_plane;
 mod depends;
 mod docs;
 mod edgelet;

@@ -15,7 +15,7 @@ use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
-use crate::manifest::{cluster, edgelet, registry, schema, strings};
+use crate::manifest::{cluster, control_plane, edgelet, registry, schema, strings};
 use crate::util::size::format_size;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
@@ -33,6 +33,7 @@ const KINDS: &[(&str, Kind)] = &[
     ("Registry", Kind::Registry),
     ("Model", Kind::Item(ItemKind::Model)),
     ("Knowledge", Kind::Item(ItemKind::Knowledge)),
+    ("ControlPlane", Kind::ControlPlane),
     ("Node", Kind::Node),
 ];
 const EDGELET_KINDS: &[(&str, Kind)] = &[
@@ -40,6 +41,7 @@ const EDGELET_KINDS: &[(&str, Kind)] = &[
     ("Registry", Kind::Registry),
     ("Model", Kind::Item(ItemKind::Model)),
     ("Knowledge", Kind::Item(ItemKind::Knowledge)),
+    ("ControlPlane", Kind::ControlPlane),
 ];
 /// The error message for a field or kind that is valid only in a cluster.
 const CLUSTER_ONLY: &str = "is only allowed in a cluster; use `bargee deploy --cluster`";
@@ -56,6 +58,7 @@ enum Kind {
     Workload,
     Registry,
     Item(ItemKind),
+    ControlPlane,
     Node,
 }
 
@@ -64,6 +67,7 @@ pub enum Document {
     Workload(Box<WorkloadManifest>, Option<Placement>),
     Registry(Registry),
     Item(CatalogItem),
+    ControlPlane(Box<WorkloadManifest>),
     Node(NodeName, NodeSettings),
 }
 
@@ -91,6 +95,8 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
             let registry = if is_edgelet { edgelet::item_registry } else { label };
             crate::manifest::catalog::item(kind, &document, context, registry).map(Document::Item)
         }
+        Kind::ControlPlane => control_plane::decode(root, &document, is_edgelet, context)
+            .map(|manifest| Document::ControlPlane(Box::new(manifest))),
         Kind::Node if context.is_cluster => {
             cluster::node(&document, context).map(|(name, settings)| Document::Node(name, settings))
         }

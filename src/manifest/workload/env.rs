@@ -49,7 +49,7 @@ pub fn env(field: &Field) -> Option<Env> {
 
 /// Parses an environment variable's value of the form `{file: /path}`, which is read from a host
 /// file.
-fn file(value: &Field) -> Option<EnvFile> {
+pub fn file(value: &Field) -> Option<EnvFile> {
     let members = value.members(&schema::ENV_VALUE)?;
     let path = members.required("file", strings::absolute)?;
     Some(EnvFile { path, secret_digest: None })

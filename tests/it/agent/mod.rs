@@ -3,6 +3,7 @@
 
 mod agent_log;
 mod concurrency;
+mod control_plane;
 mod disk;
 mod engine_quirks;
 mod engine_unreachable;

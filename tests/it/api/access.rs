@@ -16,7 +16,7 @@ use crate::support::fake_backend::{
 };
 
 /// The routes that a read-only token may use.
-const READ_ONLY_ROUTES: [&str; 25] = [
+const READ_ONLY_ROUTES: &[&str] = &[
     "/health/live",
     "/health/ready",
     "/metrics",
@@ -31,6 +31,7 @@ const READ_ONLY_ROUTES: [&str; 25] = [
     "/v1/volumes",
     "/v1/node/resources",
     "/v1/system/status",
+    "/v1/system/controlplane",
     "/v1/system/version",
     "/v1/cluster",
     "/v1/cluster/ms",

@@ -5,6 +5,7 @@ pub mod adoption;
 mod agent_shutdown;
 mod anonymous_volumes;
 mod containerd;
+mod control_plane;
 pub mod convergence;
 mod create;
 mod dependencies;

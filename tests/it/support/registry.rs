@@ -308,6 +308,25 @@ pub fn archive_with_volumes(image: &str) -> Vec<u8> {
     pack(image, layer, config.into_bytes())
 }
 
+/// Returns an archive of one image whose command is the shell script `main`. The image contains
+/// `/busybox`, `/bin/sh`, `/bin/ls`, and the `scripts` in `/bin`, given as `(name, text)`.
+pub fn archive_with_scripts(image: &str, main: &str, scripts: &[(&str, &str)]) -> Vec<u8> {
+    let busybox = unique_busybox(0, image);
+    let mut layer = Vec::new();
+    let mut add = |path: &str, content: &[u8]| {
+        layer.truncate(layer.len().saturating_sub(1_024));
+        layer.extend(tar(path, content));
+    };
+    for path in ["busybox", "bin/sh", "bin/ls"] {
+        add(path, &busybox);
+    }
+    for (name, text) in scripts.iter().chain(&[("main", main)]) {
+        add(&format!("bin/{name}"), text.as_bytes());
+    }
+    let config = config(&layer).replace(r#"["/busybox"]"#, r#"["/bin/main"],"Env":["PATH=/bin"]"#);
+    pack(image, layer, config.into_bytes())
+}
+
 fn pack(image: &str, layer: Vec<u8>, config: Vec<u8>) -> Vec<u8> {
     let names = format!(r#""RepoTags":["{image}"],"Layers":["layer/layer.tar"]"#);
     let manifest = format!(r#"[{{"Config":"config.json",{names}}}]"#).into_bytes();

@@ -109,6 +109,17 @@ fn invalid_file_is_parsed_again_only_on_request() {
 }
 
 #[test]
+fn file_with_a_control_plane_is_invalid() {
+    let mut fixture = Fixture::new();
+    let control_plane = "---\napiVersion: bargee/v1\nkind: ControlPlane\nmetadata: {name: pot}\n\
+        spec: {controller: {image: i}, \
+        auth: {mode: external, issuerUrl: u, client: {id: a, secret: b}}}\n";
+    fixture.write("a.yaml", &(manifest("web") + control_plane));
+    fixture.scan_after(0);
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:!0");
+}
+
+#[test]
 fn does_not_read_file_that_is_open_for_writing() {
     let mut fixture = Fixture::new();
     fixture.scan_after(0);

@@ -28,6 +28,7 @@ mod boot;
 mod capacity;
 mod clock;
 mod cluster;
+mod control_plane;
 mod corrupt_journal;
 mod crash;
 mod crash_loop;

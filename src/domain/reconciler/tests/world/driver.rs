@@ -56,6 +56,7 @@ impl World {
         Request::Apply(Apply {
             source: Source::Local,
             manifests: manifest,
+            control_plane: None,
             registries: Vec::new(),
             items: Vec::new(),
             uids,
