@@ -31,8 +31,8 @@ pub struct StatusCache {
     /// Notifies the store writer of new state transitions. The writer needs a channel instead of
     /// the condition variable because it also waits for other inputs.
     transition_signal: (Sender<()>, Receiver<()>),
-    /// Notifies the thread that reports to the cluster of a new workload status or node status.
-    change_signal: (Sender<()>, Receiver<()>),
+    /// The channels that are notified of a new workload status or node status.
+    subscribers: Mutex<Vec<Sender<()>>>,
     /// Shows whether the monitor thread is still responsive and keeps the status cache up to date.
     pub heartbeat: Heartbeat,
     stopping: AtomicBool,
@@ -65,7 +65,7 @@ impl StatusCache {
             transitions: Mutex::new(TransitionBuffer { last, items: transitions.into() }),
             transition_added: Condvar::new(),
             transition_signal: bounded(1),
-            change_signal: bounded(1),
+            subscribers: Mutex::default(),
             heartbeat: Heartbeat::default(),
             stopping: AtomicBool::default(),
         }
@@ -87,7 +87,8 @@ impl StatusCache {
             other => return Some(other),
         }
         if is_status {
-            let _ = self.change_signal.0.try_send(());
+            let is_gone = |to: &Sender<()>| to.try_send(()).is_err_and(|e| e.is_disconnected());
+            self.subscribers.lock().retain(|subscriber| !is_gone(subscriber));
         }
         None
     }
@@ -176,10 +177,12 @@ impl StatusCache {
         &self.transition_signal.1
     }
 
-    /// Returns a channel that becomes ready when the status of the node or of a workload has
-    /// changed since it was last read. Supports only one reader.
-    pub fn change_receiver(&self) -> &Receiver<()> {
-        &self.change_signal.1
+    /// Returns a new channel that becomes ready when the status of the node or of a workload has
+    /// changed since the channel was last read. Drop the channel to unsubscribe.
+    pub fn subscribe(&self) -> Receiver<()> {
+        let (sender, changes) = bounded(1);
+        self.subscribers.lock().push(sender);
+        changes
     }
 
     /// Returns the node status.

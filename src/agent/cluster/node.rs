@@ -26,7 +26,7 @@ pub fn start(
 ) -> io::Result<()> {
     let run = move |context: AgentContext| {
         let mut agent = LocalAgent { context: &context, api };
-        let status_changes = context.status_cache.change_receiver();
+        let status_changes = &context.status_cache.subscribe();
         loop {
             let _ = status_changes.try_recv();
             let deadline = link.tick(&mut agent);
