@@ -7,6 +7,7 @@ pub mod cancel;
 pub(crate) mod capacity;
 pub(crate) mod cgroup;
 pub mod clock;
+pub(crate) mod command;
 pub(crate) mod conntrack;
 pub mod descriptors;
 pub(crate) mod directory_watch;

@@ -4,14 +4,8 @@
 //! The time of each run is written to the data directory first, so that the command's rate limit
 //! holds even if the command restarts the agent too.
 
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::time::Duration;
-use std::{fs, io, thread};
-
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use std::{fs, io};
 
 use crate::agent::AgentContext;
 use crate::config::Config;
@@ -19,10 +13,7 @@ use crate::domain::engine::recovery::RecoveryRateLimit;
 use crate::domain::protocol::Event;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits::ENGINE_RECOVERY_TIMEOUT_MS;
-use crate::os::{atomic_file, boot, clock};
-
-/// Interval for checking whether the command that restarts the engine has exited.
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+use crate::os::{atomic_file, boot, clock, command};
 
 /// The configured command that restarts the container engine.
 #[derive(Clone, Debug)]
@@ -78,25 +69,7 @@ impl RecoveryCommand {
     fn run(&self, timeout: Millis) -> Result<(), String> {
         let (program, file) = (&self.program, self.last_run_file.display());
         self.record_run().map_err(|error| format!("failed to write {file}: {error}"))?;
-        let mut command = Command::new(program);
-        command.args(&self.arguments).stdin(Stdio::null()).process_group(0);
-        let mut child =
-            command.spawn().map_err(|error| format!("failed to run {program}: {error}"))?;
-        let deadline_ms = clock::boot_ms() + timeout.0;
-        while clock::boot_ms() < deadline_ms {
-            match child.try_wait() {
-                Ok(None) => thread::park_timeout(EXIT_POLL_INTERVAL),
-                Ok(Some(status)) if status.success() => return Ok(()),
-                Ok(Some(status)) => return Err(format!("{program} ended with {status}")),
-                Err(error) => return Err(format!("failed to wait for {program}: {error}")),
-            }
-        }
-        // Killing the timed-out command fails if it switched to another user. Waiting for it to
-        // exit could then block forever.
-        if killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL).is_ok() {
-            let _ = child.wait();
-        }
-        Err(format!("{program} timed out after {timeout}"))
+        command::run(program, &self.arguments, timeout.0)
     }
 }
 
