@@ -1177,6 +1177,44 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/system/provision:
+    post:
+      description: >-
+        Provisions the node with an ioFog Controller. Returns 400 if the Controller rejects the key,
+        and 503 if a request to it fails; `details` is then a `ControllerFailure`. Returns 409 if
+        the node is provisioned with another URL, or the Controller refuses the node.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ProvisionBody"}}}
+      responses:
+        "200":
+          description: The node's credential is stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+    delete:
+      description: >-
+        Removes the ioFog Controller's workloads, registries and catalog items, and deletes the
+        node's credential. Volumes are kept. Also succeeds if the Controller is unreachable or the
+        node is not provisioned.
+      responses:
+        "200":
+          description: The removal is stored. Containers may still be stopping.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
   /v1/system/token:rotate:
     post:
       description: Generates a new API token, which replaces all tokens in its file.
@@ -2787,10 +2825,64 @@ components:
           description: The configured registries.
         manifests: {$ref: "#/components/schemas/ManifestsDirectory"}
         cluster: {$ref: "#/components/schemas/ClusterMembership"}
+        controller: {$ref: "#/components/schemas/ControllerStatus"}
         conditions:
           type: array
           items: {$ref: "#/components/schemas/Condition"}
           description: Problems and notices that need the operator's attention.
+    ControllerStatus:
+      description: The node's ioFog Controller. Omitted unless the node is provisioned.
+      type: object
+      additionalProperties: false
+      required: [state]
+      properties:
+        url: {type: string, description: "Omitted if the node's identity file is damaged."}
+        agentId: {type: string, description: "The ID under which the Controller knows the node."}
+        state:
+          type: string
+          description: The outcome of the latest requests to the Controller.
+          enum: [connecting, connected, failed]
+        reason:
+          type: string
+          description: >-
+            Why the connection failed. `Tls`: the Controller's certificate is not trusted.
+            `ClockSkew`: by the device's clock, that certificate is not valid yet. `Unauthorized`:
+            the node's credential is rejected or damaged.
+          enum: [Unreachable, Tls, ClockSkew, Unauthorized, BadResponse]
+        message: {type: string, description: "A description of the failure."}
+        rejected:
+          type: array
+          items: {$ref: "#/components/schemas/RejectedMicroservice"}
+          description: The microservices that the node cannot run as they are defined.
+    RejectedMicroservice:
+      description: A microservice of the ioFog Controller that the node cannot run.
+      type: object
+      additionalProperties: false
+      required: [id, name, message]
+      properties:
+        id: {type: string, description: "The microservice's UUID."}
+        name: {type: string, description: "The microservice's name in the Controller."}
+        message: {type: string, description: "Why the node rejected the microservice."}
+    ProvisionBody:
+      description: The ioFog Controller to provision the node with.
+      type: object
+      additionalProperties: false
+      required: [url, key]
+      properties:
+        url: {type: string, description: "The Controller's URL, with or without `/api/v3`."}
+        key: {type: string, description: "The one-time provisioning key."}
+        ca: {type: string, description: "Additional CA certificates to trust, in PEM format."}
+        allowHttp: {type: boolean, description: "Allow plain HTTP to a host other than loopback."}
+    ControllerFailure:
+      description: The details of an error that a request to the ioFog Controller caused.
+      type: object
+      additionalProperties: false
+      required: [reason]
+      properties:
+        reason:
+          type: string
+          description: As in `ControllerStatus`. `Unauthorized` means that the key is invalid.
+          enum: [Unreachable, Tls, ClockSkew, Unauthorized, BadResponse]
     QuiescePeriod:
       description: The period for which reconciliation is paused.
       type: object
@@ -2964,12 +3056,13 @@ components:
         message: {type: string, description: "Human-readable error message."}
         details:
           description: >-
-            All validation errors of the manifests, all workloads that match an ambiguous name, or
-            the progress of the recovery.
+            All validation errors of the manifests, all workloads that match an ambiguous name, the
+            progress of the recovery, or why a request to the ioFog Controller failed.
           anyOf:
             - {type: array, items: {$ref: "#/components/schemas/ManifestError"}}
             - {type: array, items: {$ref: "#/components/schemas/NameMatch"}}
             - {$ref: "#/components/schemas/RecoveryProgress"}
+            - {$ref: "#/components/schemas/ControllerFailure"}
     NameMatch:
       description: A workload that matches an ambiguous name.
       type: object

@@ -12,6 +12,7 @@ pub mod cluster;
 pub mod config;
 pub mod domain;
 pub mod engine;
+mod iofog;
 pub mod limits;
 pub mod manifest;
 pub mod os;

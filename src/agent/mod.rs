@@ -33,6 +33,7 @@ mod context;
 mod credentials;
 mod engine;
 mod images;
+mod iofog;
 mod monitor;
 mod reload;
 mod server;

@@ -17,6 +17,7 @@ use super::engine::migration::PendingMigration;
 use super::engine::previous::{self, PreviousEngine};
 use super::engine::recovery::RecoveryCommand;
 use super::images::journaled_pull::PullJournals;
+use super::iofog::ControllerLink;
 use super::monitor::message::Message;
 use super::monitor::{self, EffectSenders};
 use super::server::backend::AgentBackend;
@@ -131,6 +132,7 @@ pub fn start(
     let engine_switch = migration.map_or(Ok(never()), |migration| migration.start(&context))?;
 
     let backend = create_backend(config, context, opened.token, tokens, usage_samples);
+    backend.controller.start();
     let services = start_services(config, backend, roles, server_options)?;
     Ok(Agent { threads, services, manifests, drained, engine_switch, _liveness })
 }
@@ -189,8 +191,20 @@ fn create_backend(
         token: process_token,
         capacity: capacity(config),
     };
-    let (config, removal_lock) = (config.clone().into(), Default::default());
-    Arc::new(AgentBackend { identity, config, tokens, context, usage_samples, removal_lock })
+    Arc::new_cyclic(|backend| AgentBackend {
+        controller: ControllerLink::new(
+            config,
+            context.clone(),
+            backend.clone(),
+            usage_samples.clone(),
+        ),
+        identity,
+        config: config.clone().into(),
+        tokens,
+        context,
+        usage_samples,
+        removal_lock: Default::default(),
+    })
 }
 
 /// Starts the cluster roles, the statsd sender and the API server.

@@ -5,7 +5,7 @@ use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
     cluster, control_plane, debug, deploy, events, exec, inventory, journal, logs, node, output,
-    registries, system, workloads,
+    provision, registries, system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -63,9 +63,9 @@ pub fn streaming(
     mut body: BodyReader<TimedReader>,
 ) -> ApiResult<()> {
     use StreamingRoute::*;
-    // Do not watch image and volume requests for a disconnect: a client may close its side of the
-    // connection after it has sent an image archive.
-    if !matches!(route, Inventory(_)) {
+    // Do not watch requests that cannot be canceled for a disconnect: a client may close its side
+    // of the connection after it has sent the body, such as an image archive.
+    if !matches!(route, Inventory(_) | Provision | Deprovision) {
         context.state.acceptor.watch_for_disconnect(context.number, context.connection);
     }
     let reply = match route {
@@ -75,6 +75,8 @@ pub fn streaming(
         Output { name, one_off_only } => return output::send(context, &name, one_off_only),
         CoordinatorStream(route) => return cluster::streaming(context, route, body),
         Inventory(route) => inventory::handle(context.backend(), route, &mut body)?,
+        Provision => provision::provision(context.backend(), &mut body)?,
+        Deprovision => provision::deprovision(context.backend())?,
         Threads => debug::threads(context)?,
         Profile { seconds } => debug::profile(context, seconds)?,
     };

@@ -1,5 +1,6 @@
 //! The errors that the API returns to clients, and their HTTP status codes.
 
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
@@ -11,6 +12,7 @@ use crate::cluster::coordinator::{ClusterError, NotServing};
 use crate::domain::protocol::Rejection;
 use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::spec::ValidationError;
+use crate::domain::status::{ControllerError, ControllerErrorReason};
 
 /// The result of an operation whose error is sent to the client.
 pub type ApiResult<T> = Result<T, ApiError>;
@@ -177,12 +179,25 @@ impl From<BackendError> for ApiError {
             BackendError::Invalid(problems) => Self::invalid_manifests(&problems),
             BackendError::Rejected(rejection) => rejection.into(),
             BackendError::Engine(engine_error) => engine_error.into(),
+            BackendError::Controller(ControllerError { reason, message }) => {
+                let is_bad_key = reason == ControllerErrorReason::Unauthorized;
+                let code = if is_bad_key { Code::InvalidArgument } else { Code::Unavailable };
+                Self::new(code, message)
+                    .with_details(&wire::ControllerFailure { reason: reason.into() })
+            }
             BackendError::Timeout => Self::new(
                 Code::DeadlineExceeded,
                 "timed out waiting for the agent; the request may still take effect",
             ),
             BackendError::Unavailable(message) => Self::unavailable(message),
         }
+    }
+}
+
+/// Formats the message that an API client would get.
+impl fmt::Display for BackendError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&ApiError::from(self.clone()).message)
     }
 }
 

@@ -96,6 +96,10 @@ pub enum StreamingRoute {
     },
     Events(EventsQuery),
     Inventory(InventoryRoute),
+    /// Provision the node with an ioFog Controller.
+    Provision,
+    /// Disconnect the node from its ioFog Controller, and remove that Controller's workloads.
+    Deprovision,
     /// Dump the stacks of the agent's threads.
     Threads,
     /// Sample a CPU profile of the agent.
@@ -236,6 +240,8 @@ fn local_route(
         ["v1", "system", "quiesce"] => ("POST", submit(quiesce(query)?)),
         ["v1", "system", "resume"] => ("POST", submit(Request::Resume)),
         ["v1", "system", "adopt"] => ("POST", Unary(Adopt(query.text("name")))),
+        ["v1", "system", "provision"] if method == "DELETE" => ("DELETE", Streaming(Deprovision)),
+        ["v1", "system", "provision"] => ("POST, DELETE", Streaming(Provision)),
         ["v1", "system", "token:rotate"] => {
             let role = if query.flag("readOnly")? { Role::ReadOnly } else { Role::Admin };
             ("POST", Unary(RotateToken(role)))

@@ -8,8 +8,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
     adopt, agent, cluster, completion, config, confirm, controlplane, debug, deploy, events, exec,
-    graph, image, inspect, journal, lifecycle, logs, node, pool, ps, quiesce, registry, run, set,
-    status, token, version, volume,
+    graph, image, inspect, journal, lifecycle, logs, node, pool, provision, ps, quiesce, registry,
+    run, set, status, token, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -90,6 +90,8 @@ pub(crate) enum ClientCommand {
     Pool(pool::Command),
     #[command(subcommand)]
     Cluster(cluster::Command),
+    #[command(flatten)]
+    Provision(provision::Command),
     #[command(subcommand)]
     Controlplane(controlplane::Command),
     #[command(subcommand)]
@@ -129,6 +131,7 @@ impl ClientCommand {
             Self::Node(command) => command.run(cx),
             Self::Pool(command) => command.run(cx),
             Self::Cluster(command) => command.run(cx),
+            Self::Provision(command) => command.run(cx),
             Self::Controlplane(command) => command.run(cx),
             Self::Image(command) => command.run(cx),
             Self::Volume(command) => command.run(cx),

@@ -23,7 +23,9 @@ impl ConfigBuilder {
     pub(super) fn engine_recovery(&mut self) -> EngineRecoveryConfig {
         let default_ms = ENGINE_RECOVERY_INTERVAL_MS;
         EngineRecoveryConfig {
-            command: self.resolve(COMMAND_KEY, Vec::new(), parse_command),
+            command: self.resolve(COMMAND_KEY, Vec::new(), |text| {
+                parse_command(text, r#"["systemctl", "restart", "docker"]"#)
+            }),
             min_interval_ms: self.resolve("engineRecovery.minInterval", default_ms, |text| {
                 let ms = duration::parse_ms(text).filter(|ms| *ms >= 1_000);
                 ms.ok_or_else(|| must_be("a duration such as 10m (at least 1s)", text))
@@ -32,8 +34,7 @@ impl ConfigBuilder {
     }
 }
 
-/// Converts the engine restart command from a YAML list to the string form that its environment
-/// variable uses.
+/// Converts a command from a YAML list to the string form that its environment variable uses.
 pub(super) fn command_text(list: &Field<'_>) -> Option<String> {
     let words = list.list_of("a list", |_, word| word.text("a string").map(str::to_owned))?;
     Some(format_command(&words))
@@ -44,7 +45,8 @@ pub(super) fn format_command(words: &[String]) -> String {
     if words.is_empty() { NONE.to_owned() } else { serde_json::json!(words).to_string() }
 }
 
-fn parse_command(text: &str) -> Result<Vec<String>, String> {
+/// Parses a command from a JSON array or `none`. The error message shows `example`.
+pub(super) fn parse_command(text: &str, example: &str) -> Result<Vec<String>, String> {
     if text == NONE {
         return Ok(Vec::new());
     }
@@ -52,6 +54,6 @@ fn parse_command(text: &str) -> Result<Vec<String>, String> {
         words.first().is_some_and(|program| !program.is_empty())
             && words.iter().all(|word| !word.contains('\0'))
     };
-    let expected = r#"a list such as ["systemctl", "restart", "docker"]"#;
-    serde_json::from_str(text).ok().filter(is_valid).ok_or_else(|| must_be(expected, text))
+    let expected = format!("a list such as {example}");
+    serde_json::from_str(text).ok().filter(is_valid).ok_or_else(|| must_be(&expected, text))
 }

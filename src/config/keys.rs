@@ -21,6 +21,7 @@ pub(super) const ROOT: Schema = Schema {
         "statsd",
         "sentryDsn",
         "debug",
+        "controller",
         "cluster",
     ],
 };
@@ -47,6 +48,8 @@ pub(super) const SHUTDOWN: Schema = Schema { path: "shutdown", keys: &["policy",
 
 pub(super) const IMAGE_GC: Schema =
     Schema { path: "imageGc", keys: &["highThresholdPercent", "lowThresholdPercent"] };
+
+pub(super) const CONTROLLER: Schema = Schema { path: "controller", keys: &["rebootCommand"] };
 
 /// The environment variables that only the CLI reads.
 pub(super) const CLI_VARIABLES: [&str; 3] = ["BARGEE_HOST", "BARGEE_TOKEN", "BARGEE_CA_FILE"];
@@ -78,7 +81,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 37] = [
+pub(super) const KEYS: [&Key; 38] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -108,6 +111,7 @@ pub(super) const KEYS: [&Key; 37] = [
     &key("statsd", "BARGEE_STATSD", ""),
     &key("sentryDsn", "BARGEE_SENTRY_DSN", ""),
     &key("debug", "BARGEE_DEBUG", ""),
+    &key("controller.rebootCommand", "BARGEE_CONTROLLER_REBOOT_COMMAND", ""),
     &key("cluster.store", "BARGEE_CLUSTER_STORE", ""),
     &key("cluster.prefix", "BARGEE_CLUSTER_PREFIX", ""),
     &key("cluster.roles", "BARGEE_CLUSTER_ROLES", ""),

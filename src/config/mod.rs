@@ -33,7 +33,7 @@ mod values;
 pub use api::AccessConfig;
 pub use cluster::{ClusterConfig, ClusterRoles};
 pub use engine_recovery::EngineRecoveryConfig;
-use keys::{API, CLUSTER, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
+use keys::{API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
 
@@ -42,6 +42,9 @@ mod tests;
 
 /// The configuration file that is read unless another one is specified.
 const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
+
+/// The key of the command that reboots the device, which the configuration file may give as a list.
+const REBOOT_COMMAND_KEY: &str = "controller.rebootCommand";
 
 /// The default sockets of Docker, Podman and containerd, in that order.
 pub(crate) const DEFAULT_SOCKETS: [&str; 3] =
@@ -107,6 +110,9 @@ pub struct Config {
     pub access: AccessConfig,
     /// The statsd, Sentry and debugging settings.
     pub telemetry: TelemetryConfig,
+    /// The program that reboots the device at an ioFog Controller's request, followed by its
+    /// arguments. Empty if such requests are ignored.
+    pub reboot_command: Setting<Vec<String>>,
     /// The settings of cluster mode.
     pub cluster: ClusterConfig,
     /// The number of worker threads that make engine calls.
@@ -274,6 +280,8 @@ impl Config {
             telemetry.statsd.entry("statsd", |server| or_none(server.as_slice())),
             telemetry.sentry_dsn.entry("sentryDsn", |dsn| or_none(dsn.as_slice())),
             telemetry.debug.entry("debug", bool::to_string),
+            self.reboot_command
+                .entry(REBOOT_COMMAND_KEY, |words| engine_recovery::format_command(words)),
         ];
         entries.extend(self.cluster.entries());
         entries
@@ -354,7 +362,7 @@ impl ConfigBuilder {
     fn add_mapping(&mut self, field: &Field<'_>, schema: &Schema, path: &Path) {
         let Some(members) = field.members(schema) else { return };
         for (name, value) in members.all().filter(|(name, _)| schema.keys.contains(name)) {
-            let inner = [&API, &ENGINE_RECOVERY, &LOG, &SHUTDOWN, &IMAGE_GC, &CLUSTER]
+            let inner = [&API, &ENGINE_RECOVERY, &LOG, &SHUTDOWN, &IMAGE_GC, &CONTROLLER, &CLUSTER]
                 .into_iter()
                 .find(|inner| inner.path == name);
             if let Some(inner) = inner.filter(|_| schema.path.is_empty()) {
@@ -364,7 +372,7 @@ impl ConfigBuilder {
             let full = value.path();
             let Some(key) = KEYS.into_iter().find(|key| key.name == full) else { continue };
             let text = match key.name {
-                engine_recovery::COMMAND_KEY if value.is_list() => {
+                engine_recovery::COMMAND_KEY | REBOOT_COMMAND_KEY if value.is_list() => {
                     engine_recovery::command_text(&value)
                 }
                 cluster::ROLES_KEY if value.is_list() => cluster::roles_text(&value),
@@ -434,6 +442,9 @@ impl ConfigBuilder {
             image_gc_high_percent,
             image_gc_low_percent,
             telemetry: self.telemetry(),
+            reboot_command: self.resolve(REBOOT_COMMAND_KEY, Vec::new(), |text| {
+                engine_recovery::parse_command(text, r#"["systemctl", "reboot"]"#)
+            }),
             cluster: self.cluster(access.listen.value),
             access,
             data_dir,

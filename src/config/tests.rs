@@ -73,6 +73,7 @@ fn empty_config_uses_defaults() {
             "statsd=none",
             "sentryDsn=none",
             "debug=false",
+            "controller.rebootCommand=none",
             "cluster.store=none",
             "cluster.prefix=/bargee",
             "cluster.roles=node",
@@ -102,7 +103,7 @@ fn every_key_is_read_from_the_file() {
                 engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n\
                 cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
                 advertise: 'https://a.b:1', credentialsFile: /u, caFile: /ca, certFile: /c, \
-                keyFile: /k}\n";
+                keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f]}\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
@@ -136,6 +137,7 @@ fn every_key_is_read_from_the_file() {
             "statsd=s:1",
             "sentryDsn=http://***@h:9/p/7",
             "debug=true",
+            r#"controller.rebootCommand=["reboot","-f"]"#,
             "cluster.store=etcds://e:1",
             "cluster.prefix=/p",
             "cluster.roles=node, coordinator",
@@ -151,7 +153,7 @@ fn every_key_is_read_from_the_file() {
     assert_eq!(
         lines.join(" "),
         "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22 \
-         24 24 24 24 24 24 24 24"
+         25 24 24 24 24 24 24 24 24"
     );
 }
 
@@ -173,7 +175,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "node" => "x",
         "engine" => "docker",
         "engineUrl" => "unix:///x",
-        "engineRecovery.command" => r#"["x"]"#,
+        "engineRecovery.command" | "controller.rebootCommand" => r#"["x"]"#,
         "engineRecovery.minInterval" => "1m",
         "workers" => "7",
         "log.level" => "warn",
@@ -246,7 +248,7 @@ fn file_errors_include_line_number() {
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
              engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, log, \
-             shutdown, imageGc, statsd, sentryDsn, debug, cluster"],
+             shutdown, imageGc, statsd, sentryDsn, debug, controller, cluster"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",

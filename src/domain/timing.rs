@@ -3,8 +3,8 @@
 //! The agent always runs with [`Timing::DEFAULT`]. Only debug builds with the `testkit` feature
 //! accept other values, so that a test of a 2-minute grace period does not take 2 minutes.
 //!
-//! Timeouts for I/O are not included, because the engine and the disk are no faster in a test.
-//! Neither are periods that are only tested with a simulated clock. Both are in `limits`.
+//! Timeouts for local I/O are not included, because the engine and the disk are no faster in a
+//! test. Neither are periods that are only tested with a simulated clock. Both are in `limits`.
 
 use super::time::Millis;
 use crate::domain::ids::BootId;
@@ -43,6 +43,11 @@ pub struct Timing {
     pub old_engine_cleanup: Millis,
     /// How long a message or deadline may wait for the monitor thread before `/health/live` fails.
     pub monitor_stall: Millis,
+    /// Timeout for one request to the ioFog Controller.
+    pub controller_request: Millis,
+    /// How long one second lasts for the synchronization with an ioFog Controller. A shorter value
+    /// scales all of its periods, including those that the Controller sets in whole seconds.
+    pub controller_second: Millis,
 }
 
 impl Timing {
@@ -61,6 +66,8 @@ impl Timing {
         old_engine_wait: Millis(limits::OLD_ENGINE_WAIT_MS),
         old_engine_cleanup: Millis(limits::OLD_ENGINE_POLL_INTERVAL_MS),
         monitor_stall: Millis(limits::MONITOR_STALL_MS),
+        controller_request: Millis(limits::CONTROLLER_REQUEST_TIMEOUT_MS),
+        controller_second: Millis::seconds(1),
     };
 
     /// Returns how long the agent buffers a workload's state transitions before it writes them in a

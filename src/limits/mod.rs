@@ -15,6 +15,7 @@ mod cluster;
 mod download;
 mod engine;
 mod iofog;
+mod iofog_client;
 mod manifest;
 mod reconciler;
 mod store;
@@ -22,7 +23,7 @@ mod telemetry;
 
 pub use self::{
     agent::*, api::*, catalog::*, cli::*, cluster::*, download::*, engine::*, iofog::*,
-    manifest::*, reconciler::*, store::*, telemetry::*,
+    iofog_client::*, manifest::*, reconciler::*, store::*, telemetry::*,
 };
 
 // Compile-time checks between limits that are defined in different modules.

@@ -11,8 +11,17 @@ pub fn cpus_online() -> Option<String> {
 
 /// Returns the host's total memory in bytes, or `None` if the kernel does not report it.
 pub fn memory_bytes() -> Option<u64> {
+    meminfo_bytes("MemTotal:")
+}
+
+/// Returns the kernel's estimate of the memory that new processes can use, in bytes.
+pub fn available_memory_bytes() -> Option<u64> {
+    meminfo_bytes("MemAvailable:")
+}
+
+fn meminfo_bytes(label: &str) -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let line = text.lines().find_map(|line| line.strip_prefix(label))?;
     line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1 << 10)
 }
 

@@ -13,6 +13,12 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     Ok(stats.blocks_available().saturating_mul(stats.fragment_size()))
 }
 
+/// Returns the size of the file system that contains `path`, in bytes.
+pub fn total_bytes(path: &Path) -> io::Result<u64> {
+    let stats = statvfs(path)?;
+    Ok(stats.blocks().saturating_mul(stats.fragment_size()))
+}
+
 /// Returns how full the file system that contains `path` is, in percent. As in the kubelet, space
 /// that is reserved for root counts as used. Returns `None` if the file system cannot be measured.
 pub fn used_percent(path: &Path) -> Option<u8> {

@@ -14,7 +14,7 @@ pub const CLUSTER_VARIABLE: &str = "_BARGEE_CLUSTER_TIMING";
 
 /// Returns each interval and timeout in `timing`, with the name it has in the `_BARGEE_TIMING`
 /// environment variable.
-fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 13] {
+fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 15] {
     let Timing {
         stable,
         full_compare,
@@ -29,6 +29,8 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 13] {
         old_engine_wait,
         old_engine_cleanup,
         monitor_stall,
+        controller_request,
+        controller_second,
     } = timing;
     [
         ("stable", stable),
@@ -44,6 +46,8 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 13] {
         ("old_engine_wait", old_engine_wait),
         ("old_engine_cleanup", old_engine_cleanup),
         ("monitor_stall", monitor_stall),
+        ("controller_request", controller_request),
+        ("controller_second", controller_second),
     ]
 }
 

@@ -21,6 +21,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("catalog", &["limits", "util", "os", "domain"]),
     ("store", &["limits", "util", "os", "domain"]),
     ("cluster", &["limits", "util", "os", "domain", "manifest"]),
+    ("iofog", &["limits", "util", "os", "domain"]),
     ("api", &["limits", "util", "os", "domain", "manifest", "cluster"]),
     ("testkit", &["limits", "util", "domain", "cluster"]),
     (
@@ -37,6 +38,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "catalog",
             "store",
             "cluster",
+            "iofog",
             "api",
             "testkit",
         ],

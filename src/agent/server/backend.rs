@@ -9,6 +9,7 @@ use crossbeam_channel::{RecvTimeoutError, TrySendError, bounded};
 use parking_lot::Mutex;
 
 use super::tokens::Tokens;
+use crate::agent::iofog::ControllerLink;
 use crate::agent::monitor::message::Message;
 use crate::agent::sources::directory::random_uid;
 use crate::agent::stats::usage::UsageSamples;
@@ -17,7 +18,7 @@ use crate::api::backend::counters::Counters;
 use crate::api::backend::role::Role;
 use crate::api::backend::{
     ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
-    LogRequest, ManifestFile, NumberedTransition, StatusReader, Streams, Usage,
+    LogRequest, ManifestFile, NumberedTransition, ProvisionRequest, StatusReader, Streams, Usage,
 };
 use crate::api::wire::{Accepted, MessageResponse, Settings};
 use crate::config::Config;
@@ -42,6 +43,7 @@ pub struct AgentBackend {
     pub tokens: Tokens,
     pub context: AgentContext,
     pub usage_samples: UsageSamples,
+    pub controller: Arc<ControllerLink>,
     /// Locked while an image or volume is being removed, so that only one removal runs at a time.
     pub removal_lock: Mutex<()>,
 }
@@ -49,7 +51,7 @@ pub struct AgentBackend {
 impl AgentBackend {
     /// Sends an API request to the monitor thread and waits for the response. Returns the response
     /// together with the store's revision (its count of desired-state changes) after the request.
-    fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
+    pub fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
         let (response_sender, response_receiver) = bounded(1);
         match self.context.inbox.try_send(Message::Request(request, response_sender)) {
             Ok(()) => {}
@@ -253,6 +255,14 @@ impl Commands for AgentBackend {
         let result =
             result.ok_or_else(|| failed("timed out waiting for the store writer".to_owned()))?;
         result.map_err(|error| failed(error.to_string()))
+    }
+
+    fn provision(&self, request: &ProvisionRequest) -> BackendResult<String> {
+        self.controller.provision(request)
+    }
+
+    fn deprovision(&self) -> BackendResult<String> {
+        self.controller.deprovision()
     }
 
     fn rotate_token(&self, role: Role) -> BackendResult<String> {

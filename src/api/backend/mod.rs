@@ -20,7 +20,7 @@ use crate::domain::runtime::{
     Attach, EngineError, EngineResult, Input, LogItem, Output, StoredImage, StoredVolume,
 };
 use crate::domain::spec::ValidationError;
-use crate::domain::status::{NodeStatus, Task, Transition, WorkloadStatus};
+use crate::domain::status::{ControllerError, NodeStatus, Task, Transition, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
 use crate::os::cancel::Cancel;
 
@@ -89,6 +89,12 @@ pub trait Commands {
     fn submit(&self, request: Request) -> BackendResult<MessageResponse>;
     /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
     fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
+    /// Provisions the node with an ioFog Controller, and returns a message for the user. Waits for
+    /// the Controller, which may use up the provisioning key even if the call fails.
+    fn provision(&self, request: &ProvisionRequest) -> BackendResult<String>;
+    /// Removes the ioFog Controller's workloads and the node's credential, and returns a message
+    /// for the user. Succeeds if the node is not provisioned or the Controller is unreachable.
+    fn deprovision(&self) -> BackendResult<String>;
     /// Generates a new API token that replaces all existing tokens of the access level `role`.
     /// Fails if no listener uses tokens or the token file cannot be written.
     fn rotate_token(&self, role: Role) -> BackendResult<String>;
@@ -257,6 +263,16 @@ pub struct ManifestFile {
     pub text: String,
 }
 
+/// A validated request to provision the node with an ioFog Controller.
+pub struct ProvisionRequest {
+    /// The Controller's scheme, host and port, in canonical form.
+    pub url: String,
+    /// The one-time provisioning key.
+    pub key: String,
+    /// CA certificates in PEM format that are trusted in addition to the system's trust store.
+    pub ca: Option<String>,
+}
+
 /// The reason why the agent did not complete an API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum BackendError {
@@ -266,6 +282,8 @@ pub enum BackendError {
     Rejected(Rejection),
     /// The container engine rejected the call or did not respond.
     Engine(EngineError),
+    /// A request to the ioFog Controller failed.
+    Controller(ControllerError),
     /// The agent did not respond in time. The request may still take effect.
     Timeout,
     /// The agent cannot serve the request, for example because it is starting or stopping.

@@ -1,6 +1,7 @@
 //! Converts the status types of the domain to the JSON types of the API.
 
 pub mod cluster;
+pub mod controller;
 pub mod dependencies;
 pub mod deploy;
 pub mod event;

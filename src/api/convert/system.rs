@@ -62,6 +62,7 @@ pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> w
         registries: registries(&status.registries, backend.now()),
         manifests: status.manifests.as_deref().map(manifests),
         cluster: cluster.map(|cluster| membership(cluster, &status)),
+        controller: super::controller::status(&status.managed),
         conditions: conditions.collect(),
     }
 }

@@ -11,6 +11,7 @@ pub mod journal;
 pub mod logs;
 pub mod node;
 pub mod output;
+pub mod provision;
 pub mod registries;
 pub mod system;
 pub mod workloads;

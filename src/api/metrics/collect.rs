@@ -10,7 +10,7 @@ use crate::api::cluster::{ClusterOptions, has_node_role};
 use crate::api::convert::{node, system};
 use crate::api::route::STATE_NAMES;
 use crate::domain::runtime::Health;
-use crate::domain::status::WorkloadStatus;
+use crate::domain::status::{ControllerState, WorkloadStatus};
 use crate::os::process;
 
 /// Collects the current values of all metrics.
@@ -68,6 +68,8 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
     let (capacity, used) = (&backend.identity().capacity, node::total_usage(all));
     let deploying = all.iter().filter(|workload| workload.is_deploying()).count();
     let oldest = counters.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
+    let controller = status.managed.connection.as_ref();
+    let controller_up = controller.map(|to| f64::from(to.state == ControllerState::Connected));
     let is_ready = system::not_ready_reason(&status, None).is_none();
     let float = |name, help, value| Family { name, help, values: Values::Node(value) };
     let integer = |name, help, value: u64| float(name, help, Some(value as f64));
@@ -85,6 +87,7 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
         float("journal_oldest_entry_age_seconds", "Age of the oldest journal entry.", Some(oldest)),
         integer("task_queue_length", "Unfinished tasks.", status.tasks as u64),
         integer("engine_up", "1 if the container engine is reachable.", status.engine_up.into()),
+        float("controller_up", "1 if the ioFog Controller is connected.", controller_up),
         histogram("engine_call_duration_seconds", "Time per engine call.", counters.engine_calls),
         histogram("reconcile_step_duration_seconds", "Time per reconciler step.", counters.steps),
         integer("reconcile_loop_overruns_total", "Endless loops aborted.", status.loop_overruns),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::domain::protocol::response;
 use crate::domain::record::Desired;
 use crate::domain::runtime::health;
-use crate::domain::status::{task, transition, workload};
+use crate::domain::status::{self, task, transition, workload};
 use crate::util::text::display_as_serialized;
 
 /// Declares an enum with an `Unknown` fallback. With `from`, also converts from a domain enum that
@@ -126,6 +126,19 @@ api_enum! {
     TransitionReason from transition::TransitionReason {
         AgentStart, AgentStop, SpecChanged, Request, Dependency, Exit, Health, Timer, Engine,
     } and { Report, Heartbeat, }
+}
+
+api_enum! {
+    /// The outcome of the node's latest requests to its ioFog Controller.
+    #[serde(rename_all = "camelCase")]
+    ControllerState { Connecting, Connected, Failed, }
+}
+
+api_enum! {
+    /// Why a request to the ioFog Controller failed.
+    ControllerErrorReason from status::ControllerErrorReason {
+        Unreachable, Tls, ClockSkew, Unauthorized, BadResponse,
+    }
 }
 
 api_enum! {

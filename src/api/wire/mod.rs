@@ -5,6 +5,7 @@
 pub mod cluster;
 mod common;
 pub mod config;
+mod controller;
 mod debug;
 mod deploy;
 mod enums;
@@ -27,11 +28,12 @@ pub use cluster::{
 };
 pub use common::{List, MessageResponse};
 pub use config::Settings;
+pub use controller::{ControllerFailure, ControllerStatus, ProvisionBody, RejectedMicroservice};
 pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile};
 pub use enums::{
-    Action, Change, ClusterRole, DesiredState, Health, NodeState, Reason, RolloutPhase, State,
-    Substate, TaskState, TransitionReason,
+    Action, Change, ClusterRole, ControllerErrorReason, ControllerState, DesiredState, Health,
+    NodeState, Reason, RolloutPhase, State, Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::ClusterMembership;
 use super::common::is_zero;
+use super::controller::ControllerStatus;
 
 /// A configured image registry. Its credentials are never returned.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -75,6 +76,9 @@ pub struct Status {
     /// The agent's roles in a cluster. Omitted unless `cluster.store` is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterMembership>,
+    /// The node's ioFog Controller. Omitted unless the node is provisioned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub controller: Option<ControllerStatus>,
     /// Problems and notices that need the operator's attention.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,

@@ -20,6 +20,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod logs;
 pub(crate) mod node;
 pub(crate) mod pool;
+pub(crate) mod provision;
 pub(crate) mod ps;
 pub(crate) mod quiesce;
 pub(crate) mod registry;

@@ -1,6 +1,8 @@
 //! Implements `bargee status`, which shows the status of the agent and the container engine.
 
-use crate::api::wire::{ClusterMembership, ClusterRole, Engine, ManifestsDirectory, Status};
+use crate::api::wire::{
+    ClusterMembership, ClusterRole, ControllerStatus, Engine, ManifestsDirectory, Status,
+};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text;
@@ -26,6 +28,7 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
         rows.push(ready_row(status));
     }
     rows.extend(cluster.into_iter().flat_map(cluster_rows));
+    rows.extend(status.controller.iter().flat_map(controller_rows));
     for condition in &status.conditions {
         rows.push(("condition", format!("{}: {}", condition.kind, condition.message)));
     }
@@ -47,6 +50,18 @@ fn cluster_rows(cluster: &ClusterMembership) -> [(&'static str, String); 2] {
         ("roles", roles.collect::<Vec<_>>().join(", ")),
         ("cluster", text::join_nonempty(&[&store, &cluster.error], ": ")),
     ]
+}
+
+/// Returns the rows for the ioFog Controller. A node condition explains a failed connection.
+fn controller_rows(controller: &ControllerStatus) -> Vec<(&'static str, String)> {
+    let ControllerStatus { url, agent_id, state, reason, rejected, .. } = controller;
+    let agent = if agent_id.is_empty() { String::new() } else { format!("agent {agent_id}") };
+    let state = reason.map_or(state.to_string(), |reason| format!("{state} ({reason})"));
+    let mut rows = vec![("controller", text::join_nonempty(&[url, &agent, &state], ", "))];
+    for microservice in rejected {
+        rows.push(("rejected", format!("{}: {}", microservice.name, microservice.message)));
+    }
+    rows
 }
 
 /// Returns the `bargee status` rows for an agent that runs workloads (not only a coordinator).

@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::net::{Ipv6Addr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, Ipv6Addr, TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::os::tls::{self, ClientOptions, TlsError};
 use crate::os::{clock, tcp};
 use crate::util::text::digits;
 
-/// The address of a remote agent's API.
+/// The address of a remote agent's API, or of an ioFog Controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoteUrl {
     uses_tls: bool,
@@ -57,6 +57,16 @@ impl RemoteUrl {
     /// Returns the DNS name or IP address, without brackets or port.
     pub fn host(&self) -> &str {
         &self.host
+    }
+
+    /// Returns true if the scheme is `https`.
+    pub fn uses_tls(&self) -> bool {
+        self.uses_tls
+    }
+
+    /// Returns true if the host is `localhost` or a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }
 
     /// Returns `HOST:PORT`, as in a `Host` header.

@@ -173,6 +173,7 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         JournalEntry MessageResponse Condition Token Version HealthResponse ErrorBody ErrorDetail
         NameMatch ThreadSamples StackSample ExecBody ExecControl ExecResult ExecSession
         NodeResources NodeUsage NodeWorkload OutputEvent Image PrunedImages Volume
+        ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure
         ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
         ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport
     }
@@ -198,5 +199,7 @@ fn documented_enum_values_are_known_to_the_wire_types() {
     check::<wire::TaskState>("Task", "state");
     check::<wire::Change>("AppliedWorkload", "change");
     check::<wire::TransitionReason>("Transition", "reason");
+    check::<wire::ControllerState>("ControllerStatus", "state");
+    check::<wire::ControllerErrorReason>("ControllerStatus", "reason");
     check::<wire::NodeState>("ClusterNode", "state");
 }

@@ -10,6 +10,7 @@ mod images;
 mod journal;
 mod lifecycle;
 mod logs;
+mod provision;
 mod ps;
 mod quiesce;
 mod recovery;

@@ -357,6 +357,15 @@ impl Commands for FakeBackend {
         Ok(Vec::new())
     }
 
+    fn provision(&self, request: &api::backend::ProvisionRequest) -> BackendResult<String> {
+        let done = format!("provisioned with {} and key {}", request.url, request.key);
+        self.state.lock().request_error.clone().map_or(Ok(done), Err)
+    }
+
+    fn deprovision(&self) -> BackendResult<String> {
+        Ok("deprovisioned".to_owned())
+    }
+
     fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
         Ok(if role == Role::ReadOnly { "new-read" } else { "new-full" }.to_owned())
     }

@@ -1,0 +1,41 @@
+//! Deletes the ioFog Controller's volume mounts and configuration files when they are not needed.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use crossbeam_channel::Receiver;
+
+use super::ControllerLink;
+use crate::domain::ids::Source;
+use crate::domain::status::WorkloadStatus;
+use crate::domain::status::workload::RolloutPhase;
+
+/// Deletes the directories that are not `defined` by the ioFog Controller and that no managed
+/// workload may have mounted. Returns true if a workload keeps one from being deleted.
+pub fn delete_unused(
+    link: &ControllerLink,
+    stop: &Receiver<()>,
+    defined: &BTreeSet<PathBuf>,
+) -> bool {
+    let Some(_state) = link.lock_unless_stopped(stop) else { return false };
+    let mut workloads = link.context.status_cache.workloads();
+    workloads.retain(|workload| workload.source == Source::Managed);
+    let mut is_waiting = false;
+    for dir in link.files.list_mounted().iter().filter(|dir| !defined.contains(*dir)) {
+        if workloads.iter().any(|workload| may_mount(workload, dir)) {
+            is_waiting = true;
+        } else if let Err(error) = link.files.delete_mounted(dir) {
+            log::warn!("{error}");
+        }
+    }
+    is_waiting
+}
+
+/// Returns true if one of the workload's containers may have mounted `dir` or a file in it.
+fn may_mount(workload: &WorkloadStatus, dir: &Path) -> bool {
+    // Until an update is complete, the old container may run again, and its mounts are not known.
+    let may_have_old_container =
+        workload.generation > 1 && workload.rollout.phase != RolloutPhase::Complete;
+    may_have_old_container
+        || workload.manifest.spec.host_paths().any(|(path, _)| Path::new(path).starts_with(dir))
+}

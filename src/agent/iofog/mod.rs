@@ -1,0 +1,245 @@
+//! Connects the agent to an ioFog Controller: provisioning, deprovisioning, and the thread that
+//! synchronizes with the Controller in between.
+//!
+//! That thread is never joined, because it may be waiting for the Controller. Instead it changes
+//! files and sends events only while it holds the lock on [`LinkState`] and has not been stopped,
+//! so a stopped thread has no further effect.
+
+mod cleanup;
+mod commands;
+mod host;
+mod sync;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
+use parking_lot::{Mutex, MutexGuard};
+
+use super::server::backend::AgentBackend;
+use super::stats::usage::UsageSamples;
+use super::{AgentContext, now};
+use crate::api::backend::{BackendError, BackendResult, ProvisionRequest};
+use crate::config::Config;
+use crate::domain::ids::Source;
+use crate::domain::protocol::{Event, ManagedSnapshot, Rejection};
+use crate::domain::status::{
+    ControllerConnection, ControllerError, ControllerErrorReason, ControllerState, ManagedStatus,
+};
+use crate::domain::time::BootInstant;
+use crate::iofog::{self, ControllerFiles, Identity, ProvisionError};
+use crate::limits;
+use crate::os::clock;
+
+/// The agent's link to an ioFog Controller. Has no thread while the node is not provisioned.
+pub struct ControllerLink {
+    context: AgentContext,
+    /// Carries out the Controller's prune requests.
+    backend: Weak<AgentBackend>,
+    usage_samples: UsageSamples,
+    files: ControllerFiles,
+    reboot_command: Vec<String>,
+    agent_started_at: BootInstant,
+    /// Locked during provisioning and deprovisioning, so that only one of them runs at a time.
+    request_lock: Mutex<()>,
+    state: Mutex<LinkState>,
+}
+
+/// The state that API requests share with the thread for the ioFog Controller. Its lock is never
+/// held during a request to the Controller.
+#[derive(Default)]
+struct LinkState {
+    identity: Option<Identity>,
+    /// The sequence number of the last snapshot that was sent to the reconciler.
+    sequence: u64,
+    /// Dropping this sender stops the current thread.
+    stop: Option<Sender<()>>,
+}
+
+impl ControllerLink {
+    pub fn new(
+        config: &Config,
+        context: AgentContext,
+        backend: Weak<AgentBackend>,
+        usage_samples: UsageSamples,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context,
+            backend,
+            usage_samples,
+            files: ControllerFiles::new(&config.data_dir.value),
+            reboot_command: config.reboot_command.value.clone(),
+            agent_started_at: now().instant,
+            request_lock: Mutex::default(),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Resumes from the stored identity when the agent starts. A damaged identity is reported as a
+    /// failed connection, and the managed workloads keep running.
+    pub fn start(self: &Arc<Self>) {
+        match self.files.load_identity() {
+            Ok(identity) => {
+                let mut state = self.state.lock();
+                state.identity = identity;
+                self.restart_thread(&mut state);
+            }
+            Err(message) => {
+                let reason = ControllerErrorReason::Unauthorized;
+                let state = ControllerState::Failed(ControllerError { reason, message });
+                let connection =
+                    ControllerConnection { url: String::new(), agent_id: String::new(), state };
+                self.context.send(Event::ControllerConnection(Some(connection)));
+            }
+        }
+    }
+
+    /// Obtains and stores an identity, and starts to synchronize. Returns a message for the user.
+    pub fn provision(self: &Arc<Self>, request: &ProvisionRequest) -> BackendResult<String> {
+        let ProvisionRequest { url, key, ca } = request;
+        let _lock = self.lock_for_request()?;
+        let current_url = self.state.lock().identity.as_ref().map(|identity| identity.url.clone());
+        if let Some(other) = current_url.filter(|current| current != url) {
+            return Err(BackendError::Rejected(Rejection::Conflict(format!(
+                "this node is already provisioned with the ioFog Controller at {other}; \
+                 run `bargee deprovision` first, which removes that Controller's workloads"
+            ))));
+        }
+        // The key works only once, so make sure beforehand that the identity can be stored.
+        self.files.check_writable(ca.as_ref().map_or(0, String::len)).map_err(Rejection::Store)?;
+        let engine = self.context.status_cache.status().engine_kind;
+        let identity =
+            iofog::provision(url, ca.as_deref(), key, engine).map_err(|error| match error {
+                ProvisionError::Request(error) => BackendError::Controller(error),
+                ProvisionError::Refused(_) => Rejection::Conflict(error.to_string()).into(),
+            })?;
+        self.files.store_identity(&identity).map_err(|error| {
+            Rejection::Store(format!("{error}; the provisioning key is used up, so get a new one"))
+        })?;
+        let uuid = identity.uuid.clone();
+        {
+            let mut state = self.state.lock();
+            state.identity = Some(identity);
+            self.restart_thread(&mut state);
+        }
+        self.wait_for(limits::CONTROLLER_PUBLISH_TIMEOUT_MS, |managed| {
+            managed.connection.as_ref().is_some_and(|connection| connection.agent_id == uuid)
+        });
+        let message = format!("provisioned with the ioFog Controller at {url} as agent {uuid}");
+        log::info!("{message}");
+        Ok(message)
+    }
+
+    /// Removes everything that the ioFog Controller defined, except volumes, and deletes the
+    /// identity. Also works without an identity. Returns a message for the user.
+    pub fn deprovision(self: &Arc<Self>) -> BackendResult<String> {
+        let _lock = self.lock_for_request()?;
+        let cache = &self.context.status_cache;
+        let workloads = cache.workloads().into_iter().filter(|w| w.source == Source::Managed);
+        let uids: Vec<_> = workloads.map(|workload| workload.uid.clone()).collect();
+        let had_connection = cache.status().managed.connection.is_some();
+        let sequence = {
+            let mut state = self.state.lock();
+            state.stop = None;
+            self.send_snapshot(&mut state, ManagedSnapshot::default())
+        };
+        let is_stored = |managed: &ManagedStatus| managed.applied_sequence >= sequence;
+        let deleted = if self.wait_for(limits::REQUEST_TIMEOUT_MS, is_stored) {
+            self.files.delete_identity()
+        } else {
+            Err("failed to deprovision: timed out writing to the agent's database".to_owned())
+        };
+        // After a failure the node keeps its identity, so the synchronization resumes.
+        let mut state = self.state.lock();
+        let identity = state.identity.take_if(|_| deleted.is_ok());
+        self.restart_thread(&mut state);
+        drop(state);
+        deleted.map_err(Rejection::Store)?;
+        self.context.send(Event::ControllerConnection(None));
+        self.wait_for(limits::CONTROLLER_PUBLISH_TIMEOUT_MS, |managed| {
+            managed.connection.is_none()
+        });
+        if !had_connection && uids.is_empty() {
+            return Ok("this node is not provisioned with an ioFog Controller".to_owned());
+        }
+        let mut message =
+            "deprovisioned; managed workloads are being removed, and their volumes are kept"
+                .to_owned();
+        if let Some(Err(error)) = identity.map(|identity| iofog::deprovision(&identity, &uids)) {
+            message += &format!("; failed to notify the ioFog Controller: {error}");
+        }
+        log::info!("{message}");
+        Ok(message)
+    }
+
+    fn lock_for_request(&self) -> Result<MutexGuard<'_, ()>, Rejection> {
+        let text = "the node is being provisioned or deprovisioned; retry when that has finished";
+        self.request_lock.try_lock().ok_or_else(|| Rejection::Busy(text.to_owned()))
+    }
+
+    /// Stops the current thread. With an identity, starts one that synchronizes. Without, starts
+    /// one that deletes the ioFog Controller's remaining secrets once their workloads are gone.
+    fn restart_thread(self: &Arc<Self>, state: &mut LinkState) {
+        let (sender, stop) = bounded(0);
+        state.stop = Some(sender);
+        let link = Arc::clone(self);
+        let spawned = match state.identity.clone() {
+            Some(identity) => {
+                self.publish_connection(&identity, ControllerState::Connecting);
+                self.context.spawn("iofog", move |_| sync::run(&link, &identity, &stop))
+            }
+            None if self.files.list_mounted().is_empty() => return,
+            None => self.context.spawn("iofog-cleanup", move |context| {
+                let changes = context.status_cache.subscribe();
+                while cleanup::delete_unused(&link, &stop, &BTreeSet::new()) {
+                    crossbeam_channel::select! {
+                        recv(stop) -> _ => return,
+                        recv(changes) -> _ => {}
+                    }
+                }
+            }),
+        };
+        if let Err(error) = spawned {
+            log::error!(
+                "failed to start the thread for the ioFog Controller: {error}; restart the agent"
+            );
+        }
+    }
+
+    /// Locks the shared state for the thread that owns `stop`. Returns `None` if that thread was
+    /// stopped or the agent is shutting down.
+    fn lock_unless_stopped(&self, stop: &Receiver<()>) -> Option<MutexGuard<'_, LinkState>> {
+        let state = self.state.lock();
+        let is_current = stop.try_recv() == Err(TryRecvError::Empty);
+        (is_current && !self.context.status_cache.is_stopping()).then_some(state)
+    }
+
+    /// Sends a snapshot to the reconciler, and returns its sequence number.
+    fn send_snapshot(&self, state: &mut LinkState, snapshot: ManagedSnapshot) -> u64 {
+        state.sequence += 1;
+        let snapshot = ManagedSnapshot { sequence: state.sequence, ..snapshot };
+        self.context.send(Event::Managed(Box::new(snapshot)));
+        state.sequence
+    }
+
+    fn publish_connection(&self, identity: &Identity, state: ControllerState) {
+        let (url, agent_id) = (identity.url.clone(), identity.uuid.clone());
+        let connection = ControllerConnection { url, agent_id, state };
+        self.context.send(Event::ControllerConnection(Some(connection)));
+    }
+
+    /// Waits until the node's published status meets `condition`. Returns false after `timeout_ms`.
+    fn wait_for(&self, timeout_ms: u64, condition: impl Fn(&ManagedStatus) -> bool) -> bool {
+        let cache = &self.context.status_cache;
+        let (changes, deadline_ms) = (cache.subscribe(), clock::boot_ms() + timeout_ms);
+        while !condition(&cache.status().managed) {
+            let remaining_ms = deadline_ms.saturating_sub(clock::boot_ms());
+            if remaining_ms == 0 {
+                return false;
+            }
+            let _ = changes.recv_timeout(Duration::from_millis(remaining_ms));
+        }
+        true
+    }
+}

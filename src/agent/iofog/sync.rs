@@ -1,0 +1,202 @@
+//! The thread that runs the state machine in `domain::iofog` and executes its effects.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, Select};
+
+use super::host::HostSampler;
+use super::{ControllerLink, LinkState, cleanup, commands};
+use crate::agent::now;
+use crate::domain::iofog::{
+    ControllerDefinitions, ControllerSync, NodeSnapshot, SyncEffect, SyncEvent, WorkloadSample,
+};
+use crate::domain::status::{ControllerError, ControllerState};
+use crate::domain::time::BootInstant;
+use crate::iofog::{Client, Identity};
+use crate::manifest;
+
+struct SyncThread<'a> {
+    link: &'a ControllerLink,
+    identity: &'a Identity,
+    stop: &'a Receiver<()>,
+    client: Client,
+    /// Why the ioFog Controller's time could not be read for a status report. The report then fails
+    /// with this error, instead of being sent with the device's time.
+    clock_error: Option<ControllerError>,
+    host: HostSampler,
+    progress: Progress,
+    /// The directories for containers that the ioFog Controller's latest definitions include.
+    directories: BTreeSet<PathBuf>,
+    /// The warnings about the latest definitions, which have been logged.
+    warnings: Vec<String>,
+}
+
+/// How far the ioFog Controller's latest definitions have been applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// The reconciler has yet to store the snapshot with this sequence number.
+    Storing(u64),
+    /// Directories that are no longer defined may have to be deleted.
+    CleaningUp,
+    Idle,
+}
+
+/// Synchronizes with the ioFog Controller until `stop` disconnects or the agent shuts down.
+pub fn run(link: &ControllerLink, identity: &Identity, stop: &Receiver<()>) {
+    let client = match Client::for_identity(identity, link.context.timing.controller_request) {
+        Ok(client) => client,
+        Err(error) => {
+            if let Some(_state) = link.lock_unless_stopped(stop) {
+                link.publish_connection(identity, ControllerState::Failed(error));
+            }
+            return;
+        }
+    };
+    let mut thread = SyncThread {
+        link,
+        identity,
+        stop,
+        client,
+        clock_error: None,
+        host: HostSampler::new(&identity.url),
+        progress: Progress::Idle,
+        directories: BTreeSet::new(),
+        warnings: Vec::new(),
+    };
+    thread.run();
+}
+
+impl SyncThread<'_> {
+    /// Returns `None` when the thread has been stopped.
+    fn run(&mut self) -> Option<()> {
+        let mut sync = ControllerSync::new(self.link.files.load_state());
+        let status_changes = self.link.context.status_cache.subscribe();
+        let second_ms = self.link.context.timing.controller_second.0;
+        let sync_time = || BootInstant(now().instant.0 * 1_000 / second_ms);
+        let mut events = VecDeque::from([SyncEvent::Tick]);
+        loop {
+            drop(self.link.lock_unless_stopped(self.stop)?);
+            let _ = status_changes.try_recv();
+            // `Stored` skips the queue, because a queued event may lead to a newer snapshot, to
+            // which `Stored` would then wrongly refer.
+            if let Some(event) = self.check_progress().or_else(|| events.pop_front()) {
+                for effect in sync.step(sync_time(), event) {
+                    events.extend(self.execute(effect)?);
+                }
+                continue;
+            }
+            let mut select = Select::new();
+            select.recv(self.stop);
+            if self.progress != Progress::Idle {
+                select.recv(&status_changes);
+            }
+            let wait = sync.next_deadline().map_or(Duration::MAX, |deadline| {
+                Duration::from_micros(deadline.since(sync_time()).0.saturating_mul(second_ms))
+            });
+            let _ = select.ready_timeout(wait);
+            events.push_back(SyncEvent::Tick);
+        }
+    }
+
+    /// Returns `Stored` once the reconciler has stored the latest snapshot, and afterward deletes
+    /// the directories that are no longer needed.
+    fn check_progress(&mut self) -> Option<SyncEvent> {
+        let applied = self.link.context.status_cache.status().managed.applied_sequence;
+        match self.progress {
+            Progress::Storing(sequence) if applied >= sequence => {
+                self.progress = Progress::CleaningUp;
+                return Some(SyncEvent::Stored);
+            }
+            Progress::CleaningUp => {
+                let is_waiting = cleanup::delete_unused(self.link, self.stop, &self.directories);
+                self.progress = if is_waiting { Progress::CleaningUp } else { Progress::Idle };
+            }
+            Progress::Storing(_) | Progress::Idle => {}
+        }
+        None
+    }
+
+    /// Executes one effect and returns its result, if it has one. The outer `None` means that the
+    /// thread has been stopped.
+    fn execute(&mut self, effect: SyncEffect) -> Option<Option<SyncEvent>> {
+        let link = self.link;
+        let mut state = link.lock_unless_stopped(self.stop)?;
+        match effect {
+            SyncEffect::Send(request) => {
+                drop(state);
+                let response = match self.clock_error.take() {
+                    Some(error) => Err(error),
+                    None => self.client.call(self.identity, &request),
+                };
+                return Some(Some(SyncEvent::Response(response)));
+            }
+            SyncEffect::CollectStatus => {
+                drop(state);
+                self.clock_error = self.client.learn_clock().err();
+                return Some(Some(SyncEvent::Status(Box::new(self.collect_status()))));
+            }
+            SyncEffect::Apply(definitions) => {
+                if let Err(error) = self.apply(&mut state, &definitions) {
+                    log::warn!("failed to apply the ioFog Controller's changes: {error}");
+                    self.progress = Progress::Idle;
+                    return Some(Some(SyncEvent::StoreFailed));
+                }
+            }
+            SyncEffect::Save(saved) => {
+                link.files.store_state(&saved).unwrap_or_else(|error| log::warn!("{error}"));
+            }
+            SyncEffect::Connection(connection) => {
+                link.publish_connection(self.identity, connection);
+            }
+            SyncEffect::Prune => commands::prune(link),
+            SyncEffect::Reboot => commands::reboot(link),
+        }
+        Some(None)
+    }
+
+    /// Writes the files that the microservices mount, and then sends the reconciler a snapshot.
+    fn apply(
+        &mut self,
+        state: &mut LinkState,
+        definitions: &ControllerDefinitions,
+    ) -> Result<(), String> {
+        let ControllerLink { context, files, .. } = self.link;
+        let engine = context.status_cache.status().engine_kind;
+        let conversion = manifest::iofog::convert(definitions, files.dir(), engine);
+        let warnings = [&definitions.warnings[..], &conversion.warnings[..]].concat();
+        for warning in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
+            log::warn!("{warning}");
+        }
+        self.warnings = warnings;
+        for (dir, contents) in &conversion.directories {
+            files.write_mounted(dir, contents)?;
+        }
+        self.directories = conversion.directories.into_keys().collect();
+        self.progress = Progress::Storing(self.link.send_snapshot(state, conversion.snapshot));
+        Ok(())
+    }
+
+    fn collect_status(&mut self) -> NodeSnapshot {
+        let ControllerLink { context, files, usage_samples, agent_started_at, .. } = self.link;
+        // Read the node's status first, so that the workloads are at least as new.
+        let node = context.status_cache.status();
+        let workloads = context.status_cache.workloads().into_iter().map(|status| {
+            let usage = usage_samples.read().get(&status.uid).copied();
+            let usage = usage.filter(|_| status.container.pid != 0);
+            WorkloadSample {
+                status,
+                cpu_percent: usage.and_then(|usage| usage.cpu_percent),
+                memory_bytes: usage.and_then(|usage| usage.memory_bytes),
+            }
+        });
+        NodeSnapshot {
+            now: now(),
+            controller_time_ms: self.client.controller_time_ms(),
+            node,
+            workloads: workloads.collect(),
+            host: self.host.sample(files.dir(), *agent_started_at),
+        }
+    }
+}

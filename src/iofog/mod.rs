@@ -1,0 +1,14 @@
+//! The I/O for an ioFog Controller: the HTTP client, provisioning, and the files in the data
+//! directory.
+//!
+//! `domain::iofog` decides which requests to send, and `agent::iofog` connects the two.
+
+mod client;
+mod files;
+mod identity;
+mod provision;
+
+pub(crate) use client::Client;
+pub(crate) use files::ControllerFiles;
+pub(crate) use identity::Identity;
+pub(crate) use provision::{ProvisionError, deprovision, provision};
