@@ -13,6 +13,7 @@ use super::images::journaled_pull::PullJournals;
 use super::monitor::message::Message;
 use super::status_cache::StatusCache;
 use super::workers::store_writer::RowCheck;
+use crate::catalog::Catalog;
 use crate::domain::ids::StoreId;
 use crate::domain::protocol::Event;
 use crate::domain::spec::ValidationError;
@@ -31,6 +32,8 @@ pub struct AgentContext {
     pub store: StoreId,
     pub secrets: Arc<Secrets>,
     pub credentials: Arc<RegistryCredentials>,
+    /// The downloaded models and knowledge bases, in the data directory.
+    pub catalog: Arc<Catalog>,
     pub pull_journals: Arc<PullJournals>,
     pub removal_reserve: Arc<RemovalReserve>,
     /// Asks the store writer to check the database for damaged rows.

@@ -29,6 +29,7 @@ use super::status_cache::StatusCache;
 use super::workers::store_writer::RowCheck;
 use super::workers::{operation, prober, puller, store_writer};
 use super::{AgentContext, AgentError, now};
+use crate::catalog::Catalog;
 use crate::config::Config;
 use crate::domain::engine::migration::MigrationDecision;
 use crate::domain::engine::migration_planner::EngineSwitch;
@@ -169,6 +170,7 @@ fn create_context(
         store,
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
+        catalog: Arc::new(Catalog::new(config.data_dir.value.join("catalog"))),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         row_checks,

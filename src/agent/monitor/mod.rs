@@ -17,6 +17,7 @@ use crossbeam_channel::{Receiver, Sender};
 
 use super::engine::recovery::RecoveryCommand;
 use super::images::gc;
+use super::workers::catalog::CatalogWorkers;
 use super::workers::operation::Job;
 use super::workers::prober::ProberHandle;
 use super::workers::puller::PullJob;
@@ -62,6 +63,7 @@ struct Monitor {
     messages: Receiver<Message>,
     senders: EffectSenders,
     work: PendingWork,
+    catalog: CatalogWorkers,
     response_senders: HashMap<RequestId, Sender<(Response, u64)>>,
     last_request_id: u64,
     reconcile_log: ReconcileLog,
@@ -103,6 +105,7 @@ pub fn start(
         messages,
         senders,
         work: PendingWork { jobs: JobQueue::new(config.workers.value), ..PendingWork::default() },
+        catalog: CatalogWorkers::default(),
         response_senders: HashMap::new(),
         last_request_id: 0,
         reconcile_log: ReconcileLog::new(config.reconcile_every.value),
@@ -136,6 +139,9 @@ impl Monitor {
     /// Waits for the next message in the monitor thread's inbox. Returns `None` when the
     /// reconciler's next deadline or the shutdown deadline is reached.
     fn next_message(&mut self) -> Option<Message> {
+        if let Some(failure) = self.catalog.take_spawn_failure() {
+            return Some(Message::Event(failure));
+        }
         let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
         let deadline = self.shutdown_deadline_ms.or(reconciler_deadline);
         let timeout = deadline.map(|deadline| Millis(deadline.saturating_sub(clock::boot_ms())));
@@ -149,6 +155,7 @@ impl Monitor {
         match message {
             Message::Event(event) => {
                 self.work.track_completion(&event);
+                self.catalog.track_completion(&event);
                 self.step(event);
             }
             Message::Request(request, response_sender) => {
@@ -199,6 +206,7 @@ impl Monitor {
                 Effect::Release(operation) => self.work.release(operation),
                 Effect::Pull(pull, image) => self.work.pulls.push_back((pull, image)),
                 Effect::CancelPull(pull) => self.work.cancel_pull(pull),
+                Effect::Catalog(effect) => self.catalog.execute(&self.context, effect),
                 Effect::RemoveUnusedImage(candidates) => gc::start_step(&self.context, candidates),
                 Effect::List(id) => self.work.jobs.add_list(id),
                 Effect::Probe(uid, target) => self.senders.probes.set_target(uid, target),

@@ -1,6 +1,7 @@
 //! Worker threads that run the effects of the reconciler: engine operations, pulls, probes and
 //! store commits.
 
+pub(crate) mod catalog;
 pub(crate) mod failure_output;
 mod image_swap;
 pub(crate) mod operation;

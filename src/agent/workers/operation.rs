@@ -3,18 +3,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{failure_output, image_swap, preflight, volume_cleanup};
+use super::{catalog, failure_output, image_swap, preflight, volume_cleanup};
 use crate::agent::AgentContext;
 use crate::agent::credentials::secret_files;
 use crate::agent::images::gc;
 use crate::agent::images::journaled_pull::Puller;
-use crate::domain::ids::{ListId, StoreId};
-use crate::domain::protocol::{Event, Operation, OperationKind, OperationResult, StartLimits};
+use crate::domain::ids::{ListId, StoreId, Uid};
+use crate::domain::protocol::{
+    Event, NewContainer, Operation, OperationKind, OperationResult, StartLimits,
+};
 use crate::domain::record::Desired;
+use crate::domain::runtime::container::label;
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::{Port, Spec, engine_support};
+use crate::domain::spec::{Port, Spec, WorkloadManifest, engine_support};
 use crate::engine::Engine;
 use crate::engine::host::ports;
 use crate::os::{clock, liveness, log_context};
@@ -159,6 +163,34 @@ fn check_preconditions(
     secret_files::values(spec)
 }
 
+/// Turns a new container's `spec.models` and `spec.knowledge` into ordinary bind mounts.
+fn add_catalog_mounts(context: &AgentContext, new: &mut NewContainer) {
+    if let Some(uid) = new.labels.get(label::UID)
+        && !new.manifest.spec.catalog.is_empty()
+    {
+        let spec = &mut Arc::make_mut(&mut new.manifest).spec;
+        let mounts = catalog::bind_mounts(&context.catalog, &Uid::new(uid.as_str()), &spec.catalog);
+        spec.mounts.extend(mounts);
+    }
+}
+
+/// Checks that the host paths exist which a new container for `manifest` would mount, including the
+/// directories of its catalog items.
+fn check_host_paths(context: &AgentContext, manifest: &WorkloadManifest) -> EngineResult<()> {
+    if manifest.spec.catalog.is_empty() {
+        return preflight::check(&manifest.spec);
+    }
+    let mut spec = manifest.spec.clone();
+    let mut workloads = context.status_cache.workloads().into_iter();
+    // A workload that is being removed may have the same name, but gets no new container.
+    if let Some(owner) = workloads
+        .find(|status| status.manifest.key == manifest.key && status.desired != Desired::Deleted)
+    {
+        spec.mounts.extend(catalog::bind_mounts(&context.catalog, &owner.uid, &spec.catalog));
+    }
+    preflight::check(&spec)
+}
+
 fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<OperationResult> {
     let engine = context.engine.get()?;
     match op {
@@ -167,7 +199,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             None => OperationResult::NotFound,
         }),
         OperationKind::CheckPaths(manifest) => {
-            preflight::check(&manifest.spec)?;
+            check_host_paths(context, manifest)?;
             secret_files::values(&manifest.spec).map(|_| OperationResult::HostPathsOk)
         }
         OperationKind::Preflight(manifest, ports) => {
@@ -189,6 +221,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         }
         OperationKind::Create(new) => {
             let mut new = new.clone();
+            add_catalog_mounts(context, &mut new);
             new.env.extend(check_preconditions(engine, &new.manifest.spec, &new.ports_to_check)?);
             engine.create(&new).map(OperationResult::Created)
         }
