@@ -523,7 +523,7 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/deploy/microservices:apply:
     post:
-      description: Applies workload and registry manifests. Either all of them are applied or none.
+      description: Applies manifests of any kind. Either all of them are applied or none.
       parameters:
         - name: dryRun
           in: query
@@ -949,6 +949,302 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/models:
+    get:
+      description: Lists the models.
+      responses:
+        "200":
+          description: The models, sorted by name.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/CatalogItem"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/models/{name}:
+    get:
+      description: Returns one model.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: Name of the model.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The model.
+          content: {application/json: {schema: {$ref: "#/components/schemas/CatalogItem"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    delete:
+      description: Removes a model and its files. Fails if a workload uses it.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: Name of the model.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The model was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/models:pull:
+    post:
+      description: Downloads a deployed model again, in the background.
+      parameters:
+        - name: name
+          in: query
+          required: true
+          example: none
+          description: Name of the model.
+          schema: {type: string, minLength: 1}
+      responses:
+        "202":
+          description: The request was accepted as a background task.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/models:prune:
+    post:
+      description: Removes the unused models that were deployed through the API.
+      parameters:
+        - name: dryRun
+          in: query
+          example: false
+          description: Report what would change without changing anything.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The models that were removed, or would be in a dry run.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/CatalogItem"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/deploy/models:apply:
+    post:
+      description: >-
+        Applies manifests of kind `Model`. Like `/v1/deploy/microservices:apply`, it also accepts
+        the other kinds.
+      parameters:
+        - name: dryRun
+          in: query
+          example: false
+          description: Report what would change without changing anything.
+          schema: {type: boolean}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ApplyBody"}}
+          application/yaml: {schema: {type: string, description: "The text of one manifest file."}}
+      responses:
+        "200":
+          description: The changes that were stored, or that would be in a dry run.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/knowledge:
+    get:
+      description: Lists the knowledge bases.
+      responses:
+        "200":
+          description: The knowledge bases, sorted by name.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/CatalogItem"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/knowledge/{name}:
+    get:
+      description: Returns one knowledge base.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: Name of the knowledge base.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The knowledge base.
+          content: {application/json: {schema: {$ref: "#/components/schemas/CatalogItem"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    delete:
+      description: Removes a knowledge base and its files. Fails if a workload uses it.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: Name of the knowledge base.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The knowledge base was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/knowledge:pull:
+    post:
+      description: Downloads a deployed knowledge base again, in the background.
+      parameters:
+        - name: name
+          in: query
+          required: true
+          example: none
+          description: Name of the knowledge base.
+          schema: {type: string, minLength: 1}
+      responses:
+        "202":
+          description: The request was accepted as a background task.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Accepted"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/knowledge:prune:
+    post:
+      description: Removes the unused knowledge bases that were deployed through the API.
+      parameters:
+        - name: dryRun
+          in: query
+          example: false
+          description: Report what would change without changing anything.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The knowledge bases that were removed, or would be in a dry run.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/CatalogItem"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/deploy/knowledge:apply:
+    post:
+      description: >-
+        Applies manifests of kind `Knowledge`. Like `/v1/deploy/microservices:apply`, it also accepts
+        the other kinds.
+      parameters:
+        - name: dryRun
+          in: query
+          example: false
+          description: Report what would change without changing anything.
+          schema: {type: boolean}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ApplyBody"}}
+          application/yaml: {schema: {type: string, description: "The text of one manifest file."}}
+      responses:
+        "200":
+          description: The changes that were stored, or that would be in a dry run.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
@@ -2611,7 +2907,9 @@ components:
         uid: {type: string, description: "The workload's UID. Omitted for an image pull."}
         key:
           type: string
-          description: The workload's `application/name`, or the image reference.
+          description: >-
+            The workload's `application/name`, the image reference, `model/NAME` or
+            `knowledge/NAME`.
         state:
           type: string
           description: The task's state. It is `superseded` if a later request replaced it.
@@ -2670,6 +2968,14 @@ components:
           type: array
           items: {$ref: "#/components/schemas/AppliedRegistry"}
           description: The result for each registry.
+        models:
+          type: array
+          items: {$ref: "#/components/schemas/AppliedRegistry"}
+          description: The result for each model.
+        knowledge:
+          type: array
+          items: {$ref: "#/components/schemas/AppliedRegistry"}
+          description: The result for each knowledge base.
         nodes:
           type: array
           items: {$ref: "#/components/schemas/AppliedRegistry"}
@@ -2679,16 +2985,62 @@ components:
           items: {type: string}
           description: Warnings about settings that were accepted but may be unintended.
     AppliedRegistry:
-      description: The change to one registry or node.
+      description: The change to one registry, catalog item or node.
       type: object
       additionalProperties: false
       required: [name, change]
       properties:
-        name: {type: string, description: "Name of the registry or node."}
+        name: {type: string, description: "Name of the registry, catalog item or node."}
         change:
           type: string
-          description: The kind of change.
-          enum: [created, updated, unchanged]
+          description: The kind of change. `started` means that a failed download is retried.
+          enum: [created, updated, unchanged, started]
+    CatalogItem:
+      description: The declaration and download state of a model or a knowledge base.
+      type: object
+      additionalProperties: false
+      required: [kind, name, source, registry, repo, state, usedBy]
+      properties:
+        kind: {type: string, enum: [model, knowledge], description: "The kind of catalog item."}
+        name: {type: string, description: "Name, unique within the kind."}
+        source:
+          type: string
+          description: Where the manifest came from, `local`, `directory` or `managed`.
+        registry: {type: string, description: "Name of the registry."}
+        repo: {type: string, description: "Repository in the registry."}
+        revision: {type: string, description: "The tag, branch, commit or digest in the manifest."}
+        files:
+          type: array
+          items: {type: string}
+          description: The paths and patterns that select the files to download.
+        format: {type: string, description: "The file format that the manifest names."}
+        state:
+          type: string
+          enum: [Pending, Pulling, Ready, Failed]
+          description: The state of the latest download.
+        reason:
+          type: string
+          description: Why the download failed.
+          enum:
+            [dns, connect, tls, clockSkew, auth, notFound, rateLimited, diskFull, stalled,
+             digestMismatch, unsafePath, invalidContent, unknownRegistry, other]
+        message: {type: string, description: "The explanation of why the download failed."}
+        nextAttemptAt:
+          type: integer
+          description: When the failed download is retried. Omitted if it is not retried.
+        pullProgress: {$ref: "#/components/schemas/PullProgress"}
+        digest: {type: string, description: "Identifies the files of the last successful download."}
+        resolvedRevision:
+          type: string
+          description: The OCI manifest digest or Hugging Face commit of those files.
+        revisionFloating:
+          type: boolean
+          description: True if the revision is a tag or a branch, which can later move.
+        size: {type: integer, description: "Size in bytes of the last successful download."}
+        usedBy:
+          type: array
+          items: {type: string}
+          description: The workloads that mount the catalog item, as `application/name`.
     Registry:
       description: A configured image registry. Its credentials are never returned.
       type: object

@@ -13,6 +13,7 @@ use super::backend::role::Role;
 use super::error::{ApiError, ApiResult, Code};
 use super::http::connection::Connection;
 use super::http::head::RequestHead;
+use super::route::catalog::CatalogRoute;
 use super::route::coordinator::{ClusterRoute, ClusterStream};
 use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
 
@@ -194,6 +195,7 @@ impl AccessControl {
             Unary(Live | Ready | Metrics | Status | Version | ShowControlPlane)
             | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
             | Unary(ListJournal | ShowJournalEntry(_) | ListRegistries)
+            | Unary(Catalog(_, CatalogRoute::List | CatalogRoute::Show(_)))
             | Streaming(Events(_) | Inventory(ListImages | ListVolumes)) => Role::ReadOnly,
             Unary(Coordinator(
                 ClusterRoute::Info

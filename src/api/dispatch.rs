@@ -4,8 +4,8 @@ use super::context::RequestContext;
 use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
-    cluster, control_plane, debug, deploy, events, exec, inventory, journal, logs, node, output,
-    provision, registries, system, workloads,
+    catalog, cluster, control_plane, debug, deploy, events, exec, inventory, journal, logs, node,
+    output, provision, registries, system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -41,6 +41,7 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
         PullImage(name) => inventory::pull(backend, &name)?,
         ListRegistries => registries::list(backend),
         RemoveRegistry(name) => registries::remove(backend, &name)?,
+        Catalog(kind, route) => catalog::handle(backend, kind, route)?,
         ShowNodeResources => node::show_resources(backend, role)?,
         FixNodeResources => node::fix_resources(backend)?,
         Status => system::status(backend, membership),

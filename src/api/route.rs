@@ -1,10 +1,12 @@
 //! Maps an HTTP method and URL to a [`Route`]. Does no I/O.
 
+pub mod catalog;
 pub mod cluster;
 pub mod coordinator;
 pub mod parse;
 mod query;
 
+use self::catalog::CatalogRoute;
 use self::coordinator::{ClusterRoute, ClusterStream};
 pub use self::query::{EventsQuery, Filter, LogsQuery, STATE_NAMES};
 use self::{InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
@@ -15,6 +17,7 @@ use super::http::query::Query;
 use crate::domain::ids::TaskId;
 use crate::domain::protocol::{Request, WorkloadAction};
 use crate::domain::record::{OneOffRun, Seq};
+use crate::domain::spec::ItemKind;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::signal;
@@ -61,6 +64,7 @@ pub enum UnaryRoute {
     PullImage(String),
     ListRegistries,
     RemoveRegistry(String),
+    Catalog(ItemKind, CatalogRoute),
     /// Report the node's resources, and containers whose actual limits differ from their spec.
     ShowNodeResources,
     /// Report the node's resources, and reapply the container limits that differ from their spec.
@@ -248,6 +252,7 @@ fn local_route(
         }
         ["v1", "debug", "threads"] => ("GET", Streaming(Threads)),
         ["v1", "debug", "profile"] => ("GET", profile(query)?),
+        ["v1", ref rest @ ..] => catalog::route(method, url, rest, query)?,
         _ => return Err(not_found(url)),
     })
 }

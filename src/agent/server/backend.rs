@@ -23,11 +23,12 @@ use crate::api::backend::{
 use crate::api::wire::{Accepted, MessageResponse, Settings};
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
+use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::protocol::{Apply, HostListener, Rejection, Request, Response};
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::runtime::{Attach, EngineResult};
-use crate::domain::spec::WorkloadManifest;
-use crate::domain::status::{NodeStatus, Task, WorkloadStatus};
+use crate::domain::spec::{ItemKind, WorkloadManifest};
+use crate::domain::status::{ItemStatus, NodeStatus, Task, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
 use crate::engine::LogOptions;
 use crate::engine::host::ports;
@@ -99,8 +100,8 @@ impl AgentBackend {
     /// Sends the reconciler a request to apply manifests, and returns the resulting changes.
     fn send_apply(&self, request: Request) -> BackendResult<Changes> {
         match self.send_request(request)? {
-            (Response::Applied(workloads, registries, _), revision) => {
-                Ok(Changes { workloads, registries, revision })
+            (Response::Applied(workloads, registries, items), revision) => {
+                Ok(Changes { workloads, registries, items, revision })
             }
             (other, _) => Err(unexpected(&other)),
         }
@@ -241,6 +242,13 @@ impl Commands for AgentBackend {
     fn submit(&self, request: Request) -> BackendResult<MessageResponse> {
         match self.send_request(request)? {
             (Response::Done(message), _) => Ok(MessageResponse { message }),
+            (other, _) => Err(unexpected(&other)),
+        }
+    }
+
+    fn prune_items(&self, kind: ItemKind, dry_run: bool) -> BackendResult<Vec<ItemStatus>> {
+        match self.send_request(Request::Catalog(CatalogRequest::Prune { kind, dry_run }))? {
+            (Response::PrunedItems(items), _) => Ok(items),
             (other, _) => Err(unexpected(&other)),
         }
     }

@@ -13,14 +13,16 @@ use self::counters::Counters;
 use self::role::Role;
 use super::wire::{Accepted, MessageResponse, Settings};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
-use crate::domain::protocol::{Applied, AppliedRegistry, Rejection, Request};
+use crate::domain::protocol::{Applied, AppliedItem, AppliedRegistry, Rejection, Request};
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::resources::Capacity;
 use crate::domain::runtime::{
     Attach, EngineError, EngineResult, Input, LogItem, Output, StoredImage, StoredVolume,
 };
-use crate::domain::spec::ValidationError;
-use crate::domain::status::{ControllerError, NodeStatus, Task, Transition, WorkloadStatus};
+use crate::domain::spec::{ItemKind, ValidationError};
+use crate::domain::status::{
+    ControllerError, ItemStatus, NodeStatus, Task, Transition, WorkloadStatus,
+};
 use crate::domain::time::{Millis, Now};
 use crate::os::cancel::Cancel;
 
@@ -87,6 +89,9 @@ pub trait Commands {
     /// Sends the reconciler a request that completes at once, such as pausing or resuming
     /// reconciliation.
     fn submit(&self, request: Request) -> BackendResult<MessageResponse>;
+    /// Removes the catalog items of one kind that no workload uses, and returns them. A dry run
+    /// only returns them.
+    fn prune_items(&self, kind: ItemKind, dry_run: bool) -> BackendResult<Vec<ItemStatus>>;
     /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
     fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
     /// Provisions the node with an ioFog Controller, and returns a message for the user. Waits for
@@ -146,6 +151,8 @@ pub struct Changes {
     pub workloads: Vec<Applied>,
     /// The change that applying the manifests made to each image registry.
     pub registries: Vec<AppliedRegistry>,
+    /// The change that applying the manifests made to each model and knowledge base.
+    pub items: Vec<AppliedItem>,
     /// The revision (count of changes) of the desired state that includes the applied manifests.
     pub revision: u64,
 }

@@ -4,6 +4,7 @@ use crate::api::backend::{Changes, StatusReader};
 use crate::api::convert::node::total_usage;
 use crate::api::wire;
 use crate::domain::protocol::Applied;
+use crate::domain::spec::ItemKind;
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
 pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
@@ -11,9 +12,9 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     wire::Applied { warnings, ..changes_to_wire(changes) }
 }
 
-/// Converts the changes to workloads and registries to their JSON form.
+/// Converts the changes to workloads, registries and catalog items to their JSON form.
 pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
-    let &Changes { ref workloads, ref registries, revision } = changes;
+    let &Changes { ref workloads, ref registries, items: ref catalog, revision } = changes;
     let items = workloads.iter().map(|applied| wire::AppliedWorkload {
         key: applied.key.to_string(),
         uid: applied.uid.as_str().to_owned(),
@@ -24,8 +25,17 @@ pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
         name: applied.name.as_str().to_owned(),
         change: applied.change.into(),
     });
+    let [models, knowledge] = [ItemKind::Model, ItemKind::Knowledge].map(|kind| {
+        let of_kind = catalog.iter().filter(|applied| applied.key.kind == kind);
+        let converted = of_kind.map(|applied| wire::AppliedRegistry {
+            name: applied.key.name.to_string(),
+            change: applied.change.into(),
+        });
+        converted.collect()
+    });
     let (items, registries) = (items.collect(), registries.collect());
-    wire::Applied { revision, items, registries, nodes: Vec::new(), warnings: Vec::new() }
+    let (nodes, warnings) = (Vec::new(), Vec::new());
+    wire::Applied { revision, items, registries, models, knowledge, nodes, warnings }
 }
 
 /// Returns a warning if the applied workloads have a memory limit and all limits together exceed

@@ -1,5 +1,6 @@
 //! Converts the status types of the domain to the JSON types of the API.
 
+pub mod catalog;
 pub mod cluster;
 pub mod controller;
 pub mod dependencies;

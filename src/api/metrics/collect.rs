@@ -7,10 +7,12 @@ use super::cluster::coordinator_metrics;
 use super::family::{Family, Metrics, Values};
 use crate::api::backend::StatusReader;
 use crate::api::cluster::{ClusterOptions, has_node_role};
-use crate::api::convert::{node, system};
+use crate::api::convert::{catalog, node, system};
 use crate::api::route::STATE_NAMES;
+use crate::api::wire::ItemState;
 use crate::domain::runtime::Health;
-use crate::domain::status::{ControllerState, WorkloadStatus};
+use crate::domain::spec::ItemKind;
+use crate::domain::status::{ControllerState, ItemStatus, WorkloadStatus};
 use crate::os::process;
 
 /// Collects the current values of all metrics.
@@ -20,6 +22,7 @@ pub fn snapshot(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) ->
         let workloads = backend.workloads();
         families.extend(workload_metrics(backend, &workloads));
         families.extend(node_metrics(backend, &workloads));
+        families.push(catalog_metric(&backend.status().catalog));
     }
     families.extend(process_metrics());
     if let Some(coordinator) = cluster.and_then(|cluster| cluster.coordinator.as_ref()) {
@@ -92,6 +95,20 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
         histogram("reconcile_step_duration_seconds", "Time per reconciler step.", counters.steps),
         integer("reconcile_loop_overruns_total", "Endless loops aborted.", status.loop_overruns),
     ]
+}
+
+/// Counts the catalog items by kind and state. A node without catalog items has no such series.
+fn catalog_metric(items: &[ItemStatus]) -> Family {
+    let mut counts = Vec::new();
+    for kind in ItemKind::ALL.into_iter().filter(|_| !items.is_empty()) {
+        for state in [ItemState::Pending, ItemState::Pulling, ItemState::Ready, ItemState::Failed] {
+            let of_kind = items.iter().filter(|status| status.item.key.kind == kind);
+            let count = of_kind.filter(|status| catalog::state(&status.state) == state).count();
+            counts.push((kind, state.to_string().to_lowercase(), count as f64));
+        }
+    }
+    let help = "Models and knowledge bases by state.";
+    Family { name: "catalog_items", help, values: Values::CatalogItems(counts) }
 }
 
 fn process_metrics() -> Vec<Family> {

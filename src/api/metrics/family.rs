@@ -2,6 +2,7 @@
 
 use crate::api::backend::counters::Histogram;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
+use crate::domain::spec::ItemKind;
 
 /// A snapshot of all metrics.
 #[derive(Debug)]
@@ -28,6 +29,8 @@ pub enum Values {
     Workloads(Vec<(WorkloadKey, f64)>),
     /// One value for each node of the cluster.
     ClusterNodes(Vec<NodeSample>),
+    /// The number of catalog items for each kind and state, with the state in lower case.
+    CatalogItems(Vec<(ItemKind, String, f64)>),
     Durations(Histogram),
 }
 

@@ -41,6 +41,11 @@ pub fn render(metrics: &Metrics) -> String {
                     line("", &format!(",pool=\"{pool}\",node=\"{node}\""), *value);
                 }
             }
+            Values::CatalogItems(all) => {
+                for (kind, state, count) in all {
+                    line("", &format!(",kind=\"{}\",state=\"{state}\"", kind.as_str()), *count);
+                }
+            }
             Values::Durations(histogram) => {
                 for (upper_bound, count) in BUCKETS_US.into_iter().zip(histogram.bucket_counts) {
                     line("_bucket", &format!(",le=\"{}\"", seconds(upper_bound)), count as f64);

@@ -28,6 +28,11 @@ pub fn render(metrics: &Metrics) -> Vec<String> {
                     line(&format!(".{}", node.as_str().replace('.', "_")), *value);
                 }
             }
+            Values::CatalogItems(all) => {
+                for (kind, state, count) in all {
+                    line(&format!(".{}.{state}", kind.as_str()), *count);
+                }
+            }
             Values::Durations(histogram) => {
                 line("_sum", seconds(histogram.sum_us));
                 line("_count", histogram.count as f64);

@@ -33,6 +33,12 @@ pub struct Applied {
     /// registry.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub registries: Vec<AppliedRegistry>,
+    /// The result of applying each manifest of kind `Model`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub models: Vec<AppliedRegistry>,
+    /// The result of applying each manifest of kind `Knowledge`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub knowledge: Vec<AppliedRegistry>,
     /// The result of applying each node's manifest to a cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<AppliedRegistry>,
@@ -41,7 +47,7 @@ pub struct Applied {
     pub warnings: Vec<String>,
 }
 
-/// The change that applying manifests made, or would make, to one registry or node.
+/// The change that applying manifests made, or would make, to one registry, catalog item or node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
     /// The name in the registry's manifest, which may differ from its host.

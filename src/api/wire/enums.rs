@@ -151,3 +151,8 @@ api_enum! {
     /// Whether a node of a cluster is up.
     NodeState { Up, Down, NeverConnected, }
 }
+
+api_enum! {
+    /// The state of the latest download of a model or a knowledge base.
+    ItemState { Pending, Pulling, Ready, Failed, }
+}

@@ -2,6 +2,7 @@
 //!
 //! Fields that are empty, unknown, or zero by default are omitted rather than guessed.
 
+mod catalog;
 pub mod cluster;
 mod common;
 pub mod config;
@@ -21,6 +22,7 @@ mod task;
 mod workload;
 
 pub use crate::domain::status::state::RuntimeState;
+pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterExport, ClusterInfo, ClusterInstance,
     ClusterMembership, ClusterNode, ClusterResources, NodeCredentials, NodePatch, Pool,
@@ -33,7 +35,7 @@ pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile};
 pub use enums::{
     Action, Change, ClusterRole, ControllerErrorReason, ControllerState, DesiredState, Health,
-    NodeState, Reason, RolloutPhase, State, Substate, TaskState, TransitionReason,
+    ItemState, NodeState, Reason, RolloutPhase, State, Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;

@@ -46,7 +46,9 @@ impl Operation {
         for [name, location, example] in &self.parameters {
             match location.as_str() {
                 "path" => target = target.replace(&format!("{{{name}}}"), example),
-                _ if all || name == "image" => target.push_str(&format!("{name}={example}&")),
+                _ if all || self.path.ends_with(":pull") => {
+                    target.push_str(&format!("{name}={example}&"))
+                }
                 _ => {}
             }
         }
@@ -110,7 +112,9 @@ fn each_route_is_documented() {
     ];
     let mut arms = Vec::new();
     for (prefix, source) in sources {
-        let routes = source.lines().filter(|line| !line.contains("Err(not_found("));
+        let routes = source
+            .lines()
+            .filter(|line| !line.contains("Err(not_found(") && !line.contains("@ .."));
         let own = routes.filter_map(|line| line.strip_prefix("        [\"")?.split_once(']'));
         arms.extend(own.map(|(segments, _)| format!("{prefix}\"{segments}")));
     }
@@ -175,7 +179,7 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         NodeResources NodeUsage NodeWorkload OutputEvent Image PrunedImages Volume
         ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure
         ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
-        ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport
+        ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport CatalogItem
     }
     assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
 }
@@ -201,5 +205,6 @@ fn documented_enum_values_are_known_to_the_wire_types() {
     check::<wire::TransitionReason>("Transition", "reason");
     check::<wire::ControllerState>("ControllerStatus", "state");
     check::<wire::ControllerErrorReason>("ControllerStatus", "reason");
+    check::<wire::ItemState>("CatalogItem", "state");
     check::<wire::NodeState>("ClusterNode", "state");
 }

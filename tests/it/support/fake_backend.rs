@@ -23,13 +23,15 @@ use bargee::api::wire::{Accepted, MessageResponse, Settings};
 use bargee::api::{self, ClusterOptions, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
 use bargee::domain::message::Message;
-use bargee::domain::protocol::{Applied, Request, WorkloadAction};
+use bargee::domain::protocol::catalog::CatalogRequest;
+use bargee::domain::protocol::{Applied, AppliedItem, Request, WorkloadAction};
 use bargee::domain::record::{Entry, OneOffRun};
 use bargee::domain::resources::Capacity;
 use bargee::domain::runtime::{
     Attach, EngineError, EngineErrorKind, EngineInfo, LogItem, Output, StoredImage, StoredVolume,
 };
-use bargee::domain::status::{NodeStatus, Task, TaskState, Transition, WorkloadStatus};
+use bargee::domain::spec::ItemKind;
+use bargee::domain::status::{ItemStatus, NodeStatus, Task, TaskState, Transition, WorkloadStatus};
 use bargee::domain::time::{BootInstant, Millis, Now};
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
@@ -56,6 +58,8 @@ pub struct FakeState {
     /// The results that the fake backend returns for successive manifest `apply` calls. The last
     /// one is repeated.
     pub apply_results: VecDeque<Result<Vec<Applied>, BackendError>>,
+    /// The changes to catalog items that the fake backend reports for every `apply` call.
+    pub applied_items: Vec<AppliedItem>,
     /// The manifest files and options of every `apply` call that the fake backend received.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
     /// The arguments of every request to run a one-off job (`bargee run`). The fake backend answers
@@ -149,7 +153,12 @@ impl FakeState {
         let result =
             if last { self.apply_results.front().cloned() } else { self.apply_results.pop_front() };
         let workloads = result.transpose()?.unwrap_or_default();
-        Ok(Changes { workloads, registries: Vec::new(), revision: 43 })
+        Ok(Changes {
+            workloads,
+            registries: Vec::new(),
+            items: self.applied_items.clone(),
+            revision: 43,
+        })
     }
 }
 
@@ -329,6 +338,10 @@ impl Commands for FakeBackend {
             state.inventory.pulled.push(image.name.to_string());
             return Ok(Accepted { task: PULL.0, revision: 45 });
         }
+        if let Request::Catalog(_) = request {
+            state.requests.push(request);
+            return Ok(Accepted { task: PULL.0, revision: 45 });
+        }
         if let Some(error) = &state.action_error {
             return Err(error.clone());
         }
@@ -351,6 +364,12 @@ impl Commands for FakeBackend {
         }
         state.requests.push(request);
         Ok(MessageResponse { message: format!("act {} was carried out", state.requests.len()) })
+    }
+
+    fn prune_items(&self, kind: ItemKind, dry_run: bool) -> BackendResult<Vec<ItemStatus>> {
+        self.submit(Request::Catalog(CatalogRequest::Prune { kind, dry_run }))?;
+        let node = self.status();
+        Ok(node.catalog.iter().filter(|status| status.item.key.kind == kind).cloned().collect())
     }
 
     fn find_damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {

@@ -109,6 +109,6 @@ fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply
         name: node.name.to_string(),
         change: node.change.into(),
     });
-    let applied = changes_to_wire(&Changes { workloads, registries, revision });
+    let applied = changes_to_wire(&Changes { workloads, registries, items: Vec::new(), revision });
     Ok(Reply::ok(&wire::Applied { nodes: nodes.collect(), warnings, ..applied }))
 }
