@@ -7,14 +7,15 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
-    adopt, agent, cluster, completion, config, confirm, controlplane, debug, deploy, events, exec,
-    graph, image, inspect, journal, lifecycle, logs, node, pool, provision, ps, quiesce, registry,
-    run, set, status, token, version, volume,
+    adopt, agent, catalog, cluster, completion, config, confirm, controlplane, debug, deploy,
+    events, exec, graph, image, inspect, journal, lifecycle, logs, node, pool, provision, ps,
+    quiesce, registry, run, set, status, token, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
 use super::global::GlobalArgs;
 use super::output::Format;
+use crate::domain::spec::ItemKind;
 
 const MAX_HELP_WIDTH: u16 = 100;
 
@@ -100,6 +101,12 @@ pub(crate) enum ClientCommand {
     Volume(volume::Command),
     #[command(subcommand)]
     Registry(registry::Command),
+    /// Manage the machine learning models that workloads mount
+    #[command(subcommand)]
+    Model(catalog::Command),
+    /// Manage the knowledge bases (documents or other data) that workloads mount
+    #[command(subcommand)]
+    Knowledge(catalog::Command),
     #[command(flatten)]
     Quiesce(quiesce::Command),
     Confirm(confirm::Args),
@@ -136,6 +143,8 @@ impl ClientCommand {
             Self::Image(command) => command.run(cx),
             Self::Volume(command) => command.run(cx),
             Self::Registry(command) => command.run(cx),
+            Self::Model(command) => command.run(cx, ItemKind::Model),
+            Self::Knowledge(command) => command.run(cx, ItemKind::Knowledge),
             Self::Quiesce(command) => command.run(cx),
             Self::Confirm(args) => args.run(cx),
             Self::Adopt(args) => args.run(cx),

@@ -10,6 +10,7 @@ use crate::cli::global::parse_duration;
 use crate::cli::manifest_files;
 use crate::cli::output::diagnostics;
 use crate::cli::scope::PlacementArgs;
+use crate::cli::wait::catalog::wait_for_items;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
 use crate::domain::time::Millis;
@@ -23,7 +24,8 @@ With --wait, a workload is ready when it has run for 5s (and is healthy, if its 
 health check), has succeeded, or was stopped by request. An update is ready only when its \
 rollout is complete, which takes 30s; if it is rolled back, the command exits with 1. With \
 --wait-for=running, an update is ready like any other workload, and may be rolled back afterward. \
-The wait fails early if a dependency cannot be met.
+The wait fails early if a dependency cannot be met. Models and knowledge bases in the manifests \
+are awaited first, and their download counts toward TIME.
 
 With --cluster, --node or --selector is the placement of manifests that have none, and --wait \
 waits for every instance, except for those on nodes that are down.
@@ -96,7 +98,9 @@ impl Args {
         }
         let timeout = self.wait.flatten().unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
         let wait_for = self.wait_for.unwrap_or_default();
-        wait_for_rollouts(cx, &self.placement.scope(), &applied.items, wait_for, timeout)
+        let start_ms = cx.io.clock.now_ms();
+        wait_for_items(cx, &applied, start_ms, timeout)?;
+        wait_for_rollouts(cx, &self.placement.scope(), &applied.items, wait_for, start_ms, timeout)
     }
 
     fn apply(&self, cx: &mut Context, manifests: &ApplyBody, dry_run: bool) -> Result<Applied> {
@@ -121,6 +125,16 @@ impl Args {
         for AppliedWorkload { key, change, generation, .. } in &applied.items {
             cx.io
                 .println(&format!("{key} {} (generation {generation})", self.describe(*change)))?;
+        }
+        for (kind, items) in [("model", &applied.models), ("knowledge", &applied.knowledge)] {
+            for item in items {
+                let change = match item.change {
+                    Change::Started if self.dry_run => "would be retried".to_owned(),
+                    Change::Started => "is being retried".to_owned(),
+                    change => self.describe(change),
+                };
+                cx.io.println(&format!("{kind}/{} {change}", item.name))?;
+            }
         }
         for (kind, objects) in [("registry", &applied.registries), ("node", &applied.nodes)] {
             for object in objects {

@@ -92,7 +92,8 @@ impl Command {
                     let summary = format!("{image}: pull accepted (task {})", accepted.task);
                     return cx.print_data_or(&accepted, &summary);
                 }
-                let task = wait_for_pull(cx, &image, accepted.task)?;
+                let task =
+                    wait_for_pull(cx, &image, accepted.task, &format!("image pull {image}"))?;
                 cx.print_data_or(&task, &task.message)
             }
             Self::Load { file } => load(cx, &file),

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
-use crate::api::wire::PullProgress;
+use crate::api::wire::{CatalogItem, PullProgress};
 use crate::cli::io::{Clock, Io};
 use crate::cli::text::{self, sanitize};
 use crate::limits;
@@ -21,6 +21,16 @@ pub(crate) fn describe_pull(pull: PullProgress) -> String {
         0 => amount,
         stalled_ms => format!("{amount}, stalled for {}", text::duration(stalled_ms)),
     }
+}
+
+/// Describes the download of a catalog item in two parts, each of which may be empty: why it
+/// failed, and its progress or the time from `now_ms` (Unix milliseconds) until it is retried.
+pub(crate) fn describe_item(item: &CatalogItem, now_ms: u64) -> (String, String) {
+    let detail = match item.next_attempt_at {
+        0 => item.pull_progress.map(describe_pull).unwrap_or_default(),
+        retry_at => format!("retrying in {}", text::duration(retry_at.saturating_sub(now_ms))),
+    };
+    (text::join_nonempty(&[&item.reason, &item.message], ": "), detail)
 }
 
 /// One line of the progress display on a terminal. An image pull of known size gets a progress bar.

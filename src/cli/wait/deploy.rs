@@ -16,19 +16,19 @@ use crate::domain::time::Millis;
 use crate::limits;
 
 /// Waits until every applied workload, or in a cluster each of its instances, is ready or has
-/// failed, or until `timeout`.
+/// failed, or until `timeout` has passed since `start_ms`.
 pub(crate) fn wait_for_rollouts(
     cx: &mut Context,
     scope: &Scope,
     applied: &[AppliedWorkload],
     wait_for: WaitFor,
+    start_ms: u64,
     timeout: Millis,
 ) -> Result {
     let mut watches: Vec<_> =
         applied.iter().map(|item| RolloutWatch::new(item, wait_for)).collect();
     let mut display = LiveDisplay::new(cx.io);
     let mut printed = BTreeMap::new();
-    let start_ms = cx.io.clock.now_ms();
     loop {
         let mut workloads = fetch(cx, scope, &watches)?;
         if scope.is_cluster() {

@@ -1,6 +1,7 @@
 //! Polls the agent until an accepted request has taken effect.
 
 pub(crate) mod action;
+pub(crate) mod catalog;
 pub(crate) mod deploy;
 pub(crate) mod instance;
 pub(crate) mod rollout;

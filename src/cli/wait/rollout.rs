@@ -189,8 +189,9 @@ impl RolloutWatch {
         }
         // The first status poll after a deploy may still show the workload's previous failure, so
         // require two failed polls in a row.
-        let failed =
-            workload.state == State::Failed || workload.runtime_state == RuntimeState::Failed;
+        let failed = workload.state == State::Failed
+            || workload.runtime_state == RuntimeState::Failed
+            || workload.reason == Reason::CatalogItemFailed;
         if std::mem::replace(&mut self.failed_in_last_poll, failed) && failed {
             return self.failure(&describe_failure(workload));
         }
@@ -326,6 +327,9 @@ fn awaited_dependencies(workload: &Workload) -> Vec<String> {
 fn describe_failure(workload: &Workload) -> String {
     let messages = [&workload.error_message, &workload.last_error, &workload.state_info];
     let state = workload.full_state();
+    if workload.reason == Reason::CatalogItemFailed {
+        return format!("{state}: {}", workload.state_info);
+    }
     match (messages.into_iter().find(|message| !message.is_empty()), workload.exit_code) {
         (Some(message), _) => format!("{state}: {message}"),
         (None, Some(code)) => format!("{state}: exit code {code}"),

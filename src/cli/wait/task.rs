@@ -48,19 +48,19 @@ pub(crate) fn wait_for_action(
     }
 }
 
-/// Waits without a timeout until the pull of `image` has succeeded, and shows its progress.
-pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Task> {
+/// Waits without a timeout until the pull of the image or catalog item `key` has succeeded, and
+/// shows its progress. `command` is the subcommand with which the user can repeat the pull.
+pub(crate) fn wait_for_pull(cx: &mut Context, key: &str, id: u64, command: &str) -> Result<Task> {
     let mut delay_ms = limits::TASK_POLL_FIRST_MS;
     let mut progress = TransferProgress::new(cx.io);
     loop {
         let task = match cx.get::<Task>(&format!("/v1/tasks/{id}")) {
-            // A restarted agent reuses task IDs, so check that the task is still the pull of this
-            // image.
-            Ok(task) if task.action == Action::Pull && task.key == image => task,
+            // A restarted agent reuses task IDs, so check that the task is still this pull.
+            Ok(task) if task.action == Action::Pull && task.key == key => task,
             Ok(_) | Err(ApiError::Rejected(404, _)) => {
-                let message = format!("{image}: the pull was interrupted by an agent restart");
+                let message = format!("{key}: the pull was interrupted by an agent restart");
                 return Err(CliError::failed(message)
-                    .with_hint(format!("run `bargee image pull {image}` to try again")));
+                    .with_hint(format!("run `bargee {command}` to try again")));
             }
             Err(error) => return Err(error.into()),
         };
@@ -76,7 +76,7 @@ pub(crate) fn wait_for_pull(cx: &mut Context, image: &str, id: u64) -> Result<Ta
             }
         }
         let state = task.pull_progress.map_or_else(|| "queued".to_owned(), describe_pull);
-        let row = Row { text: format!("{image}: {state}"), pull: task.pull_progress };
+        let row = Row { text: format!("{key}: {state}"), pull: task.pull_progress };
         progress.update(row, cx.io.stderr);
         back_off(cx, &mut delay_ms);
     }
