@@ -27,6 +27,7 @@ use crate::domain::time::{BootInstant, Millis};
 
 mod applied_change;
 mod bit_flips;
+mod catalog;
 mod commit;
 mod damage;
 mod disk_full;
@@ -311,7 +312,7 @@ fn container_record(number: u64) -> ContainerRecord {
         image: Some("app:1".into()),
         image_id: Some("sha256:4567".into()),
         repo_digest: None,
-        adopted_from: Some(Uid::new("old")),
+        adopted_from: None,
         resources: AppliedResources::default(),
     }
 }

@@ -26,6 +26,7 @@ use crate::domain::time::{BootInstant, Millis};
 mod anonymous_volumes;
 mod boot;
 mod capacity;
+mod catalog;
 mod clock;
 mod cluster;
 mod control_plane;

@@ -16,7 +16,7 @@ use crate::domain::status::JournalCounts;
 use world::{Completion, CrashPoint, CrashTiming, FaultMode, InjectedFault, Interleaving};
 
 /// A SplitMix64 generator, so that a seed produces the same test run on every platform.
-struct Random(u64);
+pub(super) struct Random(pub u64);
 
 impl Random {
     fn next(&mut self) -> u64 {
@@ -27,11 +27,11 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    fn below(&mut self, n: u64) -> u64 {
+    pub fn below(&mut self, n: u64) -> u64 {
         self.next() % n
     }
 
-    fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
+    pub fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         let n = usize::try_from(self.below(from.len() as u64)).unwrap();
         &from[n]
     }

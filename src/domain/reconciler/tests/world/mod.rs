@@ -21,12 +21,14 @@ use crate::domain::status::{NodeStatus, State, Task, Transition, WorkloadStatus}
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
 
+mod catalog;
 mod driver;
 mod engine;
 mod faults;
 mod store;
 mod suspension;
 
+use catalog::CatalogDisk;
 pub use engine::{DataRoot, Engine, fake_container};
 use faults::DeferredOperation;
 pub use faults::{
@@ -48,6 +50,7 @@ pub struct World {
     pub now: u64,
     pub store: Store,
     pub engine: Engine,
+    pub catalog: CatalogDisk,
     counters: Counters,
 
     pub in_flight: InFlight,
@@ -202,6 +205,7 @@ impl World {
             now,
             store,
             engine,
+            catalog: CatalogDisk::default(),
             counters: Counters::default(),
             in_flight: InFlight::default(),
             responses: BTreeMap::new(),
@@ -260,6 +264,7 @@ impl World {
         self.in_flight.queued_operations.clear();
         self.in_flight.withheld_responses.clear();
         self.engine.disconnect_client();
+        self.catalog.abort();
         self.in_flight.hung_commit = None;
         self.responses.clear();
         self.workload_statuses.clear();
@@ -401,6 +406,7 @@ impl World {
                 }
                 Effect::Pull(pull, image) => self.pull(pull, &image.name),
                 Effect::CancelPull(pull) => self.engine.calls.push(format!("cancel {}", pull.0)),
+                Effect::Catalog(effect) => self.handle_catalog_effect(effect),
                 Effect::Identify => self.in_flight.identity_requested = true,
                 Effect::List(id) => self.list(id),
                 other => self.record_output(other),
@@ -588,6 +594,7 @@ impl World {
             return;
         }
         self.check_intent(&operation);
+        self.check_catalog_mounts(&operation.kind);
         let fail = |kind| Err(EngineError::new(kind, "call", "x", "injected fault"));
         let result = match self.take_injected_fault(|mode| {
             !matches!(mode, FaultMode::CommitFails | FaultMode::CommitStalls(_))
