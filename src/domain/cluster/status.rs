@@ -97,7 +97,8 @@ impl InstanceSummary<'_> {
     /// show the reported ones. Never `None` if the node has not reported the instance.
     pub fn state_override(&self) -> Option<(&'static str, &'static str)> {
         use InstanceReason as Reason;
-        let is_stopping = |status: &InstanceStatus| status.state.starts_with("Stopping");
+        let is_stopping =
+            |status: &InstanceStatus| status.known_state().is_some_and(State::is_stopping);
         let state = match &self.reason {
             Some(Reason::NotScheduled(_)) => return Some((NOT_SCHEDULED, "")),
             Some(Reason::AgentDisconnected) => return Some((AGENT_DISCONNECTED, "")),

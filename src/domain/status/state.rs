@@ -69,6 +69,31 @@ impl State {
         }
     }
 
+    /// Parses a workload state that was formatted by [`State::text`].
+    pub fn parse(text: &str) -> Option<Self> {
+        let parts = text.strip_suffix(')').and_then(|text| text.split_once('('));
+        Self::ALL.into_iter().find(|state| state.parts() == parts.unwrap_or((text, "")))
+    }
+
+    /// Returns true if the workload's process has exited or was stopped, and is not restarted.
+    pub fn has_ended(self) -> bool {
+        matches!(
+            self,
+            Self::SucceededOk | Self::StoppedOk | Self::FailedExecFailed | Self::FailedLost
+        )
+    }
+
+    /// Returns true for every substate of `Stopping`.
+    pub fn is_stopping(self) -> bool {
+        matches!(
+            self,
+            Self::StoppingStopping
+                | Self::StoppingWaitingToStop
+                | Self::StoppingRequestedAtRuntime
+                | Self::StoppingDeleteFailed
+        )
+    }
+
     /// Returns the state and substate names, such as `("Pending", "Starting")`.
     pub fn parts(self) -> (&'static str, &'static str) {
         match self {

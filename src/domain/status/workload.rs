@@ -192,8 +192,7 @@ impl WorkloadStatus {
 
     /// Returns true if the workload's process has exited or was stopped, and is not restarted.
     pub fn has_ended(&self) -> bool {
-        use State::{FailedExecFailed, FailedLost, StoppedOk, SucceededOk};
-        matches!(self.state, SucceededOk | StoppedOk | FailedExecFailed | FailedLost)
+        self.state.has_ended()
     }
 
     /// Returns true if no container has run with the workload's latest manifest yet, and the update

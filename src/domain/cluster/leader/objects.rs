@@ -82,12 +82,9 @@ impl Leader {
 
 /// Returns true if a job has exited, was stopped, or was rejected by its node.
 fn has_finished(placed: PlacedInstance) -> bool {
-    use State::{FailedExecFailed, FailedLost, StoppedOk, SucceededOk};
     let report = placed.node.trusted_report(placed.id).filter(|_| placed.assignment().is_some());
     report.is_some_and(|report| match &report.status {
-        Some(status) => [SucceededOk, FailedExecFailed, FailedLost, StoppedOk]
-            .iter()
-            .any(|state| state.text() == status.state),
+        Some(status) => status.known_state().is_some_and(State::has_ended),
         None => report.rejection.is_some(),
     })
 }
