@@ -20,6 +20,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         "http" => targets::http(bytes),
         "docker" => targets::docker(bytes),
         "cri-log" => targets::cri_log(bytes),
+        "iofog-sync" => targets::iofog_sync(bytes),
         other => panic!("unknown fuzz target {other}"),
     }
 });

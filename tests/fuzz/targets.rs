@@ -12,7 +12,10 @@ use bargee::api::http::body::BodyReader;
 use bargee::api::http::head::{self, BodyLength};
 use bargee::api::parse_route;
 use bargee::domain::ids::Uid;
-use bargee::domain::iofog::{ControllerDefinitions, ControllerRegistry, Microservice};
+use bargee::domain::iofog::{
+    ControllerDefinitions, ControllerRegistry, ControllerResponse, ControllerSync, Microservice,
+    SyncEffect, SyncEvent,
+};
 use bargee::engine::fuzzing;
 use bargee::{config, manifest};
 
@@ -75,4 +78,21 @@ pub fn docker(bytes: &[u8]) {
 /// Checks that a CRI log parses the same whole and in chunks. The first byte sets the chunk size.
 pub fn cri_log(bytes: &[u8]) {
     fuzzing::cri_log(bytes, bytes.first().map_or(1, |first| usize::from(first % 16)));
+}
+
+/// Checks that no response of an ioFog Controller makes the agent panic. `bytes` is the body of the
+/// response to every request.
+pub fn iofog_sync(bytes: &[u8]) {
+    let (mut sync, mut now) = (ControllerSync::new(Default::default()), Default::default());
+    let mut event = SyncEvent::Tick;
+    for _ in 0..20 {
+        event = match sync.step(now, event).pop() {
+            Some(SyncEffect::Send(_)) => {
+                SyncEvent::Response(Ok(ControllerResponse { status: 200, body: bytes.to_vec() }))
+            }
+            Some(SyncEffect::CollectStatus) => SyncEvent::Status(Box::default()),
+            _ => SyncEvent::Stored,
+        };
+        now = sync.next_deadline().map_or(now, |deadline| deadline.max(now));
+    }
 }

@@ -56,3 +56,8 @@ fn docker() {
 fn cri_log() {
     replay("tests/fuzz/corpus/cri-log", targets::cri_log);
 }
+
+#[test]
+fn iofog_sync() {
+    replay("tests/fuzz/corpus/iofog-sync", targets::iofog_sync);
+}

@@ -17,6 +17,7 @@ mod generate_features;
 mod health;
 mod images;
 mod invariants;
+mod iofog;
 mod listing;
 mod mutation;
 mod ports;

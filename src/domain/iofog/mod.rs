@@ -11,6 +11,8 @@ mod report;
 mod response;
 mod schedule;
 mod sync;
+#[cfg(test)]
+mod tests;
 
 pub use definitions::{
     ControllerDefinitions, ControllerItem, ControllerRegistry, Microservice, VolumeMount,
