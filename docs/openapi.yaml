@@ -1072,8 +1072,8 @@ paths:
   /v1/deploy/models:apply:
     post:
       description: >-
-        Applies manifests of kind `Model`. Like `/v1/deploy/microservices:apply`, it also accepts
-        the other kinds.
+        Applies manifests of kind `Model`. Like `/v1/deploy/microservices:apply`, it also
+        accepts the other kinds.
       parameters:
         - name: dryRun
           in: query
@@ -1220,8 +1220,8 @@ paths:
   /v1/deploy/knowledge:apply:
     post:
       description: >-
-        Applies manifests of kind `Knowledge`. Like `/v1/deploy/microservices:apply`, it also accepts
-        the other kinds.
+        Applies manifests of kind `Knowledge`. Like `/v1/deploy/microservices:apply`, it also
+        accepts the other kinds.
       parameters:
         - name: dryRun
           in: query
@@ -2687,7 +2687,8 @@ components:
             - `ForeignContainer`: The workload's container was created by an agent with a different database.
             - `EngineReplaced`: The engine was replaced and does not have the workload's container.
             - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
-            - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be downloaded or mounted.
+            - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be
+              downloaded or mounted.
             - `ImagePullQueued`: The pull waits for other pulls to finish.
             - `PullingImage`: The image is being pulled.
             - `ImagePullBackOff`: The pull failed and will be retried; see `pullError`.
