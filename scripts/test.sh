@@ -8,7 +8,7 @@
 # Parts of the default tier:
 #   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
 #   unit          `cargo test`: unit tests, simulator, fuzz corpus, agent on the fake engine
-#   system        tests that need root or promtool, or wait for an I/O timeout
+#   system        tests that need root, promtool or a fake clock, or wait for an I/O timeout
 #   crash         the crash matrix
 #   conformance   the engine contract on Docker, Podman and containerd
 #   smoke         the main end-to-end tests on each of these engines
@@ -222,7 +222,7 @@ set_up() {
         || die "the part $1 needs root; without root, run: cargo test"
     case $1 in
         lint) need_lint_tools ;;
-        system) need_commands promtool=prometheus ;;
+        system) need_commands promtool=prometheus faketime=faketime ;;
         crash | real-time) need_commands strace=strace ;;
         # Some tests on one engine migrate to another one.
         conformance | smoke | docker | podman | containerd) need_engines "${ENGINES[@]}" ;;

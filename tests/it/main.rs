@@ -12,6 +12,7 @@ mod crash;
 mod e2e;
 mod formats;
 mod fuzz_corpus;
+mod iofog;
 mod soak;
 mod support;
 mod testbed;

@@ -1,0 +1,142 @@
+//! The HTTP server that an agent under test takes for its ioFog Controller. It passes requests on
+//! to the fake or a real Controller, and injects faults.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use bargee::os::{clock, thread};
+use parking_lot::Mutex;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::Value;
+
+use super::fake::{Request, Response};
+
+/// Sends a request to a Controller.
+pub type Upstream = Arc<dyn Fn(&Request) -> Response + Send + Sync>;
+
+/// A way in which a Controller misbehaves.
+#[derive(Clone, Copy, Debug)]
+pub enum Fault {
+    /// Closes each connection without a response.
+    Disconnect,
+    /// Never responds.
+    Stall,
+    /// Responds to every request with this status and body.
+    Respond(u16, &'static str),
+    /// Responds to each read of the microservice list with this status and body.
+    RespondToList(u16, &'static str),
+    /// Closes the connection of each status report without passing the report on.
+    DropStatusReports,
+    /// Modifies the next microservice list, as a real Controller does while it is being updated.
+    TearNextList(fn(&mut Value)),
+}
+
+#[derive(Default)]
+struct State {
+    fault: Option<Fault>,
+    /// The number of requests that the current fault has affected.
+    affected: usize,
+    /// The method and path of each request so far.
+    requests: Vec<String>,
+}
+
+pub struct Proxy {
+    pub url: String,
+    state: Arc<Mutex<State>>,
+}
+
+impl Proxy {
+    /// Listens on a loopback port until the test process exits.
+    pub fn start(upstream: Upstream, tls: Option<Arc<ServerConfig>>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}", listener.local_addr().unwrap());
+        let state = Arc::<Mutex<State>>::default();
+        let shared = state.clone();
+        let accept = move || {
+            for socket in listener.incoming().flatten() {
+                let (state, upstream, tls) = (shared.clone(), upstream.clone(), tls.clone());
+                let run = move || match tls.map(|config| ServerConnection::new(config).unwrap()) {
+                    Some(tls) => serve(StreamOwned::new(tls, socket), &state, &upstream),
+                    None => serve(socket, &state, &upstream),
+                };
+                thread::spawn("controller-request", run).unwrap();
+            }
+        };
+        thread::spawn("controller-proxy", accept).unwrap();
+        Self { url, state }
+    }
+
+    pub fn set_fault(&self, fault: Option<Fault>) {
+        let mut state = self.state.lock();
+        (state.fault, state.affected) = (fault, 0);
+    }
+
+    /// Returns the number of requests that the last fault has affected.
+    pub fn affected(&self) -> usize {
+        self.state.lock().affected
+    }
+
+    /// Returns how often the agent has sent `request`, such as `PUT /agent/status`.
+    pub fn count(&self, request: &str) -> usize {
+        self.state.lock().requests.iter().filter(|sent| *sent == request).count()
+    }
+}
+
+/// Handles one request and closes the connection.
+fn serve(stream: impl Read + Write, state: &Mutex<State>, upstream: &Upstream) -> Option<()> {
+    let mut stream = BufReader::new(stream);
+    let request = read_request(&mut stream)?;
+    let is_list = request.path == "/agent/microservices";
+    let fault = {
+        let mut state = state.lock();
+        state.requests.push(format!("{} {}", request.method, request.path));
+        let fault = match state.fault {
+            Some(Fault::RespondToList(..) | Fault::TearNextList(_)) if !is_list => None,
+            Some(Fault::DropStatusReports) if request.path != "/agent/status" => None,
+            Some(Fault::TearNextList(_)) => state.fault.take(),
+            fault => fault,
+        };
+        state.affected += usize::from(fault.is_some());
+        fault
+    };
+    let (status, body) = match fault {
+        Some(Fault::Disconnect | Fault::DropStatusReports) => return None,
+        Some(Fault::Stall) => return stream.read(&mut [0]).ok().map(drop),
+        Some(Fault::Respond(status, body) | Fault::RespondToList(status, body)) => {
+            (status, body.to_owned())
+        }
+        Some(Fault::TearNextList(_)) | None => {
+            let (status, mut body) = upstream(&request);
+            if let Some(Fault::TearNextList(tear)) = fault {
+                tear(&mut body["microservices"]);
+            }
+            (status, if body.is_null() { String::new() } else { body.to_string() })
+        }
+    };
+    let (now, length) = (clock::wall_ms(), body.len());
+    let response = format!(
+        "HTTP/1.1 {status} X\r\nX-Timestamp: {now}\r\nContent-Type: application/json\r\n\
+         Content-Length: {length}\r\nConnection: close\r\n\r\n{body}"
+    );
+    stream.get_mut().write_all(response.as_bytes()).ok()
+}
+
+fn read_request(stream: &mut impl BufRead) -> Option<Request> {
+    let lines = stream.lines().map_while(Result::ok);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let header = |name: &str| {
+        let mut headers = head.iter().filter_map(|line| line.split_once(": "));
+        headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_owned())
+    };
+    let mut body = vec![0; header("content-length").map_or(0, |length| length.parse().unwrap())];
+    stream.read_exact(&mut body).ok()?;
+    let mut words = head.first()?.split(' ');
+    Some(Request {
+        method: words.next()?.to_owned(),
+        path: words.next()?.strip_prefix("/api/v3")?.to_owned(),
+        authorization: header("authorization"),
+        body: serde_json::from_slice(&body).unwrap_or_default(),
+    })
+}

@@ -1,0 +1,120 @@
+//! Tests of provisioning and of following a healthy ioFog Controller, on the fake engine.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::controller::{Controller, connection, mapping, until_connection, until_only_running};
+use super::fake::Version;
+use crate::support::device::{Device, service};
+use crate::support::{thread_count, until};
+
+#[test]
+fn controller_3_0_deploys_with_token_authentication() {
+    let (controller, device) = (Controller::start_with(Version::V3_0, None), Device::started());
+    controller.deploy(&[json!({"name": "web"})]);
+    controller.provision(&device);
+    controller.until_reported("web", "RUNNING");
+    assert_eq!(device.workloads()[0].uid, controller.uuid("web"));
+}
+
+#[test]
+fn used_key_is_refused_and_new_key_replaces_the_credential_without_restarts() {
+    let (controller, device) = (Controller::start(), Device::started());
+    controller.deploy(&[json!({"name": "web"})]);
+    let key = controller.key();
+    let provision = || device.cli(&["provision", "--controller", &controller.proxy.url, &key]).code;
+    assert_eq!(provision(), 0);
+    until_only_running(&device, &["web"]);
+    let before = device.fingerprint();
+    assert_eq!(provision(), 1);
+    controller.provision(&device);
+    controller.until_polled();
+    assert_eq!(connection(&device)["state"], "connected");
+    assert_eq!(device.fingerprint(), before);
+}
+
+#[test]
+fn deprovision_removes_managed_workloads_and_secrets_but_not_local_workloads() {
+    let (controller, device) = (Controller::start(), Device::running(&["local"]));
+    let secret = controller.add_volume_mount("secrets", json!({"password": "s3cret"}));
+    let volumes = [mapping("volumeMount", &secret, "/creds", "ro")];
+    let env = [json!({"key": "PASSWORD", "valueFromSecret": format!("{secret}/password")})];
+    controller.deploy(&[json!({"name": "web", "volumeMappings": volumes, "env": env})]);
+    controller.provision(&device);
+    until_only_running(&device, &["local", "web"]);
+    let file = device.data(&format!("iofog/mounts/{secret}/password"));
+    assert_eq!(fs::read_to_string(&file).unwrap(), "s3cret");
+    assert!(!device.get("/v1/ms/web").unwrap().1.contains("s3cret"));
+    assert_eq!(device.cli(&["rm", "web"]).code, 1);
+
+    assert_eq!(device.cli(&["deprovision"]).code, 0);
+    until_only_running(&device, &["local"]);
+    until("the secret to be deleted", || (!file.exists()).then_some(()));
+    until("the thread to exit", || (thread_count(device.pid(), "iofog") == 0).then_some(()));
+    assert_eq!(connection(&device), Value::Null);
+    let agent = controller.call("GET", &format!("/iofog/{}", controller.agent), Value::Null);
+    assert_eq!(agent["daemonStatus"], "DEPROVISIONED");
+    assert_eq!(device.log_lines("s3cret"), Vec::<String>::new());
+}
+
+#[test]
+fn rebuild_replaces_the_container_once() {
+    let (controller, device) = (Controller::start(), Device::started());
+    controller.deploy(&[json!({"name": "web"})]);
+    controller.provision(&device);
+    until_only_running(&device, &["web"]);
+    let first = device.workload("web").container_id;
+    controller.call("PATCH", &format!("{}/rebuild", controller.path("web")), Value::Null);
+    let second = device.until("web", |web| web.container_id != first && web.pid != 0).container_id;
+    controller.update("web", json!({"config": r#"{"a":2}"#}));
+    controller.until_polled();
+    assert_eq!(device.workload("web").container_id, second);
+}
+
+#[test]
+fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
+    let (controller, device) = (Controller::start(), Device::started());
+    let in_application = format!("application: {}, name:", controller.application);
+    device.deploy(&service("taken").replace("name:", &in_application));
+    let settings = controller.add_volume_mount("configmaps", json!({"../evil": "x", "ok": "y"}));
+    controller.deploy(&[
+        json!({"name": "good"}),
+        json!({"name": "evil", "volumeMappings": [mapping("volumeMount", &settings, "/x", "ro")]}),
+        json!({"name": "gpu", "cdiDevices": ["vendor.example/gpu=0"]}),
+        json!({"name": "taken"}),
+    ]);
+    controller.provision(&device);
+    for (name, cause) in [("evil", "../evil"), ("gpu", "cdiDevices"), ("taken", "local")] {
+        let status = controller.until_reported(name, "FAILED");
+        assert!(status["errorMessage"].as_str().unwrap().contains(cause), "{status}");
+    }
+    until_only_running(&device, &["good", "taken"]);
+    assert_eq!(connection(&device)["rejected"].as_array().unwrap().len(), 3);
+    assert!(!device.data("iofog/mounts/evil").exists());
+    assert!(!device.data(&format!("iofog/mounts/{settings}/evil")).exists());
+
+    // The microservice is admitted as soon as its name is free.
+    assert_eq!(device.cli(&["rm", "taken"]).code, 0);
+    controller.until_reported("taken", "RUNNING");
+}
+
+#[test]
+fn idle_agent_writes_nothing_while_it_polls_and_reports() {
+    let (controller, mut device) = (Controller::start(), Device::started());
+    controller.deploy(&[json!({"name": "web"})]);
+    controller.provision(&device);
+    controller.until_reported("web", "RUNNING");
+    let before = device.fingerprint();
+    // A restart makes the agent read and apply everything again.
+    device.sigterm();
+    let files = |device: &Device| crate::support::files(&device.data("iofog"));
+    let stored = files(&device);
+    device.start();
+    until_connection(&device, "state", "connected");
+    controller.until_polled();
+    let database = device.files();
+    controller.until_polled();
+    assert_eq!((files(&device), device.files()), (stored, database));
+    assert_eq!(device.fingerprint(), before);
+}
