@@ -7,7 +7,7 @@ use std::path::Path;
 use bargee::os::clock;
 use serde_json::{Value, json};
 
-use super::controller::{Controller, until_connection, until_only_running};
+use super::controller::{Controller, TIMING, until_connection, until_only_running};
 use super::fake::Version;
 use crate::support::agent::write_file;
 use crate::support::certificates::Certificates;
@@ -18,6 +18,7 @@ fn device_in_1970() -> Device {
     let library = format!("/usr/lib/{ARCH}-linux-gnu/faketime/libfaketimeMT.so.1");
     assert!(Path::new(&library).exists(), "install the package faketime");
     let mut device = Device::new();
+    device.set_timing(TIMING);
     device.set_env("LD_PRELOAD", library);
     device.set_env("FAKETIME_TIMESTAMP_FILE", device.path("clock").to_str().unwrap());
     device.set_env("FAKETIME_NO_CACHE", "1");

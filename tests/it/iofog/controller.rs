@@ -4,17 +4,22 @@ use std::env;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use bargee::domain::time::Millis;
+use bargee::domain::timing::Timing;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use serde_json::{Value, json};
 
 use super::fake::{FakeController, Request, Response, Version};
 use super::proxy::{Proxy, Upstream};
-use crate::support::device::Device;
+use crate::support::device::{self, Device};
 use crate::support::{scripted_engine, until};
 
 /// The ID of the built-in registry whose images are never pulled.
 const FROM_CACHE: u32 = 2;
+
+/// The intervals of an agent under test: it polls the Controller and retries ten times as fast.
+pub const TIMING: Timing = Timing { controller_second: Millis(100), ..device::TIMING };
 
 pub struct Controller {
     /// The address that the agent uses.

@@ -4,14 +4,14 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::controller::{Controller, until_connection, until_only_running};
+use super::controller::{Controller, TIMING, until_connection, until_only_running};
 use super::proxy::Fault;
 use crate::support::device::Device;
 use crate::support::{run_each_in_parallel, run_in_parallel, until};
 
 /// Returns a provisioned device that runs the microservice `web`.
 fn running_web() -> (Controller, Device) {
-    let (controller, device) = (Controller::start(), Device::started());
+    let (controller, device) = (Controller::start(), Device::with_timing(TIMING));
     controller.deploy(&[json!({"name": "web", "env": [{"key": "A", "value": "1"}]})]);
     controller.provision(&device);
     until_only_running(&device, &["web"]);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::controller::{Controller, images, mapping};
+use super::controller::{Controller, TIMING, images, mapping};
 use crate::support::agent::Agent;
 use crate::support::engine::{IMAGE, shared};
 use crate::support::registry::Registry;
@@ -12,7 +12,7 @@ use crate::support::until;
 const SERVICE: [&str; 4] = ["/busybox", "sh", "-c", "trap exit TERM; /busybox sleep 9999 & wait"];
 
 fn provisioned_agent(controller: &Controller) -> Agent {
-    let agent = Agent::on(shared());
+    let agent = Agent::with_timing(shared(), TIMING);
     agent.ok(&["provision", "--controller", &controller.proxy.url, &controller.key()]);
     agent
 }

@@ -4,14 +4,17 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::controller::{Controller, connection, mapping, until_connection, until_only_running};
+use super::controller::{
+    Controller, TIMING, connection, mapping, until_connection, until_only_running,
+};
 use super::fake::Version;
 use crate::support::device::{Device, service};
 use crate::support::{thread_count, until};
 
 #[test]
 fn controller_3_0_deploys_with_token_authentication() {
-    let (controller, device) = (Controller::start_with(Version::V3_0, None), Device::started());
+    let (controller, device) =
+        (Controller::start_with(Version::V3_0, None), Device::with_timing(TIMING));
     controller.deploy(&[json!({"name": "web"})]);
     controller.provision(&device);
     controller.until_reported("web", "RUNNING");
@@ -20,7 +23,7 @@ fn controller_3_0_deploys_with_token_authentication() {
 
 #[test]
 fn used_key_is_refused_and_new_key_replaces_the_credential_without_restarts() {
-    let (controller, device) = (Controller::start(), Device::started());
+    let (controller, device) = (Controller::start(), Device::with_timing(TIMING));
     controller.deploy(&[json!({"name": "web"})]);
     let key = controller.key();
     let provision = || device.cli(&["provision", "--controller", &controller.proxy.url, &key]).code;
@@ -36,7 +39,7 @@ fn used_key_is_refused_and_new_key_replaces_the_credential_without_restarts() {
 
 #[test]
 fn deprovision_removes_managed_workloads_and_secrets_but_not_local_workloads() {
-    let (controller, device) = (Controller::start(), Device::running(&["local"]));
+    let (controller, device) = (Controller::start(), Device::running_with(TIMING, &["local"]));
     let secret = controller.add_volume_mount("secrets", json!({"password": "s3cret"}));
     let volumes = [mapping("volumeMount", &secret, "/creds", "ro")];
     let env = [json!({"key": "PASSWORD", "valueFromSecret": format!("{secret}/password")})];
@@ -60,7 +63,7 @@ fn deprovision_removes_managed_workloads_and_secrets_but_not_local_workloads() {
 
 #[test]
 fn rebuild_replaces_the_container_once() {
-    let (controller, device) = (Controller::start(), Device::started());
+    let (controller, device) = (Controller::start(), Device::with_timing(TIMING));
     controller.deploy(&[json!({"name": "web"})]);
     controller.provision(&device);
     until_only_running(&device, &["web"]);
@@ -74,7 +77,7 @@ fn rebuild_replaces_the_container_once() {
 
 #[test]
 fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
-    let (controller, device) = (Controller::start(), Device::started());
+    let (controller, device) = (Controller::start(), Device::with_timing(TIMING));
     let in_application = format!("application: {}, name:", controller.application);
     device.deploy(&service("taken").replace("name:", &in_application));
     let settings = controller.add_volume_mount("configmaps", json!({"../evil": "x", "ok": "y"}));
@@ -101,7 +104,7 @@ fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
 
 #[test]
 fn idle_agent_writes_nothing_while_it_polls_and_reports() {
-    let (controller, mut device) = (Controller::start(), Device::started());
+    let (controller, mut device) = (Controller::start(), Device::with_timing(TIMING));
     controller.deploy(&[json!({"name": "web"})]);
     controller.provision(&device);
     controller.until_reported("web", "RUNNING");
