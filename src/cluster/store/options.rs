@@ -21,7 +21,7 @@ pub struct StoreOptions {
     pub prefix: String,
     /// The user to authenticate as, if the store requires one.
     pub credentials: Option<Credentials>,
-    /// The certificates for a URL that uses TLS.
+    /// The CA and client certificate for connecting to the cluster store over TLS.
     pub tls: tls::ClientOptions,
 }
 
