@@ -70,7 +70,7 @@ fn tls_failure_names_the_clock_and_ends_when_the_time_is_set() {
     set_clock_to_1970(&device);
     device.start();
     controller.deploy(&[json!({"name": "web"})]);
-    until_connection(&device, "reason", "clockSkew");
+    until_connection(&device, "reason", "ClockSkew");
     set_clock_back(&device, 0);
     until_only_running(&device, &["web"]);
     until_connection(&device, "state", "connected");

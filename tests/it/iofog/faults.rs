@@ -48,11 +48,11 @@ fn torn_list_restarts_nothing() {
 #[test]
 fn failing_controller_removes_nothing_and_sync_resumes_afterwards() {
     let cases = [
-        (Fault::Disconnect, "unreachable"),
-        (Fault::Respond(401, r#"{"name":"AuthenticationError"}"#), "unauthorized"),
-        (Fault::Respond(200, "<html>Sign in to this network</html>"), "badResponse"),
-        (Fault::RespondToList(200, "{}"), "badResponse"),
-        (Fault::RespondToList(500, r#"{"microservices":[]}"#), "badResponse"),
+        (Fault::Disconnect, "Unreachable"),
+        (Fault::Respond(401, r#"{"name":"AuthenticationError"}"#), "Unauthorized"),
+        (Fault::Respond(200, "<html>Sign in to this network</html>"), "BadResponse"),
+        (Fault::RespondToList(200, "{}"), "BadResponse"),
+        (Fault::RespondToList(500, r#"{"microservices":[]}"#), "BadResponse"),
     ];
     run_each_in_parallel(&cases, |(fault, reason)| {
         let (controller, device) = running_web();
@@ -103,7 +103,7 @@ fn agent_that_the_operator_deleted_keeps_its_workloads_until_deprovision() {
     let (controller, device) = running_web();
     let before = device.fingerprint();
     controller.call("DELETE", &format!("/iofog/{}", controller.agent), Value::Null);
-    until_connection(&device, "reason", "unauthorized");
+    until_connection(&device, "reason", "Unauthorized");
     assert_eq!(device.fingerprint(), before);
     assert_eq!(device.cli(&["deprovision"]).code, 0);
     until_only_running(&device, &[]);

@@ -9,7 +9,7 @@ use crate::support::registry::Registry;
 use crate::support::until;
 
 /// A command that runs until it receives SIGTERM.
-const SERVICE: [&str; 4] = ["/busybox", "sh", "-c", "trap exit TERM; /busybox sleep 9999 & wait"];
+const SERVICE: [&str; 3] = ["sh", "-c", "trap exit TERM; sleep 9999 & wait"];
 
 fn provisioned_agent(controller: &Controller) -> Agent {
     let agent = Agent::with_timing(shared(), TIMING);
@@ -18,7 +18,7 @@ fn provisioned_agent(controller: &Controller) -> Agent {
 }
 
 fn shell(agent: &Agent, script: &str) -> String {
-    agent.ok(&["exec", "web", "--", "/busybox", "sh", "-c", script])
+    agent.ok(&["exec", "web", "--", "sh", "-c", script])
 }
 
 fn until_no_containers(agent: &Agent) {
@@ -42,7 +42,7 @@ fn microservice_is_deployed_updated_restarted_stopped_and_deleted() {
     let first = agent.workload("web");
     assert_eq!((first.source.as_str(), &first.uid), ("managed", &controller.uuid("web")));
     assert_eq!(reported["containerId"], first.container_id);
-    let show = "echo $A $(/busybox cat /creds/password /etc/bargee/config.json)";
+    let show = "echo $A $(cat /creds/password /etc/bargee/config.json)";
     assert_eq!(shell(&agent, show), "1 first{\"a\":1}\n");
     shell(&agent, "echo kept > /data/file");
 
@@ -65,7 +65,7 @@ fn microservice_is_deployed_updated_restarted_stopped_and_deleted() {
     controller.until_reported("web", "RUNNING");
     let third = agent.workload("web");
     assert_ne!(third.container_id, second.container_id);
-    assert_eq!(shell(&agent, "/busybox cat /data/file"), "kept\n");
+    assert_eq!(shell(&agent, "cat /data/file"), "kept\n");
 
     agent.signal(&third.container_id, "KILL");
     agent.until("web", "restarted", |web| web.restart_count == 1 && web.pid != 0);
@@ -91,8 +91,9 @@ fn image_is_pulled_with_the_login_of_the_registry_that_the_microservice_names() 
         controller.call("POST", "/registries", row)["id"].take()
     });
     let images = images(&registry.image("1"));
+    let command = ["/busybox", "sh", "-c", "trap exit TERM; /busybox sleep 9999 & wait"];
     controller
-        .deploy(&[json!({"name": "web", "images": images, "registryId": id, "cmd": SERVICE})]);
+        .deploy(&[json!({"name": "web", "images": images, "registryId": id, "cmd": command})]);
     controller.until_reported("web", "RUNNING");
     agent.ok(&["deprovision"]);
     until_no_containers(&agent);

@@ -49,7 +49,7 @@ fn deprovision_removes_managed_workloads_and_secrets_but_not_local_workloads() {
     let file = device.data(&format!("iofog/mounts/{secret}/password"));
     assert_eq!(fs::read_to_string(&file).unwrap(), "s3cret");
     assert!(!device.get("/v1/ms/web").unwrap().1.contains("s3cret"));
-    assert_eq!(device.cli(&["rm", "web"]).code, 1);
+    assert_eq!(device.cli(&["rm", "web"]).code, 5);
 
     assert_eq!(device.cli(&["deprovision"]).code, 0);
     until_only_running(&device, &["local"]);
