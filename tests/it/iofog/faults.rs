@@ -2,11 +2,13 @@
 
 use std::fs;
 
+use bargee::domain::timing::Timing;
 use serde_json::{Value, json};
 
 use super::controller::{Controller, TIMING, until_connection, until_only_running};
 use super::proxy::Fault;
 use crate::support::device::Device;
+use crate::support::timing::NEVER;
 use crate::support::{run_each_in_parallel, run_in_parallel, until};
 
 /// Returns a provisioned device that runs the microservice `web`.
@@ -70,18 +72,22 @@ fn failing_controller_removes_nothing_and_sync_resumes_afterwards() {
 
 #[test]
 fn stalled_controller_delays_no_restart_shutdown_or_boot() {
-    let (controller, mut device) = running_web();
+    let timing = Timing { controller_request: NEVER, ..TIMING };
+    let (controller, mut device) = (Controller::start(), Device::running_with(timing, &["local"]));
+    controller.deploy(&[json!({"name": "web"})]);
+    controller.provision(&device);
+    until_only_running(&device, &["local", "web"]);
     controller.proxy.set_fault(Some(Fault::Stall));
     until("a stalled request", || (controller.proxy.affected() == 1).then_some(()));
-    let crashed = device.container("web");
-    device.engine.exit("bargee-web-", 1);
-    let restarted = device.until_started_again("web", &crashed);
-    device.sigterm();
-    assert_eq!(controller.proxy.affected(), 1, "the stalled request must not have timed out yet");
+    let crashed = device.container("local");
+    device.engine.exit("bargee-local-", 1);
+    device.until_started_again("local", &crashed);
 
-    device.engine.force_remove(&restarted.name);
+    assert_eq!(device.cli(&["stop", "web"]).code, 0);
+    device.sigterm();
     device.start();
-    device.until("web", |web| web.pid != 0 && web.container_id != restarted.id);
+    assert_eq!(device.cli(&["start", "web"]).code, 0);
+    until_only_running(&device, &["local", "web"]);
     until_connection(&device, "state", "connecting");
 }
 
