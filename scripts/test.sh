@@ -205,7 +205,8 @@ need_engines() {
     local kind
     for kind in "$@"; do scripts/engines.sh packages "$kind"; done
     scripts/engines.sh busybox >/dev/null
-    need_commands docker=docker.io curl=curl strace=strace openssl=openssl socat=socat
+    need_commands docker=docker.io curl=curl strace=strace openssl=openssl socat=socat \
+        docker-registry=docker-registry
 }
 
 need_lint_tools() {

@@ -2,6 +2,7 @@
 //! hostile input.
 
 mod agent_log;
+mod catalog_download;
 mod concurrency;
 mod control_plane;
 mod disk;

@@ -4,6 +4,7 @@
 pub mod adoption;
 mod agent_shutdown;
 mod anonymous_volumes;
+mod catalog;
 mod containerd;
 mod control_plane;
 pub mod convergence;
