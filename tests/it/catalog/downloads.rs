@@ -92,7 +92,10 @@ fn manifest_must_match_the_announced_and_the_pinned_digest() {
 #[test]
 fn hostile_manifest_is_refused_before_any_download() {
     let digest = sha256(b"");
-    let layer = |name: &str, digest: &str, size: u64| json!({"digest": digest, "size": size, "annotations": {"org.cncf.model.filepath": name}});
+    let layer = |name: &str, digest: &str, size: u64| {
+        let annotations = json!({"org.cncf.model.filepath": name});
+        json!({"digest": digest, "size": size, "annotations": annotations})
+    };
     let fixture = Fixture::oci(&[]);
     for (layers, expected) in [
         (vec![], InvalidContent),

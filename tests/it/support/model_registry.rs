@@ -51,7 +51,10 @@ impl Layer {
 
 /// Returns the OCI manifest of an artifact with `layers`.
 pub fn artifact_manifest(layers: &[Layer]) -> Vec<u8> {
-    let describe = |media_type: &str, content: &[u8]| json!({"mediaType": media_type, "digest": sha256(content), "size": content.len()});
+    let describe = |media_type: &str, content: &[u8]| {
+        let (digest, size) = (sha256(content), content.len());
+        json!({"mediaType": media_type, "digest": digest, "size": size})
+    };
     let layers = layers.iter().map(|layer| {
         let mut descriptor = describe(layer.media_type, &layer.content);
         if let Some(title) = &layer.title {
