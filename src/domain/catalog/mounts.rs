@@ -26,7 +26,7 @@ use crate::domain::workload::{CatalogGate, Workload};
 pub(super) struct Mounts {
     /// The workloads that mount catalog items.
     users: BTreeMap<Uid, Usage>,
-    /// What the agent has reported about each directory since it started.
+    /// The state of each mounted directory, as reported since the agent started.
     confirmed: BTreeMap<MountKey, Directory>,
     /// The layout that the agent is applying.
     in_flight: Option<Arc<CatalogLayout>>,

@@ -10,7 +10,7 @@ use crate::domain::status::CatalogWait;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
-/// What a workload waits for before it may create or start a container that mounts catalog items.
+/// The reasons why a workload may not create or start a container that mounts catalog items.
 #[derive(PartialEq, Debug, Default)]
 pub struct CatalogGate {
     /// The wait of the workload's first container, or of the new container in an update. That
