@@ -252,7 +252,15 @@ fn local_route(
         }
         ["v1", "debug", "threads"] => ("GET", Streaming(Threads)),
         ["v1", "debug", "profile"] => ("GET", profile(query)?),
-        ["v1", ref rest @ ..] => catalog::route(method, url, rest, query)?,
+        ["v1", "deploy", verb] if matches!(verb, "models:apply" | "knowledge:apply") => {
+            let dry_run = query.flag("dryRun")?;
+            ("POST", Unary(Apply(ApplyOptions { dry_run, ..ApplyOptions::default() })))
+        }
+        ["v1", ref rest @ ..] => {
+            let found = catalog::route(method, rest, query)?;
+            let (methods, kind, route) = found.ok_or_else(|| not_found(url))?;
+            (methods, Unary(Catalog(kind, route)))
+        }
         _ => return Err(not_found(url)),
     })
 }

@@ -1,7 +1,5 @@
 //! The routes for catalog items, which are the same under `/v1/models` and `/v1/knowledge`.
 
-use super::{Route, UnaryRoute, not_found};
-use crate::api::backend::ApplyOptions;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
 use crate::domain::spec::ItemKind;
@@ -20,21 +18,16 @@ pub enum CatalogRoute {
     },
 }
 
-/// Returns the allowed methods and the route for the path `segments` after `/v1`. Fails with "not
-/// found" if the path does not concern catalog items.
+/// Returns the allowed methods, the kind of catalog item and the route for the path `segments`
+/// after `/v1`, or `None` if the path is not one of the catalog's.
 pub(super) fn route(
     method: &str,
-    url: &str,
     segments: &[&str],
     query: &mut Query,
-) -> ApiResult<(&'static str, Route)> {
-    if let ["deploy", "models:apply" | "knowledge:apply"] = *segments {
-        let options = ApplyOptions { dry_run: query.flag("dryRun")?, ..ApplyOptions::default() };
-        return Ok(("POST", Route::Unary(UnaryRoute::Apply(options))));
-    }
-    let (first, rest) = segments.split_first().ok_or_else(|| not_found(url))?;
+) -> ApiResult<Option<(&'static str, ItemKind, CatalogRoute)>> {
+    let Some((first, rest)) = segments.split_first() else { return Ok(None) };
     let split = |kind: ItemKind| Some((kind, first.strip_prefix(kind.plural())?));
-    let (kind, verb) = ItemKind::ALL.into_iter().find_map(split).ok_or_else(|| not_found(url))?;
+    let Some((kind, verb)) = ItemKind::ALL.into_iter().find_map(split) else { return Ok(None) };
     let (methods, route) = match (verb, rest) {
         ("", []) => ("GET", CatalogRoute::List),
         ("", &[name]) if !name.is_empty() => match method {
@@ -46,7 +39,7 @@ pub(super) fn route(
             ("POST", CatalogRoute::Pull(name?))
         }
         (":prune", []) => ("POST", CatalogRoute::Prune { dry_run: query.flag("dryRun")? }),
-        _ => return Err(not_found(url)),
+        _ => return Ok(None),
     };
-    Ok((methods, Route::Unary(UnaryRoute::Catalog(kind, route))))
+    Ok(Some((methods, kind, route)))
 }
