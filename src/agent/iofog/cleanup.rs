@@ -3,21 +3,22 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crossbeam_channel::Receiver;
-
-use super::ControllerLink;
+use super::{ControllerLink, LinkState};
 use crate::domain::ids::Source;
 use crate::domain::status::WorkloadStatus;
 use crate::domain::status::workload::RolloutPhase;
 
 /// Deletes the directories that are not `defined` by the ioFog Controller and that no managed
-/// workload may have mounted. Returns true if a workload keeps one from being deleted.
+/// workload may have mounted. Returns true if some of them cannot be deleted yet.
 pub fn delete_unused(
     link: &ControllerLink,
-    stop: &Receiver<()>,
+    state: &LinkState,
     defined: &BTreeSet<PathBuf>,
 ) -> bool {
-    let Some(_state) = link.lock_unless_stopped(stop) else { return false };
+    // A snapshot that is not stored yet may create workloads that mount any directory.
+    if link.context.status_cache.status().managed.applied_sequence < state.sequence {
+        return true;
+    }
     let mut workloads = link.context.status_cache.workloads();
     workloads.retain(|workload| workload.source == Source::Managed);
     let mut is_waiting = false;

@@ -192,7 +192,11 @@ impl ControllerLink {
             None if self.files.list_mounted().is_empty() => return,
             None => self.context.spawn("iofog-cleanup", move |context| {
                 let changes = context.status_cache.subscribe();
-                while cleanup::delete_unused(&link, &stop, &BTreeSet::new()) {
+                let defined = BTreeSet::new();
+                while link
+                    .lock_unless_stopped(&stop)
+                    .is_some_and(|state| cleanup::delete_unused(&link, &state, &defined))
+                {
                     crossbeam_channel::select! {
                         recv(stop) -> _ => return,
                         recv(changes) -> _ => {}

@@ -71,17 +71,18 @@ pub fn run(link: &ControllerLink, identity: &Identity, stop: &Receiver<()>) {
 impl SyncThread<'_> {
     /// Returns `None` when the thread has been stopped.
     fn run(&mut self) -> Option<()> {
+        let (link, stop) = (self.link, self.stop);
         let mut sync = ControllerSync::new(self.link.files.load_state());
         let status_changes = self.link.context.status_cache.subscribe();
         let second_ms = self.link.context.timing.controller_second.0;
         let sync_time = || BootInstant(now().instant.0 * 1_000 / second_ms);
         let mut events = VecDeque::from([SyncEvent::Tick]);
         loop {
-            drop(self.link.lock_unless_stopped(self.stop)?);
             let _ = status_changes.try_recv();
+            let stored = self.check_progress(&*link.lock_unless_stopped(stop)?);
             // `Stored` skips the queue, because a queued event may lead to a newer snapshot, to
             // which `Stored` would then wrongly refer.
-            if let Some(event) = self.check_progress().or_else(|| events.pop_front()) {
+            if let Some(event) = stored.or_else(|| events.pop_front()) {
                 for effect in sync.step(sync_time(), event) {
                     events.extend(self.execute(effect)?);
                 }
@@ -102,7 +103,7 @@ impl SyncThread<'_> {
 
     /// Returns `Stored` once the reconciler has stored the latest snapshot, and afterward deletes
     /// the directories that are no longer needed.
-    fn check_progress(&mut self) -> Option<SyncEvent> {
+    fn check_progress(&mut self, state: &LinkState) -> Option<SyncEvent> {
         let applied = self.link.context.status_cache.status().managed.applied_sequence;
         match self.progress {
             Progress::Storing(sequence) if applied >= sequence => {
@@ -110,7 +111,7 @@ impl SyncThread<'_> {
                 return Some(SyncEvent::Stored);
             }
             Progress::CleaningUp => {
-                let is_waiting = cleanup::delete_unused(self.link, self.stop, &self.directories);
+                let is_waiting = cleanup::delete_unused(self.link, state, &self.directories);
                 self.progress = if is_waiting { Progress::CleaningUp } else { Progress::Idle };
             }
             Progress::Storing(_) | Progress::Idle => {}
@@ -174,6 +175,8 @@ impl SyncThread<'_> {
             files.write_mounted(dir, contents)?;
         }
         self.directories = conversion.directories.into_keys().collect();
+        // Otherwise a new workload could start with the files of a volume mount that was unlinked.
+        cleanup::delete_unused(self.link, state, &self.directories);
         self.progress = Progress::Storing(self.link.send_snapshot(state, conversion.snapshot));
         Ok(())
     }
