@@ -64,8 +64,8 @@ pub fn streaming(
     mut body: BodyReader<TimedReader>,
 ) -> ApiResult<()> {
     use StreamingRoute::*;
-    // Do not watch requests that cannot be canceled for a disconnect: a client may close its side
-    // of the connection after it has sent the body, such as an image archive.
+    // If a request cannot be canceled, do not watch for the client to disconnect: a client may
+    // close its side of the connection after it has sent the body, such as an image archive.
     if !matches!(route, Inventory(_) | Provision | Deprovision) {
         context.state.acceptor.watch_for_disconnect(context.number, context.connection);
     }

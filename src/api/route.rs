@@ -72,7 +72,7 @@ pub enum UnaryRoute {
     Status,
     ShowControlPlane,
     ShowControlPlaneManifest,
-    /// Restart or delete the control plane.
+    /// Restart or delete the control plane, which is the ioFog Controller that runs on this device.
     ChangeControlPlane(WorkloadAction),
     Version,
     Config,

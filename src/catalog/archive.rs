@@ -24,8 +24,8 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Bounds the headers of one entry, because the `tar` crate reads long names into memory.
 const MAX_HEADER_BYTES: u64 = 256 << 10;
 
-/// Unpacks the tar or tar+gzip file `archive` into the empty directory `root`. `entry_count` counts
-/// the entries of all archives of the catalog item.
+/// Unpacks the tar or tar+gzip file `archive` into the empty directory `root`. `entry_count` is the
+/// running total of entries in all archives of the model or knowledge base being downloaded.
 pub(super) fn unpack(
     archive: &Path,
     root: &Path,
@@ -104,8 +104,8 @@ fn unpack_entry(entry: &mut Entry<impl Read>, root: &Path, cancel: &Cancel) -> R
 }
 
 /// Returns true if a symbolic link at `link` cannot lead out of the archive, whatever other links
-/// exist. `..` is allowed only at the start of `target`, where it climbs through the link's
-/// parents, which are real directories. After a name, it could climb from another link's target.
+/// exist. `..` is allowed only at the start of `target`, where it refers to the link's parents,
+/// which are real directories. A later `..` could follow another link and escape from there.
 fn stays_inside(link: &str, target: &str) -> bool {
     let names = target.split('/').filter(|name| !matches!(*name, "" | "."));
     let levels_up = names.clone().take_while(|name| *name == "..").count();

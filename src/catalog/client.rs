@@ -1,6 +1,6 @@
-//! The HTTP client for one download. It logs in to the registry and follows redirects, without
-//! sending credentials to the other servers that a redirect leads to. Like the agent's other HTTP
-//! clients, it ignores proxy environment variables.
+//! The HTTP client that downloads one model or knowledge base. It logs in to the registry and
+//! follows redirects, but sends no credentials to other servers that it is redirected to. Like the
+//! agent's other HTTP clients, it ignores proxy environment variables.
 
 use std::io::Read;
 use std::path::Path;
@@ -107,8 +107,8 @@ impl Client {
         self.follow(url, headers, &self.base, self.authorization.as_deref())
     }
 
-    /// Gets a token from the service that an OCI registry names. The service may be on another
-    /// host, as Docker Hub's is.
+    /// Gets a bearer token from `realm`, the token service in an OCI registry's `WWW-Authenticate`
+    /// header. The service may be on another host, as Docker Hub's is.
     fn request_token(&self, realm: &str, challenge: &str) -> Result<String> {
         #[derive(Deserialize)]
         struct Tokens {
@@ -126,7 +126,7 @@ impl Client {
             }
         }
         let body = self.follow(&url, &[], &url, self.basic_login.as_deref())?.into_bytes()?;
-        // The parser's error is left out, because it may quote the token.
+        // The JSON parser's error is left out, because it may quote the bearer token.
         let tokens = serde_json::from_slice::<Tokens>(&body).ok();
         let token = tokens.and_then(|tokens| tokens.token.or(tokens.access_token));
         token.ok_or_else(|| error::pull(PullErrorReason::Auth, "the response contains no token"))
@@ -186,7 +186,7 @@ impl Response {
         Ok(self.inner.into_body())
     }
 
-    /// Reads a small body, such as a manifest.
+    /// Reads a small response body, such as an OCI manifest, into memory.
     pub fn into_bytes(self) -> Result<Vec<u8>> {
         let body = self.into_body()?.into_with_config().limit(ITEM_METADATA_BYTES).read_to_vec();
         body.map_err(|error| match error {
@@ -198,7 +198,8 @@ impl Response {
     }
 }
 
-/// Parses a JSON response. The failure is not permanent, because a captive portal can cause it.
+/// Parses a JSON response. Invalid JSON is a retryable error, because a captive portal may have
+/// answered instead of the registry.
 pub(super) fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|cause| {
         let cause = cause.to_string();
@@ -237,7 +238,7 @@ fn new_agent(registry: &Registry, stall_timeout: Duration) -> Result<Agent> {
     Ok(Agent::with_parts(config, DefaultConnector::default(), NameLookup))
 }
 
-/// The system's resolver, with errors that can be told apart from those of a connection.
+/// The system's DNS resolver, wrapped so that lookup errors differ from connection errors.
 #[derive(Debug)]
 struct NameLookup;
 

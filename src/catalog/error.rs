@@ -1,4 +1,4 @@
-//! Builds the typed errors of a catalog item's download.
+//! Builds the typed errors for a failed download of a model or knowledge base.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
@@ -13,7 +13,8 @@ use crate::os::tls::{self, CertificateProblem};
 pub(super) type Result<T> = std::result::Result<T, ItemError>;
 
 pub(super) fn new(reason: ItemErrorReason, message: impl Display) -> ItemError {
-    // A message can quote a registry, and is later printed on a terminal.
+    // Replace control characters: the message may contain text from a registry server, and is later
+    // printed on a terminal.
     ItemError { reason, message: message.to_string().replace(char::is_control, " ") }
 }
 

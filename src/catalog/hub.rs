@@ -29,7 +29,7 @@ struct TreeEntry {
     #[serde(default)]
     size: u64,
     oid: String,
-    /// Set for a large file. `oid` is then only the hash of Git's pointer to that file.
+    /// Set for a file stored in Git LFS. `oid` is then only the hash of the LFS pointer file.
     lfs: Option<LargeFile>,
 }
 
@@ -39,8 +39,8 @@ struct LargeFile {
     size: u64,
 }
 
-/// Resolves the catalog item's revision to a commit, and returns the files that `spec.files`
-/// selects from that commit.
+/// Resolves `spec.revision` of a model or knowledge base to a Git commit, and returns the files
+/// that `spec.files` selects from that commit.
 pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
     let repo = &pull.spec.repo;
     let (api, files) = match pull.key.kind {
@@ -93,7 +93,7 @@ fn read_tree(client: &mut Client, mut url: Url, patterns: &[Pattern]) -> Result<
     Err(error::invalid(format_args!("the file list has more than {ITEM_LISTING_PAGES} pages")))
 }
 
-/// Returns the target with `rel="next"` in a `Link` header.
+/// Returns the next page's URL, which is marked with `rel="next"` in an HTTP `Link` header.
 fn next_page(header: &str) -> Option<&str> {
     let mut links = header.split('<').filter_map(|link| link.split_once('>'));
     let next = links.find(|(_, parameters)| parameters.replace('"', "").contains("rel=next"));
@@ -106,7 +106,8 @@ fn check_selection(entries: &[TreeEntry], patterns: &[Pattern]) -> Result<()> {
         let pattern = quoted(pattern.as_str());
         return Err(error::invalid(format_args!("no file matches {pattern} in spec.files")));
     }
-    // Several GGUF files are usually the same model in different precisions, of which one is used.
+    // Several GGUF files are usually the same model in different precisions, and only one is
+    // needed.
     let weights = entries.iter().filter(|entry| entry.path.to_lowercase().ends_with(".gguf"));
     let weights: Vec<String> = weights.map(|entry| quoted(&entry.path)).collect();
     if patterns.is_empty() && weights.len() > 1 {
@@ -129,7 +130,7 @@ impl TreeEntry {
             // The Hub lists the files of a gated repository to everyone, but masks their hashes.
             Some(large) if large.oid.starts_with('*') => Err(error::pull(
                 PullErrorReason::Auth,
-                "the repository is gated; use a registry whose token has been granted access",
+                "the repository is gated; use a Hugging Face token that has access to it",
             )),
             Some(large) => Ok((Hash::Sha256(hex_digits(&large.oid, 64)?), large.size)),
             None => Ok((Hash::GitBlob(hex_digits(&self.oid, SHA1_DIGITS)?), self.size)),

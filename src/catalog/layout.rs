@@ -1,4 +1,5 @@
-//! Updates the directories that containers mount, and deletes the files that nothing needs.
+//! Updates the directories of models and knowledge bases that containers mount, and deletes the
+//! downloads that are no longer needed.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,10 +10,11 @@ use crate::domain::protocol::catalog::{CatalogLayout, LayoutOutcome, MountConten
 use crate::os::projected_dir;
 
 impl Catalog {
-    /// Makes the catalog's directory match `layout`, and writes nothing if it already does. A mount
-    /// that cannot be updated keeps its files. Must not be called on two threads at once.
+    /// Updates the files on disk to match `layout`, which lists the downloads and mount directories
+    /// that should exist. Writes nothing if they already match. A mount directory that cannot be
+    /// updated keeps its files. Must not be called on two threads at once.
     pub fn apply_layout(&self, layout: &CatalogLayout) -> LayoutOutcome {
-        // Deleting comes first, because the mounts may need the disk space.
+        // Delete unused files first, because updating the mount directories may need the space.
         if let Err(error) = self.delete_unlisted(layout) {
             log::warn!("failed to delete unused files in {}: {error}", self.dir.display());
         }
@@ -41,7 +43,8 @@ impl Catalog {
         let lines: Vec<_> = items.iter().map(|(name, digest)| format!("{name} {digest}")).collect();
         let version = format!("{is_writable}\n{}", lines.join("\n"));
         let names = items.keys().map(|name| name.as_str()).collect();
-        // With hard links, a container could change the files that other containers see.
+        // Writable mounts get copies: through hard links, a container could change the files that
+        // other containers see.
         let add_all = if *is_writable { tree::copy_all } else { tree::link_all };
         let mut fill = |root: &Path| {
             items.iter().try_for_each(|(name, digest)| {
@@ -64,8 +67,8 @@ impl Catalog {
             let contents = layout.contents.iter().map(|digest| self.content_path(digest));
             keep_only(CONTENTS, contents.collect())?;
         }
-        // A download may have started since the layout was made. The lock makes a download that
-        // starts now wait until its old directory is gone.
+        // Keep active downloads too, because one may have started after `layout` was computed. The
+        // lock makes a download that starts now wait until its old directory is gone.
         let active = self.active_downloads.lock();
         let listed = layout.downloads.iter().map(|key| self.download_path(key));
         keep_only(DOWNLOADS, listed.chain(active.iter().cloned()).collect())?;

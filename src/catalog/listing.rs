@@ -1,5 +1,5 @@
-//! The list of files that one revision of a catalog item consists of, in a form that is the same
-//! for OCI registries and Hugging Face.
+//! The list of files in one revision of a model or knowledge base, in a form that is the same for
+//! OCI registries and Hugging Face.
 
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 
@@ -10,7 +10,7 @@ use crate::limits::ITEM_FILES;
 use crate::util::relative_path;
 use crate::util::text::{hex, quoted};
 
-/// The result of resolving a catalog item's revision.
+/// The files to download for one revision of a model or knowledge base.
 pub(super) struct Listing {
     /// The OCI manifest digest or the Hugging Face commit.
     pub revision: String,
@@ -27,7 +27,7 @@ pub(super) struct Part {
     pub placement: Placement,
 }
 
-/// How a downloaded file becomes part of the catalog item's directory.
+/// How a downloaded file is added to the directory of its model or knowledge base.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Placement {
     /// The file is stored under this relative path.
@@ -56,7 +56,8 @@ impl Listing {
         relative_path::check_all(paths).map_err(error::invalid)
     }
 
-    /// Returns a digest that is the same for all revisions and registries with the same files.
+    /// Returns a digest of the files' hashes and paths. The same files give the same digest,
+    /// whichever revision or registry they come from.
     pub fn content_digest(&self) -> ContentDigest {
         let line = |part: &Part| format!("{} {}\n", part.name(), part.path().unwrap_or_default());
         let mut lines: Vec<String> = self.parts.iter().map(line).collect();
@@ -75,7 +76,7 @@ impl Part {
         }
     }
 
-    /// Returns the file's path in the catalog item, or `None` for an archive.
+    /// Returns the file's path within its model or knowledge base, or `None` for an archive.
     pub fn path(&self) -> Option<&str> {
         match &self.placement {
             Placement::File(path) => Some(path),
@@ -83,7 +84,7 @@ impl Part {
         }
     }
 
-    /// Names the file in an error message.
+    /// Returns a description of the file for error messages.
     pub fn describe(&self) -> String {
         match self.path() {
             Some(path) => format!("file {}", quoted(path)),

@@ -1,15 +1,15 @@
-//! Downloads catalog items (models and knowledge bases) from OCI registries and Hugging Face, and
-//! keeps the directories through which containers see them. `domain::catalog` decides what to
-//! download and what to keep.
+//! Downloads models and knowledge bases (together called catalog items) from OCI registries and
+//! Hugging Face, and maintains the directories from which containers mount them. `domain::catalog`
+//! decides what to download and what to keep.
 //!
-//! The catalog's directory contains:
+//! The root directory for models and knowledge bases contains:
 //!
 //! ```text
 //! downloads/KIND-NAME/   an unfinished download, which is renamed into contents/ when complete
 //!   partial/HASH         a file that is not verified yet
 //! contents/DIGEST/       a completed download, which never changes
 //!   parts/HASH           each verified file or unpacked archive, for reuse by later downloads
-//!   files/               the catalog item as a container sees it, hard-linked from parts/
+//!   files/               the files as a container sees them, hard-linked from parts/
 //! mounts/UID-KIND/       a directory that a container mounts; see os::projected_dir
 //! trash/                 directories that are being deleted
 //! ```
@@ -49,8 +49,8 @@ const TRASH: &str = "trash";
 const PARTS: &str = "parts";
 const FILES: &str = "files";
 
-/// The files of the node's models and knowledge bases. Different catalog items can be pulled at the
-/// same time, and while a layout is applied.
+/// Stores the files of the node's models and knowledge bases. Several of them can be downloaded at
+/// the same time, even while [`Self::apply_layout`] runs.
 #[derive(Debug)]
 pub struct Catalog {
     dir: PathBuf,
@@ -60,7 +60,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Returns the catalog in `dir`. The directory is created when it is first needed.
+    /// Returns a store for models and knowledge bases in `dir`, which is created when first needed.
     pub fn new(dir: PathBuf) -> Self {
         let stall_timeout = Duration::from_millis(PULL_STALL_MS);
         Self { dir, stall_timeout, active_downloads: Mutex::default() }
@@ -72,7 +72,7 @@ impl Catalog {
         Self { stall_timeout, ..self }
     }
 
-    /// Returns the host directory through which a workload sees the catalog items of one kind.
+    /// Returns the host directory that a workload mounts to see its models or its knowledge bases.
     pub fn mount_path(&self, (uid, kind): &MountKey) -> PathBuf {
         self.dir.join(MOUNTS).join(format!("{uid}-{}", kind.plural()))
     }
@@ -85,10 +85,11 @@ impl Catalog {
         self.dir.join(CONTENTS).join(digest.as_str().replace(':', "-"))
     }
 
-    /// Creates the catalog's directory. Other users get no access, because catalog items may be
-    /// private, and because a container can create setuid files in a writable mount.
+    /// Creates the root directory for models and knowledge bases. Other users get no access,
+    /// because the files may be private, and a container can create setuid files in a writable
+    /// mount.
     fn create_directory(&self) -> io::Result<()> {
-        // The subdirectories exist from the start, so that deleting works on a full disk.
+        // Create `trash/` and the other subdirectories now, so that deleting works on a full disk.
         let subdirectories = [DOWNLOADS, CONTENTS, MOUNTS, TRASH].map(|name| self.dir.join(name));
         if subdirectories.iter().all(|path| path.exists()) {
             return Ok(());
@@ -99,14 +100,14 @@ impl Catalog {
         self.dir.ancestors().take(2).try_for_each(sync_directory)
     }
 
-    /// Deletes the entries of `directory` that `is_kept` does not select. Each entry is first moved
-    /// to the trash, so that a half-deleted directory is never mistaken for a complete one.
+    /// Deletes the entries of `directory` for which `is_kept` returns false. Each entry is first
+    /// moved to `trash/`, so that a half-deleted directory is never mistaken for a complete one.
     fn retain(&self, directory: &Path, is_kept: impl Fn(&Path) -> bool) -> io::Result<()> {
         for path in tree::children(directory)?.into_iter().filter(|path| !is_kept(path)) {
             let trashed = self.dir.join(TRASH).join(random::number()?.to_string());
             fs::rename(&path, &trashed)?;
             sync_directory(directory)?;
-            // Applying a layout empties the trash, and logs the error if that fails too.
+            // If this fails, `apply_layout` tries again when it empties `trash/`, and logs errors.
             let _ = projected_dir::remove(&trashed);
         }
         Ok(())

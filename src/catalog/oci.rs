@@ -17,20 +17,20 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, \
     application/vnd.oci.image.index.v1+json, \
     application/vnd.docker.distribution.manifest.v2+json, \
     application/vnd.docker.distribution.manifest.list.v2+json";
-/// The placeholder layer of an artifact that has no files.
+/// The media type of the placeholder layer in an OCI artifact that has no files.
 const EMPTY_LAYER: &str = "application/vnd.oci.empty.v1+json";
-/// The weights in Docker's model format.
+/// The media type of a layer with model weights (GGUF) in Docker's model format.
 const GGUF_LAYER: &str = "application/vnd.docker.ai.gguf.v3";
 /// The media type that `oras push` gives to every file by default, whether or not it is an archive.
 const ORAS_DEFAULT_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 /// The annotation with which `oras push` marks a directory that it has packed.
 const ORAS_UNPACK: &str = "io.deis.oras.content.unpack";
-/// The annotations that name a layer's file. The first is that of ModelPack and ModelKit.
+/// The OCI annotations that hold a layer's file name. ModelPack and ModelKit use the first one.
 const NAME_ANNOTATIONS: [&str; 2] = ["org.cncf.model.filepath", "org.opencontainers.image.title"];
 const UNSUPPORTED_ENCODINGS: [&str; 6] = ["zstd", "xz", "bzip2", "bz2", "lz4", "encrypted"];
 const MAX_NESTED_INDEXES: usize = 3;
 
-/// A manifest, which has `layers`, or an index, which has `manifests`.
+/// An OCI manifest, which has `layers`, or an OCI index, which has `manifests`.
 #[derive(Deserialize)]
 struct Manifest {
     layers: Option<Vec<Descriptor>>,
@@ -55,7 +55,7 @@ struct Platform {
     architecture: String,
 }
 
-/// Resolves the catalog item's tag or digest, and returns the artifact's layers.
+/// Resolves the tag or digest of a model or knowledge base, and returns its OCI artifact's layers.
 pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
     if !pull.spec.files.is_empty() {
         return Err(error::invalid("spec.files needs a registry of type hf; remove that field"));
@@ -81,7 +81,7 @@ pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
     Ok(Listing { is_floating: revision != reference, revision, parts })
 }
 
-/// Returns a manifest and its verified digest.
+/// Downloads an OCI manifest or index, and returns it with its verified digest.
 fn read_manifest(client: &mut Client, repo: &str, reference: &str) -> Result<(String, Manifest)> {
     let mut read = || {
         let url = client.url(&format!("{repo}/manifests/{reference}"))?;
@@ -91,7 +91,7 @@ fn read_manifest(client: &mut Client, repo: &str, reference: &str) -> Result<(St
         let digest = sha256_digest(&body);
         let is_wrong = |expected: &str| expected.starts_with("sha256:") && expected != digest;
         if is_wrong(reference) || is_wrong(&announced) {
-            let message = format!("the registry sent a different manifest, with digest {digest}");
+            let message = format!("the registry sent the wrong OCI manifest, with digest {digest}");
             return Err(error::new(ItemErrorReason::DigestMismatch, message));
         }
         Ok((digest, parse_json(&body)?))
@@ -99,7 +99,8 @@ fn read_manifest(client: &mut Client, repo: &str, reference: &str) -> Result<(St
     read().map_err(error::failed_to(format!("read the OCI manifest for {reference}")))
 }
 
-/// Selects an index's manifest for this device, or else the first that is for any platform.
+/// Selects from an OCI index the manifest for this device's platform, or else the first manifest
+/// that specifies no platform.
 fn select_manifest(choices: &[Descriptor]) -> Result<&Descriptor> {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -152,7 +153,7 @@ impl Descriptor {
         Some(name.trim_start_matches("./"))
     }
 
-    /// Returns true for a layer that is unpacked. Fails if its compression is not supported.
+    /// Returns true if the layer is an archive to unpack. Fails if its compression is unsupported.
     fn is_archive(&self) -> Result<bool> {
         let has_word = |word: &str| self.media_type.split(['/', '.', '+', '-']).any(|w| w == word);
         if has_word("tar") && UNSUPPORTED_ENCODINGS.into_iter().any(has_word) {

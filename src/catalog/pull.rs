@@ -1,5 +1,6 @@
-//! Downloads the files of one catalog item, and moves them into place once all are verified. Each
-//! step ends with a rename, so a download continues from where a crash interrupted it.
+//! Downloads the files of one model or knowledge base, and moves them into place once all are
+//! verified. Each step ends with a rename, so a download continues from where a crash interrupted
+//! it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +24,7 @@ const PARTIAL: &str = "partial";
 /// The directory in which an archive is unpacked, before it is renamed into `parts`.
 const SCRATCH: &str = "scratch";
 
-/// Marks a download's directory as in use until it is dropped.
+/// A running download. Its directory is protected from cleanup until this value is dropped.
 struct Download<'a> {
     catalog: &'a Catalog,
     dir: PathBuf,
@@ -31,11 +32,11 @@ struct Download<'a> {
 }
 
 impl Catalog {
-    /// Downloads a catalog item, reusing the files that are already on disk. The files are durable
-    /// when this function returns. After a failure, the next pull of the same catalog item resumes.
+    /// Downloads a model or knowledge base, reusing the files that are already on disk. The files
+    /// are durable when this function returns. After a failure, the next call resumes the download.
     ///
-    /// `progress` is called at most twice a second. A catalog item must not be pulled on two
-    /// threads at once.
+    /// `progress` is called at most twice a second. The same model or knowledge base must not be
+    /// pulled on two threads at once.
     pub fn pull(
         &self,
         pull: &ItemPull,
@@ -69,7 +70,7 @@ impl Download<'_> {
         if !content.exists() {
             self.fetch_parts(&mut client, &listing.parts, progress)?;
             self.assemble(&listing.parts)?;
-            // Another catalog item with the same files may have finished in the meantime.
+            // Another download of the same files may have finished in the meantime.
             if let Err(error) = fs::rename(&self.dir, &content)
                 && !content.exists()
             {
@@ -85,7 +86,7 @@ impl Download<'_> {
         })
     }
 
-    /// Puts each of `parts` into the `parts` directory.
+    /// Downloads the files and archives in `parts` that are not on disk yet, into `parts/`.
     fn fetch_parts(
         &self,
         client: &mut Client,
@@ -127,8 +128,8 @@ impl Download<'_> {
         Ok(())
     }
 
-    /// Deletes what an earlier attempt left that is not needed now, and links to the files that
-    /// completed downloads already have. Returns the parts that must be downloaded.
+    /// Deletes unneeded leftovers of an earlier download attempt, and hard-links the files that
+    /// completed downloads already have. Returns the files that must still be downloaded.
     fn prepare<'p>(&self, parts: &BTreeMap<String, &'p Part>) -> Result<Vec<&'p Part>> {
         self.catalog.create_directory()?;
         let is_needed = |path: &Path| {
@@ -159,7 +160,7 @@ impl Download<'_> {
         let scratch = self.dir.join(SCRATCH);
         fs::create_dir(&scratch)?;
         if let Err(error) = fill(&scratch) {
-            // Report the first error. The next attempt removes whatever is left.
+            // Return the error from `fill`, not from this cleanup, which the next attempt repeats.
             let _ = projected_dir::remove(&scratch);
             return Err(error);
         }

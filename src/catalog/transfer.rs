@@ -22,20 +22,21 @@ const CHUNK_BYTES: usize = 64 << 10;
 pub(super) struct Transfer<'a> {
     pub client: &'a mut Client,
     pub part: &'a Part,
-    /// The partial file, which need not exist.
+    /// The path of the partially downloaded file, which need not exist yet.
     pub path: &'a Path,
     pub cancel: &'a Cancel,
-    /// Called with the number of bytes that the partial file has.
+    /// Called with the number of bytes of the file that are on disk so far.
     pub progress: &'a mut dyn FnMut(u64),
 }
 
 impl Transfer<'_> {
-    /// Completes the partial file. After a failure other than a wrong hash, the file is kept.
+    /// Downloads the rest of the file and verifies its hash. After a failure, the partial file is
+    /// kept for the next attempt, unless the hash was wrong.
     pub fn run(mut self) -> Result<()> {
         let file = OpenOptions::new().read(true).append(true).create(true).open(self.path)?;
         let length = file.metadata()?.len();
-        // A power cut can leave garbage in a partial file, so only a download from the first byte
-        // shows that the registry's file is wrong.
+        // A power cut can leave garbage in a partial file. If a resumed download has the wrong
+        // hash, start again from the first byte before reporting that the registry sent bad data.
         let can_resume = (1..=self.part.size).contains(&length);
         if (can_resume && self.complete(&file, length)?) || self.complete(&file, 0)? {
             return Ok(());
@@ -52,7 +53,7 @@ impl Transfer<'_> {
         let mut hasher = self.part.hasher();
         file.set_len(offset)?;
         (self.progress)(offset);
-        // Hash before requesting the rest, because the server would time out in the meantime.
+        // Hash the bytes on disk first, because an open request could time out during the hashing.
         for_each_chunk(&mut File::open(self.path)?, self.cancel, ItemError::from, &mut |chunk| {
             hasher.update(chunk);
             Ok(())
@@ -76,7 +77,8 @@ impl Transfer<'_> {
             if length - synced_length >= ITEM_SYNC_BYTES {
                 synced_length = length;
                 file.sync_data()?;
-                // Another download or a container may have used up the space since the start.
+                // Another download or a container may have filled the disk since this download
+                // began.
                 tree::require_space(self.path, size - length)?;
             }
             Ok(())

@@ -1,5 +1,5 @@
-//! Builds the directory tree of a catalog item, which may contain symbolic links from an archive.
-//! Nothing is ever written through such a link, and no entry replaces another.
+//! Builds the directory tree of a model or knowledge base, which may contain symbolic links from an
+//! archive. Nothing is ever written through such a link, and no entry replaces another.
 
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind};

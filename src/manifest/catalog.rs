@@ -1,7 +1,7 @@
-//! Decodes manifest documents of kind `Model` and `Knowledge`, which declare catalog items.
+//! Decodes manifests of kind `Model` and `Knowledge`, which declare models and knowledge bases.
 //!
-//! A catalog item's repository, revision and file patterns become parts of URLs and host paths, so
-//! they are validated strictly.
+//! Their repository, revision and file patterns become parts of URLs and host paths, so these
+//! fields are validated strictly.
 
 use super::schema;
 use super::validate_set::ParseContext;
@@ -11,16 +11,16 @@ use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, ItemSpec};
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Decoder, Field, Members};
 
-/// The error message for a catalog item, or a mount of catalog items, in a cluster deploy.
+/// The error message for deploying a model or knowledge base, or a mount of one, to a cluster.
 pub const NOT_IN_CLUSTER: &str = "is not supported in a cluster; deploy it to each node directly";
 
-/// Maximum length of a catalog item's `spec.repo`.
+/// Maximum length of `spec.repo` in a `Model` or `Knowledge` manifest.
 const MAX_REPO_BYTES: usize = 255;
-/// Maximum length of a catalog item's `spec.revision` and `spec.format`.
+/// Maximum length of `spec.revision` and `spec.format` in a `Model` or `Knowledge` manifest.
 const MAX_WORD_BYTES: usize = 128;
-/// Maximum number of entries in a catalog item's `spec.files`.
+/// Maximum number of entries in `spec.files` of a `Model` or `Knowledge` manifest.
 const MAX_FILE_PATTERNS: usize = 256;
-/// Maximum length of one entry in a catalog item's `spec.files`.
+/// Maximum length of one entry in `spec.files` of a `Model` or `Knowledge` manifest.
 const MAX_FILE_PATTERN_BYTES: usize = 512;
 /// Maximum number of `*` in one entry of `spec.files`. Each one multiplies the cost of a match.
 const MAX_FILE_PATTERN_STARS: usize = 6;
@@ -74,7 +74,8 @@ fn repo(text: &str) -> Result<String, String> {
     Err(must_be("a repository path without a host or tag, such as acme/detector", text))
 }
 
-/// Parses a catalog item's `spec.revision`. An empty string selects the registry's default.
+/// Parses `spec.revision` of a model or knowledge base. An empty string selects the default:
+/// `latest` in an OCI registry, and `main` on Hugging Face.
 fn revision(text: &str) -> Result<Option<String>, String> {
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     let is_valid = match text.strip_prefix("sha256:") {
@@ -113,7 +114,7 @@ fn file_pattern(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses a catalog item's `spec.format`. An empty string means that it is not set.
+/// Parses `spec.format` of a model or knowledge base. An empty string means that it is not set.
 fn format(text: &str) -> Result<Option<String>, String> {
     if text.len() > MAX_WORD_BYTES || text.contains(char::is_control) {
         return Err(must_be("a short description such as gguf or onnx", text));

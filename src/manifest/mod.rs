@@ -45,7 +45,7 @@ const STORED: Bounds = Bounds {
     indicators: STORED_MANIFEST_BYTES,
 };
 
-/// The workloads, registries and catalog items defined by a set of manifest files.
+/// The workloads, registries, models and knowledge bases defined by a set of manifest files.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Documents {
     /// The workloads defined in the manifest files. No two have the same application and name.
@@ -72,7 +72,8 @@ pub fn parse(
     parse_with_registries(files, engine, &[])
 }
 
-/// Like [`parse`], but edgelet manifests can also select the node's `registries` by ID.
+/// Like [`parse`], but edgelet manifests can also refer to the node's existing `registries` by
+/// their numeric IDs.
 ///
 /// # Errors
 /// Returns all errors, as [`parse`] does.

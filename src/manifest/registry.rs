@@ -133,7 +133,7 @@ pub fn parse_pem(text: &str) -> Result<CaCertificate, String> {
 /// `None` after recording a validation error.
 fn bearer_token(members: &Members, context: &ParseContext) -> Option<Option<Login>> {
     if let Some(username) = members.get("username") {
-        return username.reject("has no effect with type: hf; set only password, to the token");
+        return username.reject("has no effect with type: hf; put the access token in password");
     }
     let Some(token) = members.get("password") else { return Some(None) };
     Some(Some(Login { username: String::new(), password: password(&token, context)? }))

@@ -38,17 +38,17 @@ pub fn copy(original: &Field) -> Node {
     node(original, original.node.value.clone())
 }
 
-/// Returns a string that stands for the field `original`.
+/// Returns a YAML string node whose errors are reported at the field `original`.
 pub fn text(original: &Field, text: impl ToString) -> Node {
     node(original, Value::Scalar(Scalar { text: text.to_string(), quoted: true }))
 }
 
-/// Returns a list that stands for the field `original`.
+/// Returns a YAML list node whose errors are reported at the field `original`.
 pub fn list(original: &Field, items: impl IntoIterator<Item = Node>) -> Node {
     node(original, Value::Sequence(items.into_iter().map(Rc::new).collect()))
 }
 
-/// Returns a mapping that stands for the field `original`.
+/// Returns a YAML mapping node whose errors are reported at the field `original`.
 pub fn mapping<K: Into<String>>(
     original: &Field,
     pairs: impl IntoIterator<Item = (K, Option<Node>)>,

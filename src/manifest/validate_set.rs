@@ -129,8 +129,8 @@ impl<'a> ParseContext<'a> {
         false
     }
 
-    /// Registers the kind and name of a catalog item. Reports an error and returns false if another
-    /// manifest being applied already defines that catalog item.
+    /// Registers the kind and name of a model or knowledge base. Reports an error and returns false
+    /// if another manifest being applied has the same kind and name.
     pub fn claim_item(&mut self, field: &Field, key: &ItemKey) -> bool {
         let location = Location { file: self.file, line: field.line() };
         let Some(first) = self.items.insert(key.clone(), location) else { return true };
@@ -157,7 +157,7 @@ impl<'a> ParseContext<'a> {
         let Some(Location { file, line }) = self.control_plane.replace(location) else {
             return true;
         };
-        kind.report(format_args!("a device has one ControlPlane, and {file}:{line} defines it"));
+        kind.report(format_args!("a ControlPlane is already defined in {file}:{line}"));
         false
     }
 

@@ -10,8 +10,9 @@ const MAX_PATH_BYTES: usize = 1024;
 const MAX_COMPONENT_BYTES: usize = 255;
 const MAX_COMPONENTS: usize = 32;
 
-/// Checks that `path` names a file below the directory that it is joined to, such as `a` or `d/f`.
-/// As in Kubernetes, a leading `..` is reserved for the entries of `os::projected_dir`.
+/// Checks that `path` is a relative path, such as `a` or `d/f`, that stays below the directory it
+/// is joined to. As in Kubernetes projected volumes, names that start with `..` are reserved for
+/// internal entries (see `os::projected_dir`).
 pub(crate) fn check(path: &str) -> Result<(), String> {
     let components = || path.split('/');
     let problem = if path.starts_with('/') {

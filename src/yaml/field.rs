@@ -61,8 +61,8 @@ impl<'a> Field<'a> {
         Self { node, key_line: node.line, segment: PathSegment::Root, parent: None, diagnostics }
     }
 
-    /// Returns the field for the root of another document, whose errors are collected together with
-    /// this field's.
+    /// Returns a field for `node`, the root of another YAML document. Its validation errors go to
+    /// the same list as this field's errors.
     pub fn with_root(&self, node: &'a Node) -> Self {
         Self::root(node, self.diagnostics)
     }

@@ -89,16 +89,17 @@ pub trait Commands {
     /// Sends the reconciler a request that completes at once, such as pausing or resuming
     /// reconciliation.
     fn submit(&self, request: Request) -> BackendResult<MessageResponse>;
-    /// Removes the catalog items of one kind that no workload uses, and returns them. A dry run
-    /// only returns them.
+    /// Removes the models or knowledge bases (as `kind` selects) that no workload uses, and returns
+    /// them. A dry run only returns them.
     fn prune_items(&self, kind: ItemKind, dry_run: bool) -> BackendResult<Vec<ItemStatus>>;
     /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
     fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
     /// Provisions the node with an ioFog Controller, and returns a message for the user. Waits for
     /// the Controller, which may use up the provisioning key even if the call fails.
     fn provision(&self, request: &ProvisionRequest) -> BackendResult<String>;
-    /// Removes the ioFog Controller's workloads and the node's credential, and returns a message
-    /// for the user. Succeeds if the node is not provisioned or the Controller is unreachable.
+    /// Removes the workloads that came from the ioFog Controller and the node's credential for that
+    /// Controller, and returns a message for the user. Also succeeds if the node has no Controller
+    /// or cannot reach it.
     fn deprovision(&self) -> BackendResult<String>;
     /// Generates a new API token that replaces all existing tokens of the access level `role`.
     /// Fails if no listener uses tokens or the token file cannot be written.

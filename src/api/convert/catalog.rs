@@ -1,4 +1,4 @@
-//! Converts the status of catalog items (models and knowledge bases) to its JSON form.
+//! Converts the status of models and knowledge bases to its JSON form.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::domain::spec::CatalogItem;
 use crate::domain::status::{ItemErrorReason, ItemState, ItemStatus, WorkloadStatus};
 use crate::domain::time::Now;
 
-/// Converts the statuses of catalog items to their JSON form.
+/// Converts the statuses of models and knowledge bases to their JSON form.
 pub fn items<'a>(
     backend: &dyn StatusReader,
     statuses: impl Iterator<Item = &'a ItemStatus>,
@@ -19,7 +19,7 @@ pub fn items<'a>(
     statuses.map(|status| item(status, &workloads, now)).collect()
 }
 
-/// Returns the API's name for the state of a catalog item, without the state's details.
+/// Returns the API's name for the download state of a model or knowledge base, without details.
 pub fn state(state: &ItemState) -> wire::ItemState {
     match state {
         ItemState::Pending => wire::ItemState::Pending,
@@ -64,8 +64,8 @@ fn item(status: &ItemStatus, workloads: &[Arc<WorkloadStatus>], now: Now) -> wir
     item
 }
 
-/// Returns true if the workload's manifest mounts `item`. Workloads of the ioFog Controller mount
-/// only the Controller's catalog items, and other workloads only the other catalog items.
+/// Returns true if the workload mounts the model or knowledge base `item`. A matching name is not
+/// enough: either both or neither of them must come from the ioFog Controller.
 fn is_mounted_by(item: &CatalogItem, workload: &WorkloadStatus) -> bool {
     let mount = workload.manifest.spec.catalog.get(&item.key.kind);
     mount.is_some_and(|mount| mount.items.contains(&item.key.name))

@@ -3,7 +3,8 @@
 use crate::api::wire;
 use crate::domain::status::{ControllerState, ManagedStatus};
 
-/// Returns the JSON status of the connection, or `None` if the node is not provisioned.
+/// Returns the JSON status of the node's connection to its ioFog Controller, or `None` if the node
+/// is not provisioned with one.
 pub fn status(managed: &ManagedStatus) -> Option<wire::ControllerStatus> {
     let connection = managed.connection.as_ref()?;
     let (state, error) = match &connection.state {

@@ -12,7 +12,7 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     wire::Applied { warnings, ..changes_to_wire(changes) }
 }
 
-/// Converts the changes to workloads, registries and catalog items to their JSON form.
+/// Converts the changes to workloads, registries, models and knowledge bases to their JSON form.
 pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
     let &Changes { ref workloads, ref registries, items: ref catalog, revision } = changes;
     let items = workloads.iter().map(|applied| wire::AppliedWorkload {

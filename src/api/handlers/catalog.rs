@@ -1,4 +1,4 @@
-//! Handlers for catalog items: models and knowledge bases.
+//! API handlers for models and knowledge bases.
 
 use crate::api::backend::Backend;
 use crate::api::convert::catalog::items;
@@ -10,7 +10,7 @@ use crate::domain::protocol::Request;
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::spec::{ItemKey, ItemKind};
 
-/// Handles an API request that lists, shows, pulls, removes or prunes catalog items of one kind.
+/// Handles an API request that lists, shows, pulls, removes or prunes models or knowledge bases.
 pub fn handle(backend: &dyn Backend, kind: ItemKind, route: CatalogRoute) -> ApiResult<Reply> {
     let not_found = |name: &str| ApiError::not_found(format!("{}/{name} not found", kind.as_str()));
     let key = |name: &str| match DnsLabel::parse(name) {

@@ -14,12 +14,12 @@ use crate::domain::protocol::{Request, WorkloadAction};
 use crate::domain::status::WorkloadStatus;
 use crate::manifest::control_plane::render;
 
-/// Returns the status of the control plane's workload.
+/// Returns the status of the workload that runs the ioFog Controller on this device.
 pub fn show(backend: &dyn StatusReader, role: Role) -> ApiResult<Reply> {
     workloads::show(backend, find(backend)?.uid.as_str(), role)
 }
 
-/// Returns the control plane's manifest, with its secrets masked.
+/// Returns the deployed `ControlPlane` manifest, with its secrets masked.
 pub fn show_manifest(backend: &dyn StatusReader) -> ApiResult<Reply> {
     let manifest = RawValue::from_string(render(&find(backend)?.manifest)).map_err(|error| {
         ApiError::new(Code::Internal, format!("failed to render the manifest: {error}"))
@@ -27,7 +27,7 @@ pub fn show_manifest(backend: &dyn StatusReader) -> ApiResult<Reply> {
     Ok(Reply::ok(&manifest))
 }
 
-/// Starts the task that restarts or deletes the control plane.
+/// Starts the task that restarts or deletes the ioFog Controller that runs on this device.
 pub fn change(backend: &dyn Backend, action: WorkloadAction) -> ApiResult<Reply> {
     let request = Request::ControlPlane(action, find(backend)?.uid.clone());
     Ok(Reply::json(202, &backend.start_task(request)?))

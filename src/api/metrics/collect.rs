@@ -97,7 +97,8 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
     ]
 }
 
-/// Counts the catalog items by kind and state. A node without catalog items has no such series.
+/// Counts the models and knowledge bases by kind and download state. The metric has no series if
+/// the node has neither.
 fn catalog_metric(items: &[ItemStatus]) -> Family {
     let mut counts = Vec::new();
     for kind in ItemKind::ALL.into_iter().filter(|_| !items.is_empty()) {

@@ -29,7 +29,7 @@ pub enum Values {
     Workloads(Vec<(WorkloadKey, f64)>),
     /// One value for each node of the cluster.
     ClusterNodes(Vec<NodeSample>),
-    /// The number of catalog items for each kind and state, with the state in lower case.
+    /// The number of models, and of knowledge bases, in each download state (in lower case).
     CatalogItems(Vec<(ItemKind, String, f64)>),
     Durations(Histogram),
 }

@@ -1,4 +1,5 @@
-//! The routes for catalog items, which are the same under `/v1/models` and `/v1/knowledge`.
+//! The API routes for models (`/v1/models`) and knowledge bases (`/v1/knowledge`), which have the
+//! same operations.
 
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
@@ -10,16 +11,16 @@ pub enum CatalogRoute {
     List,
     Show(String),
     Remove(String),
-    /// Download the catalog item with this name again.
+    /// Download the model or knowledge base with this name again.
     Pull(String),
-    /// Remove the catalog items that no workload uses.
+    /// Remove the models or knowledge bases that no workload uses.
     Prune {
         dry_run: bool,
     },
 }
 
-/// Returns the allowed methods, the kind of catalog item and the route for the path `segments`
-/// after `/v1`, or `None` if the path is not one of the catalog's.
+/// Matches the URL path `segments` that follow `/v1`. Returns the allowed HTTP methods, the kind
+/// (model or knowledge base) and the route, or `None` if the path is not a route for either kind.
 pub(super) fn route(
     method: &str,
     segments: &[&str],

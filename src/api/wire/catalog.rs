@@ -1,4 +1,4 @@
-//! JSON types for catalog items: models and knowledge bases.
+//! JSON types for models and knowledge bases.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,26 +10,27 @@ use super::workload::PullProgress;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CatalogItem {
-    /// The kind of catalog item: `model` or `knowledge`.
+    /// Either `model`, or `knowledge` for a knowledge base.
     pub kind: String,
-    /// The catalog item's name, which is unique within its kind.
+    /// The name of the model or knowledge base, which is unique within its kind.
     pub name: String,
-    /// Where the catalog item was declared: `local`, `directory` or `managed`.
+    /// Where the model or knowledge base was declared: `local` (through this API), `directory` (in
+    /// the manifests directory) or `managed` (by the ioFog Controller).
     pub source: String,
-    /// The name of the registry that the catalog item is downloaded from.
+    /// The name of the `Registry` resource that the model or knowledge base is downloaded from.
     pub registry: String,
-    /// The catalog item's repository in its registry.
+    /// The repository in the registry that holds the model or knowledge base.
     pub repo: String,
-    /// The tag, branch, commit or digest in the catalog item's manifest.
+    /// The tag, branch, commit or digest to download, as declared in `spec.revision`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub revision: String,
-    /// The paths and patterns that select the catalog item's files.
+    /// The paths and glob patterns that select which of the repository's files are downloaded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
-    /// The description of the file format in the catalog item's manifest.
+    /// The file format, such as `gguf` or `onnx`, as declared in `spec.format`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub format: String,
-    /// The state of the catalog item's latest download.
+    /// The state of the latest download of the model or knowledge base.
     pub state: ItemState,
     /// The class of the download's failure, such as `auth`. `docs/openapi.yaml` lists the values.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -43,18 +44,18 @@ pub struct CatalogItem {
     /// The progress of a running download.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull_progress: Option<PullProgress>,
-    /// Identifies the files of the last successful download.
+    /// The digest that identifies the files of the last successful download.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub digest: String,
     /// The OCI manifest digest or Hugging Face commit of the last successful download.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resolved_revision: String,
-    /// True if `revision` is a tag or a branch, so that another pull can find other files.
+    /// True if `revision` is a tag or a branch, so a later pull may download different files.
     #[serde(skip_serializing_if = "is_zero")]
     pub revision_floating: bool,
     /// The size in bytes of the files of the last successful download.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
-    /// The workloads that mount the catalog item, as `application/name`.
+    /// The workloads that mount the model or knowledge base, as `application/name`.
     pub used_by: Vec<String>,
 }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::enums::{ControllerErrorReason, ControllerState};
 
-/// The body of a request to provision the node. Has no `Debug` implementation, so that the key
-/// cannot be logged by accident.
+/// The body of a request to provision the node with an ioFog Controller. Has no `Debug`
+/// implementation, so that the provisioning key cannot be logged by accident.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ProvisionBody {
@@ -39,12 +39,12 @@ pub struct ControllerStatus {
     /// A description of the connection failure.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// The Controller's microservices that the node cannot run as they are defined.
+    /// The ioFog Controller's microservices whose definitions are invalid or unsupported here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejected: Vec<RejectedMicroservice>,
 }
 
-/// A microservice of the ioFog Controller that the node cannot run as it is defined.
+/// A microservice from the ioFog Controller whose definition is invalid or unsupported on the node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RejectedMicroservice {
     /// The microservice's UUID in the Controller.

@@ -47,7 +47,8 @@ pub struct Applied {
     pub warnings: Vec<String>,
 }
 
-/// The change that applying manifests made, or would make, to one registry, catalog item or node.
+/// The change that applying manifests made, or would make, to one registry, model, knowledge base
+/// or node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
     /// The name in the registry's manifest, which may differ from its host.

@@ -15,7 +15,8 @@ use super::controller::ControllerStatus;
 pub struct Registry {
     /// The name in the registry's manifest, which may differ from its host.
     pub name: String,
-    /// `oci`, or `hf` for Hugging Face. Empty if the agent is too old to report it.
+    /// The registry's type: `oci`, or `hf` for Hugging Face. Empty if the agent is too old to
+    /// report the type.
     #[serde(default, rename = "type")]
     pub kind: String,
     /// The registry host, as it appears at the start of image references.
@@ -76,7 +77,7 @@ pub struct Status {
     /// The agent's roles in a cluster. Omitted unless `cluster.store` is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterMembership>,
-    /// The node's ioFog Controller. Omitted unless the node is provisioned.
+    /// The node's connection to its ioFog Controller. Omitted unless it is provisioned with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<ControllerStatus>,
     /// Problems and notices that need the operator's attention.

@@ -1,4 +1,4 @@
-//! Implements `bargee model` and `bargee knowledge`, which manage the two kinds of catalog item.
+//! Implements `bargee model` and `bargee knowledge`, which manage models and knowledge bases.
 
 use clap::builder::NonEmptyStringValueParser;
 
@@ -61,7 +61,7 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) fn run(self, cx: &mut Context, kind: ItemKind) -> Result {
         let (noun, path) = (kind.as_str(), format!("/v1/{}", kind.plural()));
-        let hint = format!("run `bargee {noun} ls` to list the deployed catalog items");
+        let hint = format!("run `bargee {noun} ls` to see what is deployed");
         match self {
             Self::Ls => list(cx, &path),
             Self::Inspect { names } => cx.inspect_each(&names, |cx, name| {
@@ -114,7 +114,7 @@ fn prune(cx: &mut Context, path: &str, dry_run: bool) -> Result {
         return cx.print_data(&pruned);
     }
     if pruned.items.is_empty() {
-        cx.io.note("no unused catalog items to remove");
+        cx.io.note("nothing unused to remove");
     }
     let result = if dry_run { "would be removed" } else { "was removed" };
     pruned.items.iter().try_for_each(|CatalogItem { kind, name, size, .. }| {

@@ -52,7 +52,8 @@ fn cluster_rows(cluster: &ClusterMembership) -> [(&'static str, String); 2] {
     ]
 }
 
-/// Returns the rows for the ioFog Controller. A node condition explains a failed connection.
+/// Returns the `bargee status` rows for the ioFog Controller. They omit the message of a connection
+/// error, because the node's conditions already show it.
 fn controller_rows(controller: &ControllerStatus) -> Vec<(&'static str, String)> {
     let ControllerStatus { url, agent_id, state, reason, rejected, .. } = controller;
     let agent = if agent_id.is_empty() { String::new() } else { format!("agent {agent_id}") };

@@ -23,8 +23,9 @@ pub(crate) fn describe_pull(pull: PullProgress) -> String {
     }
 }
 
-/// Describes the download of a catalog item in two parts, each of which may be empty: why it
-/// failed, and its progress or the time from `now_ms` (Unix milliseconds) until it is retried.
+/// Describes the download of a model or knowledge base in two strings, each of which may be empty.
+/// The first says why the download failed. The second shows its progress, or the time from `now_ms`
+/// (Unix milliseconds) until it is retried.
 pub(crate) fn describe_item(item: &CatalogItem, now_ms: u64) -> (String, String) {
     let detail = match item.next_attempt_at {
         0 => item.pull_progress.map(describe_pull).unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! The first part of `deploy --wait`: waits until the deployed catalog items are downloaded.
+//! The first part of `deploy --wait`: waits for models and knowledge bases to be downloaded.
 
 use std::collections::BTreeMap;
 
@@ -67,7 +67,7 @@ pub(crate) fn wait_for_items(
     }
 }
 
-/// Fetches the status of the applied catalog items. Fails if one of them no longer exists.
+/// Fetches the status of the deployed models and knowledge bases. Fails if one no longer exists.
 fn fetch(cx: &mut Context, applied: &Applied) -> Result<Vec<CatalogItem>> {
     let mut found = Vec::new();
     let kinds = [(ItemKind::Model, &applied.models), (ItemKind::Knowledge, &applied.knowledge)];

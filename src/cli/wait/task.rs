@@ -48,8 +48,8 @@ pub(crate) fn wait_for_action(
     }
 }
 
-/// Waits without a timeout until the pull of the image or catalog item `key` has succeeded, and
-/// shows its progress. `command` is the subcommand with which the user can repeat the pull.
+/// Waits without a timeout until the image, model or knowledge base `key` has been pulled, and
+/// shows the progress. `command` is the subcommand with which the user can repeat the pull.
 pub(crate) fn wait_for_pull(cx: &mut Context, key: &str, id: u64, command: &str) -> Result<Task> {
     let mut delay_ms = limits::TASK_POLL_FIRST_MS;
     let mut progress = TransferProgress::new(cx.io);

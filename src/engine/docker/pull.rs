@@ -24,8 +24,8 @@ use crate::os::http::unix::{self, Failure};
 /// The length of an image ID as `bargee image ls` and `docker images` show it.
 const SHORT_ID_DIGITS: usize = 12;
 
-/// Adds advice to a TLS error from a registry that is marked as insecure. Docker takes that setting
-/// only from its own configuration.
+/// Adds advice to a TLS error from a registry whose `Registry` resource has `insecure: true`.
+/// Docker ignores that field, and only uses `insecure-registries` in its own configuration.
 fn explain_insecure(error: EngineError) -> EngineError {
     let mut error = pull_errors::classify(error);
     if error.kind.pull_error_reason() == Some(PullErrorReason::Tls) {

@@ -22,9 +22,9 @@ pub const TLS_PATH: &str = "/etc/iofog/controller-cert";
 const DATABASE_PATH: &str =
     "/home/runner/.npm-global/lib/node_modules/controller/src/data/sqlite_files";
 
-/// The health check's shell script. `$1` is the status URL and `$2` the database directory. An
-/// empty database volume means that the Controller keeps its database in the container, where an
-/// update would lose it.
+/// The shell script of the ioFog Controller's health check. `$1` is the status URL and `$2` the
+/// database directory. The check fails if that directory is empty: the Controller then keeps its
+/// database outside the volume, where an update would lose it.
 const PROBE: &str = r#"curl -fsSk --noproxy '*' -o /dev/null "$1" || exit 1
 [ "${DB_PROVIDER:-sqlite}" != sqlite ] || [ -n "$(ls -A "$2")" ] || {
   echo "the Controller's database is not on its volume; set spec.controller.databasePath"; exit 1
@@ -49,7 +49,8 @@ pub struct Settings {
     pub tls_path: Option<String>,
 }
 
-/// Returns the spec of the Controller's workload. Its ports are the API and then the console.
+/// Returns the spec of the workload that runs the ioFog Controller. Its first port is for the API,
+/// and its second for the web console.
 pub fn build(key: &WorkloadKey, settings: Settings) -> Spec {
     let Settings { mut spec, database_path, api_host_port, console_host_port, tls_path } = settings;
     let api = port(&spec.env, "API_PORT", API_PORT, api_host_port.unwrap_or((None, API_PORT)));
@@ -91,7 +92,8 @@ pub fn build(key: &WorkloadKey, settings: Settings) -> Spec {
     spec
 }
 
-/// Returns the mapping from `host` to the container port that the environment `variable` sets.
+/// Returns a port mapping from `host` to the container port in the environment variable `variable`,
+/// or to the port `default` if that variable is not set.
 fn port(env: &BTreeMap<String, String>, variable: &str, default: u16, host: HostPort) -> Port {
     let container_port = env.get(variable).and_then(|text| text.parse().ok()).unwrap_or(default);
     Port { host_ip: host.0, host_port: Some(host.1), container_port, protocol: Protocol::Tcp }

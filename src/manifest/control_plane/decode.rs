@@ -205,8 +205,8 @@ fn host_port(field: &Field) -> Option<HostPort> {
     })
 }
 
-/// Adds the variables in `spec.env` to `spec`. A variable that has its own field is rejected, so
-/// that the manifest can be rebuilt from the variables.
+/// Adds the environment variables in `spec.env` to `spec`. Rejects a variable that a dedicated
+/// `ControlPlane` field sets, so that the manifest can later be rebuilt from the variables.
 fn read_env(field: &Field, spec: &mut Spec) -> Option<()> {
     let (values, files) = env::env(field)?;
     for (name, value) in field.mapping("a mapping")?.all() {

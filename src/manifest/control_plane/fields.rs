@@ -79,7 +79,7 @@ pub const MAPPINGS: &[Schema] = &[
     Schema { path: "spec.tls.base64", keys: &["cert", "key", "ca"] },
 ];
 
-/// The keys of edgelet's `ControlPlane` manifest that bargee does not map, with their errors.
+/// The keys of edgelet's `ControlPlane` manifest that bargee rejects, each with its error message.
 pub const UNMAPPED_KEYS: &[(&str, &str)] = &[
     ("vault", "is not supported; set the Controller's VAULT_* variables in spec.env"),
     ("rateLimit", "is not supported; set the Controller's AUTH_RATE_LIMIT_* variables in spec.env"),

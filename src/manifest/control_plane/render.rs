@@ -31,7 +31,8 @@ pub fn render(manifest: &WorkloadManifest) -> String {
     document("ControlPlane", metadata, fields::SPEC.keys.iter().fold(Object::default(), add_field))
 }
 
-/// Returns the paths and values of the manifest fields that are not environment variables.
+/// Returns the paths and values of the `ControlPlane` fields that configure the container itself,
+/// such as its image, rather than an environment variable.
 fn container_fields(spec: &Spec) -> Vec<(&'static str, Value)> {
     let mut all = vec![
         ("spec.controller.image", json!(spec.image)),

@@ -1,4 +1,4 @@
-//! Decodes edgelet's `kind: Microservice` into a workload of the application `edgelet`.
+//! Decodes an edgelet `Microservice` manifest into a workload in the application named `edgelet`.
 
 use super::image_source;
 use crate::domain::ids::DnsLabel;
@@ -12,10 +12,10 @@ use crate::yaml::field::{Field, Members, Schema};
 /// The application that edgelet puts all local microservices in.
 const APPLICATION: &str = "edgelet";
 
-/// As in edgelet, `namespace` is accepted and has no effect.
+/// The keys allowed under `metadata`. As in edgelet, `namespace` is accepted and has no effect.
 const METADATA: Schema = Schema { path: "metadata", keys: &["name", "namespace", "labels"] };
 
-/// As in edgelet, `config` is accepted and has no effect.
+/// The keys allowed under `spec`. As in edgelet, `config` is accepted and has no effect.
 const SPEC: Schema = Schema {
     path: "spec",
     keys: &["image", "registry", "schedule", "config", "models", "knowledge", "container"],
@@ -95,8 +95,8 @@ pub fn microservice(
 
 /// Translates `spec.container`. `name` is `None` if the microservice's name is invalid.
 fn container_pairs(container: &Members, name: Option<&DnsLabel>) -> Vec<Pair<'static>> {
-    // Volume names are unique in an application. A microservice's name has no `_` or `.`, so
-    // private and shared volumes cannot collide.
+    // All workloads of an application share one namespace for volumes, so add a prefix. A
+    // microservice's name has no `_` or `.`, so private and shared volume names cannot collide.
     let source = |volume: Volume| match volume.kind {
         VolumeType::Bind => Ok(volume.name.to_owned()),
         VolumeType::Private => {
@@ -115,7 +115,7 @@ fn container_pairs(container: &Members, name: Option<&DnsLabel>) -> Vec<Pair<'st
     pairs
 }
 
-/// Merges mappings into a workload's labels. A later mapping overrides an earlier one.
+/// Merges the YAML mappings in `fields` into a workload's labels. Later mappings take precedence.
 fn labels(fields: &[Option<Field>]) -> Option<Node> {
     let mappings = fields.iter().flatten().filter_map(|field| field.mapping("a mapping"));
     let pairs = mappings.flat_map(|members| members.all());

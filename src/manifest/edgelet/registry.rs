@@ -1,5 +1,6 @@
-//! Decodes edgelet's `kind: Registry`, and the numeric IDs by which its other kinds select a
-//! registry. The registry with ID 4 is named `registry-4`. IDs 1 to 3 are built in.
+//! Decodes edgelet's `Registry` manifests, and the numeric IDs by which other edgelet manifests
+//! refer to a registry. ID 4 becomes a `Registry` resource named `registry-4`, and so on. IDs 1 to
+//! 3 are built in.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,16 +21,17 @@ use crate::yaml::field::{Field, Members, Schema};
 use crate::yaml::{self, Bounds, Diagnostics};
 
 const DOCKER_HUB_ID: u32 = 1;
-/// The ID of `from_cache`, which stands for images that are never pulled.
+/// The ID of edgelet's built-in pseudo-registry `from_cache`, whose images are never pulled.
 const FROM_CACHE_ID: u32 = 2;
 const HUGGING_FACE_ID: u32 = 3;
 const FIRST_USER_ID: u32 = 4;
 const NAME_PREFIX: &str = "registry-";
 
-/// The ID identifies an edgelet registry, so its `metadata` is optional and has no effect.
+/// The keys allowed under `metadata`, which is optional and has no effect, because edgelet
+/// identifies a registry by its numeric ID.
 const METADATA: Schema = Schema { path: "metadata", keys: &["name", "namespace", "labels"] };
 
-/// `email` has no effect, because registries no longer ask for it.
+/// The keys allowed under `spec`. `email` is ignored, because registry servers no longer use it.
 const SPEC: Schema = Schema {
     path: "spec",
     keys: &["id", "type", "url", "private", "username", "password", "email", "ca", "insecure"],
@@ -43,8 +45,9 @@ type Address = (RegistryKind, String);
 pub struct Registries(BTreeMap<u32, Address>);
 
 impl Registries {
-    /// Collects the registries that the node has and those that `files` define, so that the order
-    /// of documents does not matter. Errors in `files` are reported when they are decoded.
+    /// Collects the node's existing `Registry` resources and the ones defined in the manifest
+    /// `files`, so that the order of documents does not matter. Errors in `files` are ignored here,
+    /// and reported when the files are decoded.
     pub fn new(configured: &[RegistryStatus], files: &[(String, String)]) -> Self {
         let configured = configured.iter().filter_map(|registry| {
             let id = digits(registry.name.as_str().strip_prefix(NAME_PREFIX)?)?;
@@ -130,7 +133,8 @@ pub fn registry(root: &Field, document: &Members, context: &mut ParseContext) ->
         ("insecure", insecure.or_else(|| copy_given(&spec, "insecure"))),
     ];
     pairs.extend(login(&spec, kind, is_private?));
-    // An error about the name, such as a duplicate, is reported for the field that determines it.
+    // The resource's name is derived from `id`, or else from `url`, so an error about the name,
+    // such as a duplicate, points to that field.
     let identity = given(&spec, "id").unwrap_or(url);
     let metadata = mapping(&identity, [("name", Some(text(&identity, name(id))))]);
     translate::decode(root, "Registry", (metadata, mapping(&field, pairs)), context)
@@ -177,8 +181,8 @@ pub fn image_source(
         (_, Some((RegistryKind::Oci, host))) => {
             Some(ImageSource::in_registry(image, Some(name(id)), host))
         }
-        // The registry may be defined later, for example by another file in the manifests
-        // directory. Only the pull needs it.
+        // The `Registry` may be defined later, for example by another file in the manifests
+        // directory. The image already includes its host, so only the pull needs the `Registry`.
         (_, None) if image_ref::explicit_host(image).is_some() => {
             let source = ImageSource::in_registry(image, None, DOCKER_HUB);
             Some(ImageSource { registry: Some(name(id)), ..source })

@@ -1,5 +1,5 @@
-//! Converts the definitions of an ioFog Controller to workloads, registries, catalog items and the
-//! files that the workloads mount. `docs/reference/iofog-fields.md` documents the mapping.
+//! Converts the definitions received from an ioFog Controller to workloads, registries, models,
+//! knowledge bases and mounted files. `docs/reference/iofog-fields.md` documents the mapping.
 //!
 //! The same definitions always give the same manifests, because any difference can recreate a
 //! container. An invalid definition only fails the microservices that depend on it.
@@ -33,7 +33,7 @@ pub const CONFIG_DIR: &str = "config";
 /// The subdirectory that holds one directory per volume mount.
 pub const MOUNTS_DIR: &str = "mounts";
 
-/// Maximum number of errors in the message for one invalid definition.
+/// Maximum number of errors listed in the message about one invalid ioFog Controller definition.
 const MAX_ERRORS_LISTED: usize = 5;
 
 /// The contents of a directory's files, by relative path. The paths are validated.
@@ -42,11 +42,12 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// The desired state that results from an ioFog Controller's definitions.
 #[derive(Default)]
 pub struct Conversion {
-    /// The workloads, registries and catalog items. The caller sets the sequence number.
+    /// The converted workloads, registries, models and knowledge bases. The caller must set
+    /// `snapshot.sequence`.
     pub snapshot: ManagedSnapshot,
-    /// The directories that must be written before the snapshot is applied, by absolute path.
+    /// The directories to write before `snapshot` is applied, keyed by absolute path.
     pub directories: BTreeMap<PathBuf, Files>,
-    /// One message for the log for each invalid registry, volume mount or catalog item.
+    /// A log message for each invalid registry, volume mount, model or knowledge base.
     pub warnings: Vec<String>,
 }
 
@@ -56,7 +57,7 @@ struct Environment<'a> {
     engine: Option<EngineKind>,
     registries: Registries,
     volume_mounts: VolumeMounts,
-    /// The error message for each invalid catalog item, by kind and name.
+    /// The error message for each invalid model or knowledge base, by kind and name.
     invalid_items: BTreeMap<(ItemKind, &'a str), String>,
 }
 
@@ -89,7 +90,7 @@ pub fn convert(
         }
     }
     for (uid, microservice) in &definitions.microservices {
-        // An invalid microservice gets its configuration too, because its old container may run.
+        // Write `config.json` for an invalid microservice too: its old container may still run.
         let config = directory.join(CONFIG_DIR).join(uid.as_str());
         result.directories.insert(config, config_files(&microservice.json["config"]));
         let workload = ManagedWorkload {
@@ -102,7 +103,8 @@ pub fn convert(
     result
 }
 
-/// Returns the file for a microservice's `config`, which is normally a string that holds JSON.
+/// Returns the `config.json` file for a microservice's `config` field, which is normally a string
+/// that holds JSON.
 fn config_files(config: &Value) -> Files {
     let text = match config {
         Value::String(text) if !text.is_empty() => text.clone(),

@@ -14,8 +14,8 @@ use crate::manifest::workload::decode::Document;
 /// The URL of the Controller's built-in registry for images that are never pulled.
 const FROM_CACHE: &str = "from_cache";
 
-/// The Controller's registries by ID, or the error message of an invalid one. `Ok(None)` stands for
-/// `from_cache`.
+/// The ioFog Controller's registries by ID, with an error message in place of each invalid one.
+/// `Ok(None)` is the built-in pseudo-registry `from_cache`, whose images are never pulled.
 pub struct Registries(BTreeMap<u64, Result<Option<Registry>, String>>);
 
 impl Registries {
@@ -44,7 +44,7 @@ impl Registries {
         self.0.get(&id).ok_or_else(unknown)?.as_ref().map(Option::as_ref).map_err(String::clone)
     }
 
-    /// Returns how `image` is pulled from the registry `id`.
+    /// Returns how `image` is pulled from the ioFog Controller's registry with the ID `id`.
     pub fn for_image(&self, id: u64, image: &str) -> Result<ImageSource, String> {
         match self.get(id)? {
             None => Ok(ImageSource::cached(image)),
@@ -57,7 +57,8 @@ impl Registries {
         }
     }
 
-    /// Returns the name of the registry `id`, from which a catalog item is downloaded.
+    /// Returns the name of the `Registry` resource for the ioFog Controller's registry ID `id`, for
+    /// use in a model or knowledge base.
     pub fn for_item(&self, id: u64) -> Result<&DnsLabel, String> {
         let from_cache = || format!("registry {id} ({FROM_CACHE}) only holds container images");
         self.get(id)?.map(|registry| &registry.name).ok_or_else(from_cache)

@@ -16,7 +16,7 @@ use crate::util::text::{must_be, quoted};
 /// Finds the host paths of the Controller's volume mounts.
 pub struct VolumeMounts {
     directory: PathBuf,
-    /// The error message for each key that is not written, by volume mount name and key.
+    /// The error message for each invalid key of a secret or config map, by volume mount and key.
     invalid_keys: BTreeMap<String, BTreeMap<String, String>>,
 }
 
@@ -48,8 +48,9 @@ impl VolumeMounts {
         Self { directory, invalid_keys }
     }
 
-    /// Returns the host path for a microservice's `name` or `name/key`. The path need not exist: a
-    /// workload waits for it. Fails if the path would include an invalid key.
+    /// Returns the host path for `reference`, which is a volume mount's `name`, or `name/key` for
+    /// one of its files. The path need not exist yet, because a workload waits for it to appear.
+    /// Fails if a file at or below the path was left out as invalid.
     pub fn host_path(&self, reference: &str) -> Result<PathBuf, String> {
         let reference = reference.trim_end_matches('/');
         let (name, key) = reference.split_once('/').unzip();
@@ -69,8 +70,8 @@ fn check_name(name: &str) -> Result<(), String> {
     is_object_name(name).then_some(()).ok_or_else(|| must_be(expected, name))
 }
 
-/// Validates one key of a volume mount and decodes its value. `earlier` has the valid keys that
-/// sort before `key`, which include any that is one of its parent directories.
+/// Validates one key (a file path) of a volume mount and decodes its base64 value. `earlier` holds
+/// the valid keys that sort before `key`; none of them may be a parent directory of `key`.
 fn file(key: &str, encoded: &str, earlier: &Files) -> Result<Vec<u8>, String> {
     let parents = key.match_indices('/').map(|(end, _)| &key[..end]);
     relative_path::check(key)?;

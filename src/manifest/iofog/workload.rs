@@ -18,18 +18,19 @@ use crate::util::text::{digits, hex};
 use crate::yaml::Node;
 use crate::yaml::field::{Field, Members};
 
-/// The application of a microservice from Controller 3.0, which sends no names.
+/// The application name for microservices from ioFog Controller 3.0, which does not send one.
 const DEFAULT_APPLICATION: &str = "iofog";
 /// The directory in a container that holds the microservice's `config.json`.
 const CONFIG_TARGET: &str = "/etc/bargee";
-/// Maximum length of the readable part of a derived name. A hyphen and 8 digits follow it.
+/// Maximum length of the readable prefix when a name is converted to a DNS label. A hyphen and an
+/// 8-digit hash follow the prefix.
 const DERIVED_PREFIX_BYTES: usize = 54;
 /// Maximum size of a label's key and value together, which is containerd's limit.
 const MAX_LABEL_BYTES: usize = 4096;
 /// Maximum number of characters of a microservice's name in messages.
 const MAX_DISPLAY_NAME_CHARS: usize = 200;
 
-/// Returns a microservice's application and name in the Controller.
+/// Returns a microservice's application name and its own name, as the ioFog Controller has them.
 fn names<'a>(uid: &'a Uid, json: &'a Value) -> (&'a str, &'a str) {
     let name = |key: &str| json[key].as_str().filter(|name| !name.is_empty());
     (name("application").unwrap_or(DEFAULT_APPLICATION), name("name").unwrap_or(uid.as_str()))
@@ -54,7 +55,8 @@ fn dns_label(name: &str) -> String {
     label.trim_start_matches('-').to_owned()
 }
 
-/// Converts a microservice. The error message names the Controller's fields that are invalid.
+/// Converts a microservice from the ioFog Controller to a workload manifest. The error message
+/// lists the invalid fields under the names that the Controller uses.
 pub fn manifest(
     uid: &Uid,
     json: &Value,
@@ -84,15 +86,17 @@ pub fn manifest(
             return Err(format!("{}: {error}", kind.plural()));
         }
     }
-    // The Controller lists ports and volumes in varying order, and the spec hash depends on it.
+    // The Controller sends ports and volumes in varying order. Sort them, because a different order
+    // would change the spec's hash and recreate the container.
     spec.ports.sort();
     spec.mounts.sort_by(|a, b| a.target.cmp(&b.target));
     *json = render::manifest(key, labels, spec).into();
     Ok(*manifest)
 }
 
-/// Brings the fields of all Controller versions into one form, and removes those that have no
-/// effect and that a workload would reject.
+/// Converts a microservice's JSON fields from any ioFog Controller version to one form. Removes
+/// fields that have no effect but would fail workload validation, such as ports on the host
+/// network.
 fn normalize(fields: &Map<String, Value>) -> Value {
     let mut fields = fields.clone();
     let is_true = |fields: &Map<String, Value>, key: &str| fields.get(key) == Some(&true.into());
@@ -167,7 +171,8 @@ fn spec(
 fn volumes(root: &Field, members: &Members, uid: &Uid, environment: &Environment) -> Node {
     let source = |volume: Volume| match volume.kind {
         VolumeType::Bind => Ok(volume.name.to_owned()),
-        // The workloads of an application share volume names, but microservices do not.
+        // Workloads in one application share volumes by name, so add the microservice's UUID to
+        // keep this volume private.
         VolumeType::Private => Ok(format!("{}-{uid}", volume.name)),
         VolumeType::Shared => Err("a volume with scope: shared is not supported; use type bind \
              to share a host directory"

@@ -37,7 +37,7 @@ pub struct Volume<'a> {
 
 /// Translates each item of a list, and leaves out those for which `translate` returns `None`.
 pub fn each<T>(field: &Field, mut translate: impl FnMut(&Field) -> Option<T>) -> Vec<T> {
-    // The usual error message would quote the value, which may be a secret.
+    // Check the type here, because the error from `list_of` would quote a possibly secret value.
     if !field.is_list() {
         field.report("must be a list");
         return Vec::new();
@@ -51,7 +51,7 @@ pub fn env(field: &Field, format: Format) -> Option<Node> {
     let variables = each(field, |item| {
         let members = format.members(item, &["key", "value"])?;
         let name = members.required("key", |key| key.text("a variable name").map(str::to_owned));
-        // Copying the value would let a mapping such as `{file: /path}` read a file on the host.
+        // Accept only a string: a mapping such as `{file: /path}` would read a file on the host.
         let value = given(&members, "value").map_or(Some(""), |value| value.text("a string"));
         Some((name?, Some(text(item, value?))))
     });
@@ -79,7 +79,7 @@ pub fn extra_hosts(field: &Field, format: Format) -> Option<Node> {
 pub fn ports(field: &Field, format: Format) -> Node {
     let ports = each(field, |item| {
         let members = format.members(item, &["internal", "external", "protocol"])?;
-        // Controllers before 3.8 use other keys.
+        // ioFog Controllers before 3.8 send `portInternal` and `portExternal` instead.
         let (internal, external) = match members.get("portInternal") {
             Some(_) => ("portInternal", "portExternal"),
             None => ("internal", "external"),
@@ -116,7 +116,7 @@ pub fn volumes(
         let source = members.required("hostDestination", |field| {
             let source = field.parse("a host path or volume name", |name| match kind {
                 VolumeType::Bind if !name.starts_with('/') => {
-                    Err(must_be("an absolute path for the type bind", name))
+                    Err(must_be("an absolute path for a volume of type bind", name))
                 }
                 VolumeType::Private | VolumeType::Shared if !is_object_name(name) => {
                     Err(must_be("a volume name of letters, digits, '_', '.' and '-'", name))
@@ -142,14 +142,15 @@ fn volume_type(field: &Field, format: Format, is_shared: bool) -> Option<VolumeT
         "volume" if is_shared => Some(Some(VolumeType::Shared)),
         "volume" => Some(Some(VolumeType::Private)),
         "volumemount" | "volume_mount" => Some(Some(VolumeType::VolumeMount)),
-        // The Controller adds a token for edgelet's local API, which bargee does not have.
+        // Skip the token volume that the Controller adds for edgelet's local API, because bargee
+        // does not have that API.
         "serviceaccount" if format == Format::Controller => Some(None),
         _ => None,
     });
     kind.flatten()
 }
 
-/// Translates `devices`.
+/// Translates a microservice's `devices` list to the workload field of the same name.
 pub fn devices(field: &Field, format: Format) -> Option<Node> {
     let devices = each(field, |item| {
         let members = format.members(item, &["hostPath", "containerPath", "permissions"])?;
@@ -163,7 +164,7 @@ pub fn devices(field: &Field, format: Format) -> Option<Node> {
     Some(list(field, devices))
 }
 
-/// Translates `tmpfs`.
+/// Translates a microservice's `tmpfs` list to strings of the form `PATH[:OPTIONS]`.
 pub fn tmpfs(field: &Field, format: Format) -> Option<Node> {
     let mounts = each(field, |item| {
         let members = format.members(item, &["containerPath", "size", "mode"])?;

@@ -17,7 +17,8 @@ mod registries;
 pub use lists::{Volume, VolumeType, ports, volumes};
 pub use registries::{ImageSource, registry_ca, registry_host};
 
-/// The fields that only need another name, as `(microservice field, workload field)`.
+/// The microservice fields whose values are copied to a workload unchanged, as
+/// `(microservice field, workload field)`.
 const RENAMED: &[(&str, &str)] = &[
     ("entrypoint", "entrypoint"),
     ("workingDir", "workingDir"),
@@ -32,7 +33,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("ulimits", "ulimits"),
 ];
 
-/// The fields that a workload has no equivalent for, each with its error message.
+/// The microservice fields that a workload has no equivalent for, each with its error message.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("runtime", "is not supported; remove it to use the container engine's default runtime"),
     ("cdiDevices", "is not supported; list the device files in devices instead"),
@@ -50,7 +51,7 @@ pub enum Format {
 impl Format {
     /// Returns the entries of a mapping whose known keys are `keys`.
     fn members<'a>(self, field: &'a Field, keys: &'static [&'static str]) -> Option<Members<'a>> {
-        // The usual error message would quote the value, which may be a secret.
+        // Check the type here, because the default error would quote a possibly secret value.
         if !field.is_mapping() {
             return field.reject(format!("must be a mapping with the keys {}", keys.join(", ")));
         }
@@ -134,7 +135,7 @@ fn resources(members: &Members) -> Option<Node> {
         ("memoryReservation", with_unit(members, "memoryReservation", "Mi")),
         ("memorySwap", swap),
     ];
-    // Limits that contradict each other are reported for the first of these fields.
+    // An error about conflicting resource limits points to the first of these fields that is set.
     let keys = ["memoryLimit", "memorySwap", "memoryReservation", "cpus", "cpuSetCpus"];
     let original = keys.iter().find_map(|key| given(members, key))?;
     Some(mapping(&original, pairs))

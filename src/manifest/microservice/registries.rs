@@ -13,9 +13,10 @@ use crate::yaml::field::Field;
 pub struct ImageSource {
     /// The image reference, including the registry's host unless that is Docker Hub.
     pub image: String,
-    /// `Never` for the registry `from_cache`, and otherwise `Missing`, which works offline.
+    /// `Never` for ioFog's pseudo-registry `from_cache`. Otherwise `Missing`, so that an image that
+    /// is already on the device can start offline.
     pub pull: PullPolicy,
-    /// The name of the registry whose credentials are used to pull the image.
+    /// The name of the `Registry` resource whose credentials are used to pull the image.
     pub registry: Option<DnsLabel>,
 }
 
@@ -25,8 +26,9 @@ impl ImageSource {
         Self { image: image.to_owned(), pull: PullPolicy::Never, registry: None }
     }
 
-    /// Returns the source of an image in the registry `name` at `host`. If `image` includes another
-    /// host, it is pulled from there without this registry's credentials.
+    /// Returns the source of an image on the registry server `host`, whose `Registry` resource is
+    /// named `name`. If `image` includes another host, it is pulled from that host without this
+    /// registry's credentials.
     pub fn in_registry(image: &str, name: Option<DnsLabel>, host: &str) -> Self {
         let image = match image_ref::explicit_host(image) {
             Some(alias) if is_docker_hub(alias) => image.replacen(alias, image_ref::DOCKER_HUB, 1),
@@ -65,7 +67,7 @@ pub fn registry_host(url: &str, kind: RegistryKind) -> Result<String, String> {
     registry::parse_url(if is_docker_hub(host) { image_ref::DOCKER_HUB } else { host }, kind)
 }
 
-/// Decodes the `ca` of an ioFog registry, which is base64 of PEM, into PEM.
+/// Decodes the `ca` field of an ioFog registry, a base64-encoded PEM certificate, into PEM text.
 pub fn registry_ca(encoded: &str) -> Result<String, String> {
     let encoded: String = encoded.split_whitespace().collect();
     let pem = STANDARD.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());

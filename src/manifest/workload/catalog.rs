@@ -1,4 +1,5 @@
-//! Parses and renders `spec.models` and `spec.knowledge`, the mounts of catalog items.
+//! Parses and renders a workload's `spec.models` and `spec.knowledge`, which mount models and
+//! knowledge bases into its container.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,7 +20,7 @@ use crate::yaml::field::{Field, Members};
 
 /// The allowed values of `permissions`, each with whether the mount is read-only.
 const PERMISSIONS: &[(&str, bool)] = &[("ro", true), ("rw", false)];
-/// Maximum number of catalog items in `spec.models` or in `spec.knowledge`.
+/// Maximum number of models, and of knowledge bases, that one workload can mount.
 const MAX_MOUNTED_ITEMS: usize = 64;
 
 /// Parses the keys `models` and `knowledge` of a workload's `spec`.
@@ -34,8 +35,8 @@ pub fn mounts(spec: &Members, context: &ParseContext) -> CatalogMounts {
     ItemKind::ALL.into_iter().filter_map(parse).collect()
 }
 
-/// Parses `spec.models` or `spec.knowledge`. Returns `Some(None)` if it lists no catalog items, and
-/// `None` after recording a validation error.
+/// Parses a workload's `spec.models` or `spec.knowledge`. Returns `Some(None)` if its `items` list
+/// is empty, and `None` after recording a validation error.
 fn mount(field: &Field) -> Option<Option<CatalogMount>> {
     let members = field.members(&schema::CATALOG_MOUNT)?;
     let read_only = members.or("permissions", true, choice(PERMISSIONS));
@@ -70,8 +71,8 @@ fn item_names(field: &Field) -> Option<BTreeSet<DnsLabel>> {
     Some(names)
 }
 
-/// Reports each `bindPath` that equals, contains or lies inside the target of another mount.
-/// Returns `None` if there is any.
+/// Reports an error if the `bindPath` of `spec.models` or `spec.knowledge` equals, contains or lies
+/// inside the container path of another mount. Returns `None` if an error was reported.
 pub fn check_overlaps(members: &Members, spec: &Spec) -> Option<()> {
     let volumes = spec.mounts.iter().map(|mount| ("a volume", &mount.target));
     let tmpfs = spec.security_context.tmpfs.iter().map(|tmpfs| ("a tmpfs mount", &tmpfs.target));

@@ -1,5 +1,5 @@
-//! Decodes one YAML document into a workload manifest, a registry, a catalog item or the settings
-//! of a node.
+//! Decodes one YAML document into a workload manifest, a registry, a model, a knowledge base or the
+//! settings of a node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -229,7 +229,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
     Some((spec, placement))
 }
 
-/// Parses `spec.registry`. A cluster sends each node only the registries for its images' hosts.
+/// Parses a workload's `spec.registry`. The field is rejected in a cluster, where each node only
+/// receives the `Registry` resources whose hosts appear in its workloads' images.
 fn registry_name(field: &Field, context: &ParseContext) -> Option<DnsLabel> {
     if context.is_cluster {
         let message = "is not supported in a cluster, where the image's host selects the registry";

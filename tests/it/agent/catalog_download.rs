@@ -1,4 +1,4 @@
-//! Tests that the download of a catalog item survives a crash of the agent.
+//! Tests that the download of a model or knowledge base survives a crash of the agent.
 
 use std::fs;
 

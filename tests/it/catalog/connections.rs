@@ -1,4 +1,4 @@
-//! Tests of logins, redirects and TLS in the download of a catalog item.
+//! Tests of logins, redirects and TLS in the download of a model or knowledge base.
 
 use std::fs;
 
@@ -32,7 +32,8 @@ fn artifact_with_tls(certificates: &Certificates) -> Fixture {
     fixture
 }
 
-/// Makes `registry` answer with `challenge` unless a request has the header `authorization`.
+/// Makes `registry` respond with 401 and `challenge` in `WWW-Authenticate`, unless the request's
+/// `Authorization` header equals `authorization`.
 fn require(registry: &ModelRegistry, authorization: &'static str, challenge: String) {
     registry.intercept(move |get| {
         let refusal = Response::new(401, "").header("WWW-Authenticate", &challenge);
@@ -108,7 +109,7 @@ fn password_is_not_downgraded_to_plain_http() {
 #[test]
 fn plain_http_beyond_loopback_needs_an_insecure_registry() {
     let mut fixture = artifact();
-    // Linux connects to the local host for the unspecified address, which is not a loopback one.
+    // On Linux, 0.0.0.0 reaches the local host, but the client does not treat it as loopback.
     let host = fixture.registry.host().replace("127.0.0.1", "0.0.0.0");
     let loopback = std::mem::replace(&mut fixture.request.registry.host, host.clone());
     fixture.pull();
@@ -161,7 +162,7 @@ fn failures_have_typed_reasons() {
     }
     fixture.request.registry.host = format!("127.0.0.1:{}", free_port());
     assert_eq!(fixture.failure(), Pull(Connect));
-    // A name with an empty label fails without a query to a name server.
+    // A host name with an empty DNS label fails to resolve without a query to a name server.
     fixture.request.registry.host = "no..name".to_owned();
     assert_eq!(fixture.failure(), Pull(Dns));
 }

@@ -1,4 +1,4 @@
-//! Tests of selecting, verifying and resuming the files of a catalog item.
+//! Tests of selecting, verifying and resuming the files of a model or knowledge base.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

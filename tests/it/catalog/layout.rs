@@ -1,4 +1,5 @@
-//! Tests of making the catalog's directory match a layout.
+//! Tests of `Catalog::apply_layout`, which updates the directories that containers mount, and
+//! deletes unused downloads of models and knowledge bases.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

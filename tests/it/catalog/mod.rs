@@ -1,4 +1,5 @@
-//! Tests of downloading and mounting catalog items, against a fake registry and without an agent.
+//! Tests of downloading and mounting models and knowledge bases, against a fake registry and
+//! without an agent.
 
 mod connections;
 mod downloads;
@@ -20,7 +21,7 @@ use crate::support::model_registry::{Layer, ModelRegistry};
 
 const REPO: &str = "acme/m";
 
-/// An empty catalog, a fake registry, and a request to pull model `m` from that registry.
+/// An empty model store, a fake registry server, and a request to pull a model named `m` from it.
 struct Fixture {
     catalog: Catalog,
     registry: ModelRegistry,
@@ -39,7 +40,7 @@ impl Fixture {
             format: None,
         };
         let key = ItemKey { kind: ItemKind::Model, name: label("m") };
-        // An insecure registry saves each pull from reading the system's trust store.
+        // With `insecure`, each pull skips reading the system's trust store.
         let settings = Registry { insecure: true, ..Registry::new(label("r"), registry.host()) };
         let request = ItemPull { key, spec, registry: settings };
         let catalog = Catalog::new(directory.path().join("catalog"));
@@ -109,7 +110,8 @@ fn mount_key() -> MountKey {
     (Uid::new("u"), ItemKind::Model)
 }
 
-/// Returns a layout that keeps nothing but `digest`, and mounts it as model `m`.
+/// Returns a desired disk state that keeps only the download `digest`, and mounts it as a model
+/// named `m`.
 fn layout(digest: &ContentDigest, is_writable: bool) -> CatalogLayout {
     let items = BTreeMap::from([(label("m"), digest.clone())]);
     CatalogLayout {
@@ -119,7 +121,7 @@ fn layout(digest: &ContentDigest, is_writable: bool) -> CatalogLayout {
     }
 }
 
-/// Returns a layout that deletes everything.
+/// Returns a desired disk state with no downloads and no mounts, so applying it deletes all files.
 fn empty_layout() -> CatalogLayout {
     CatalogLayout { may_delete_contents: true, may_delete_mounts: true, ..Default::default() }
 }

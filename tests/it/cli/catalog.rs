@@ -1,4 +1,5 @@
-//! Tests of `bargee model`, `bargee knowledge`, their API routes, and catalog items in a deploy.
+//! Tests of `bargee model`, `bargee knowledge`, their API routes, and deploying models and
+//! knowledge bases.
 
 use std::sync::Arc;
 
@@ -60,8 +61,9 @@ fn wrong_digest() -> ItemState {
     ItemState::Failed { error, retry_at: None }
 }
 
-/// Starts a fake agent with catalog items in every state. Two workloads name the local model
-/// `mini`, but one of them belongs to an ioFog Controller and therefore does not mount it.
+/// Starts a fake agent with models and knowledge bases in every download state. Two workloads refer
+/// to a model named `mini`. One of them comes from an ioFog Controller, and therefore does not
+/// mount the locally deployed model of that name.
 fn agent() -> TestServer {
     let mounting = |name, uid, source| {
         let mut workload = view("shop", name, uid);
@@ -132,7 +134,7 @@ fn metrics_count_items_by_kind_and_state() {
     }
 }
 
-/// Deploys one model that has the given states on successive polls, and then keeps the last one.
+/// Deploys one model, whose status goes through `states`, one per poll, and stays in the last.
 fn deploy(command: &str, states: Vec<ItemState>) -> String {
     let server = serve(FakeBackend::new());
     let applied =

@@ -9,7 +9,7 @@ use crate::support::manifest::Manifest;
 use crate::support::model_registry::{Layer, model_manifests};
 use crate::support::until;
 
-/// Deploys `documents`, and a workload `web` that mounts the model `m` below `/models`.
+/// Deploys `documents`, and a workload named `web` that mounts a model named `m` below `/models`.
 fn deploy_with_workload(agent: &Agent, documents: &str) {
     let mount = json!({"bindPath": "/models", "items": [{"name": "m"}]});
     let workload = Manifest::to_yaml(&[Manifest::service("web").with("models", mount)]);

@@ -1,4 +1,5 @@
-//! Tests the control plane on a real engine, with a busybox web server in place of the Controller.
+//! Tests `kind: ControlPlane` on a real container engine, with a busybox web server in place of the
+//! ioFog Controller.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -13,7 +14,8 @@ use crate::support::{free_port, until};
 
 const IMAGE: &str = "archive.test/iofog/controller:1";
 
-/// Serves its environment as `/env`, and one line per start of a container as `/starts`.
+/// A script that stands in for the ioFog Controller. It serves its environment variables at `/env`,
+/// and one line per container start at `/starts`.
 const CONTROLLER: &str = r#"#!/bin/sh
 trap 'exit 0' TERM
 echo start >>/db/starts
@@ -26,7 +28,7 @@ echo online >/www/api/v3/status
 wait
 "#;
 
-/// Fetches the URL that is its last argument, in place of the `curl` that the health check runs.
+/// A script that stands in for `curl` in the health check. It fetches the URL in its last argument.
 const CURL: &str = "#!/bin/sh\nfor url; do :; done\nexec /busybox wget -q -O /dev/null \"$url\"\n";
 
 /// Waits until the server on `port` responds to a request for `path`, and returns the body.

@@ -1,5 +1,5 @@
-//! Checks that a data directory with schema version 12 keeps its managed workloads, its control
-//! plane and its catalog items.
+//! Checks that a data directory with schema version 12 keeps its workloads from the ioFog
+//! Controller, its `ControlPlane`, and its models and knowledge bases.
 
 use std::fs;
 

@@ -18,11 +18,12 @@ use crate::support::{scripted_engine, until};
 /// The ID of the built-in registry whose images are never pulled.
 const FROM_CACHE: u32 = 2;
 
-/// The intervals of an agent under test: it polls the Controller and retries ten times as fast.
+/// The timing of the agent under test, which polls the ioFog Controller and retries ten times as
+/// fast as in production.
 pub const TIMING: Timing = Timing { controller_second: Millis(100), ..device::TIMING };
 
 pub struct Controller {
-    /// The address that the agent uses.
+    /// The fault-injecting proxy through which the agent reaches the Controller.
     pub proxy: Proxy,
     /// The name of the application. It is random, so that tests can share a real Controller.
     pub application: String,
@@ -48,7 +49,8 @@ impl Controller {
         let application = format!("test-{:x}", RandomState::new().hash_one(()));
         let proxy = Proxy::start(upstream.clone(), tls);
         let mut controller = Self { proxy, application, agent: String::new(), upstream };
-        // An agent without a router of its own needs a default router. Nothing connects to it.
+        // The Controller requires a default router for an agent that has no router of its own. This
+        // one is a placeholder that nothing connects to.
         let router = json!({
             "host": "127.0.0.1", "messagingPort": 5672, "interRouterPort": 55671,
             "edgeRouterPort": 45671,
@@ -84,8 +86,8 @@ impl Controller {
         assert_eq!(output.code, 0, "{output:?}");
     }
 
-    /// Creates the application. Each microservice is given as the fields that differ from a
-    /// long-running container on the fake engine.
+    /// Creates the test's application in the Controller. Each of `microservices` holds only the
+    /// fields that override the default, which is a long-running container on the fake engine.
     pub fn deploy(&self, microservices: &[Value]) {
         let complete = |fields: &Value| {
             let mut microservice = json!({
@@ -113,8 +115,8 @@ impl Controller {
         self.call("PATCH", &path, json!({"isActivated": is_active}));
     }
 
-    /// Creates a secret (`kind` is `secrets`) or a config map (`configmaps`), links it to the agent
-    /// as a volume mount, and returns the name of both.
+    /// Creates a secret (`kind` is `secrets`) or a config map (`configmaps`), and links it to the
+    /// agent as a volume mount of the same name. Returns that name.
     pub fn add_volume_mount(&self, kind: &str, data: Value) -> String {
         let name = format!("{}-{kind}", self.application);
         let (mut object, mut mount) = (json!({"name": name, "data": data}), json!({"name": name}));
@@ -129,7 +131,7 @@ impl Controller {
         name
     }
 
-    /// Returns the operator's path of the microservice `name`.
+    /// Returns the URL path of the microservice named `name` in the Controller's operator API.
     pub fn path(&self, name: &str) -> String {
         format!("/microservices/{}", self.uuid(name))
     }
@@ -138,7 +140,8 @@ impl Controller {
         text(&self.microservice(name)["uuid"])
     }
 
-    /// Waits until the operator sees the microservice `name` in `state`, and returns its status.
+    /// Waits until the Controller's operator API shows the microservice named `name` in `state`,
+    /// and returns the microservice's status.
     pub fn until_reported(&self, name: &str, state: &str) -> Value {
         until(format!("the Controller to show {name} as {state}"), || {
             Some(self.microservice(name)["status"].take()).filter(|seen| seen["status"] == state)
@@ -173,7 +176,8 @@ pub fn mapping(kind: &str, source: &str, target: &str, mode: &str) -> Value {
     })
 }
 
-/// Returns the `controller` object of the agent's status, or null if it is not provisioned.
+/// Returns the `controller` object of the agent's status, or null if the agent is not provisioned
+/// with an ioFog Controller.
 pub fn connection(device: &Device) -> Value {
     serde_json::to_value(device.status()).unwrap()["controller"].take()
 }
@@ -185,7 +189,7 @@ pub fn until_connection(device: &Device, key: &str, value: &str) -> Value {
     })
 }
 
-/// Waits until the device has the workloads `names` and no others, and all of them are running.
+/// Waits until the device has exactly the workloads listed in `names`, and all are running.
 pub fn until_only_running(device: &Device, names: &[&str]) {
     until(format!("exactly the workloads {names:?}"), || {
         let present: Vec<_> =

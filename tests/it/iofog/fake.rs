@@ -15,7 +15,7 @@ const MAX_BODY_BYTES: usize = 100 << 10;
 const FLAGS: [&str; 6] =
     ["config", "microserviceList", "registries", "volumeMounts", "prune", "reboot"];
 
-/// The fields of a status report that must be integers.
+/// The fields of an agent's status report for which the Controller accepts only integers.
 const INTEGER_STATUS_FIELDS: [&str; 10] = [
     "lastStatusTime",
     "daemonLastStart",
@@ -56,13 +56,13 @@ struct Microservice {
     definition: Value,
     is_active: bool,
     rebuild: bool,
-    /// The fields that the agent has reported so far.
+    /// The microservice's status fields that the agent has reported so far.
     status: Value,
 }
 
 pub struct FakeController {
     version: Version,
-    /// Numbers all IDs and changes.
+    /// The counter from which generated IDs and change numbers are taken.
     counter: u64,
     agent: String,
     agent_status: Value,
@@ -71,7 +71,8 @@ pub struct FakeController {
     /// The agent's token or public key, depending on the version.
     credential: Option<Vec<u8>>,
     used_token_ids: BTreeSet<String>,
-    /// The number of the change that last raised each pending flag.
+    /// The change flags that the agent has not acknowledged, each with the number of the latest
+    /// change that set it.
     flags: BTreeMap<&'static str, u64>,
     microservices: Vec<Microservice>,
     registries: Vec<Value>,
@@ -233,7 +234,8 @@ impl FakeController {
             ("GET", ["microservices"]) => {
                 let active = self.microservices.iter().filter(|one| one.is_active);
                 let list: Vec<_> = active.map(|one| self.describe(one)).collect();
-                // A Controller reports each rebuild request only once.
+                // A Controller sends `rebuild: true` to the agent only once for each rebuild
+                // request.
                 self.microservices.iter_mut().for_each(|one| one.rebuild &= !one.is_active);
                 (200, json!({"microservices": list}))
             }

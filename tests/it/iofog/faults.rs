@@ -11,7 +11,8 @@ use crate::support::device::Device;
 use crate::support::timing::NEVER;
 use crate::support::{run_each_in_parallel, run_in_parallel, until};
 
-/// Returns a provisioned device that runs the microservice `web`.
+/// Returns an ioFog Controller, and a device that is provisioned with it and runs a microservice
+/// named `web`.
 fn running_web() -> (Controller, Device) {
     let (controller, device) = (Controller::start(), Device::with_timing(TIMING));
     controller.deploy(&[json!({"name": "web", "env": [{"key": "A", "value": "1"}]})]);

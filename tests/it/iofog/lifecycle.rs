@@ -1,4 +1,4 @@
-//! Tests of managed workloads on real container engines.
+//! Tests of workloads from an ioFog Controller on real container engines.
 
 use serde_json::{Value, json};
 

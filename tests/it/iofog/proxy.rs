@@ -1,5 +1,5 @@
-//! The HTTP server that an agent under test takes for its ioFog Controller. It passes requests on
-//! to the fake or a real Controller, and injects faults.
+//! The HTTP proxy that an agent under test connects to as its ioFog Controller. It forwards
+//! requests to a fake or real Controller, and injects faults.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -26,9 +26,10 @@ pub enum Fault {
     Respond(u16, &'static str),
     /// Responds to each read of the microservice list with this status and body.
     RespondToList(u16, &'static str),
-    /// Closes the connection of each status report without passing the report on.
+    /// Closes the connection when the agent sends its status, without forwarding the request.
     DropStatusReports,
-    /// Modifies the next microservice list, as a real Controller does while it is being updated.
+    /// Modifies the next response that lists microservices, to imitate the inconsistent list that a
+    /// real Controller returns in the middle of an update.
     TearNextList(fn(&mut Value)),
 }
 

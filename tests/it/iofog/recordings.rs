@@ -101,7 +101,8 @@ impl Replay {
         self.last_authorization = request.authorization;
     }
 
-    /// Asserts that each field of the fake's answer has the recorded value, in any list order.
+    /// Asserts that each field of the fake Controller's response has the value recorded from the
+    /// real one. The order of list entries is ignored.
     fn compare(&mut self, place: &str, recorded: &Value, fake: &Value) {
         match (recorded, fake) {
             (Value::Object(recorded), Value::Object(fake)) => {
@@ -113,7 +114,7 @@ impl Replay {
                         (Value::String(old), Value::String(new)) if is_generated => {
                             self.generated.push((old.clone(), new.clone()));
                         }
-                        // The operator's view of a status changes with the Controller's timers.
+                        // Skip generated values, and `status` objects, which depend on timing.
                         _ if is_generated || key == "status" && value.is_object() => {}
                         _ => self.compare(&place, old, value),
                     }

@@ -1,4 +1,5 @@
-//! Tests of provisioning and of following a healthy ioFog Controller, on the fake engine.
+//! Tests of provisioning an agent with a healthy ioFog Controller and of syncing with it, on the
+//! fake container engine.
 
 use std::fs;
 
@@ -97,7 +98,7 @@ fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
     assert!(!device.data("iofog/mounts/evil").exists());
     assert!(!device.data(&format!("iofog/mounts/{settings}/evil")).exists());
 
-    // The microservice is admitted as soon as its name is free.
+    // The rejected microservice is accepted once the local workload with the same name is removed.
     assert_eq!(device.cli(&["rm", "taken"]).code, 0);
     controller.until_reported("taken", "RUNNING");
 }
@@ -109,7 +110,7 @@ fn idle_agent_writes_nothing_while_it_polls_and_reports() {
     controller.provision(&device);
     controller.until_reported("web", "RUNNING");
     let before = device.fingerprint();
-    // A restart makes the agent read and apply everything again.
+    // After a restart, the agent fetches and applies all of the Controller's definitions again.
     device.sigterm();
     let files = |device: &Device| crate::support::files(&device.data("iofog"));
     let stored = files(&device);

@@ -58,7 +58,8 @@ pub struct FakeState {
     /// The results that the fake backend returns for successive manifest `apply` calls. The last
     /// one is repeated.
     pub apply_results: VecDeque<Result<Vec<Applied>, BackendError>>,
-    /// The changes to catalog items that the fake backend reports for every `apply` call.
+    /// The changes to models and knowledge bases that the fake backend reports for every `apply`
+    /// call.
     pub applied_items: Vec<AppliedItem>,
     /// The manifest files and options of every `apply` call that the fake backend received.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,

@@ -168,7 +168,7 @@ impl ModelRegistry {
         self.state.lock().responses.insert(target.to_owned(), response);
     }
 
-    /// Publishes an OCI artifact, and returns the digest of its manifest.
+    /// Publishes an OCI artifact, and returns the digest of its OCI manifest.
     pub fn publish_artifact(&self, repo: &str, tag: &str, layers: &[Layer]) -> String {
         for Layer { content, .. } in layers {
             let target = format!("/v2/{repo}/blobs/{}", sha256(content));
@@ -290,8 +290,8 @@ fn serve(stream: impl Read + Write, socket: &TcpStream, state: &Mutex<State>) ->
     stream.write_all(rest)
 }
 
-/// Returns the manifests of a registry `models` at `host`, and of a model `name` from its
-/// repository `acme/NAME`.
+/// Returns two YAML manifests: a `Registry` named `models` for the server at `host`, and a `Model`
+/// named `name` that is downloaded from the repository `acme/NAME` on that server.
 pub fn model_manifests(host: &str, name: &str, revision: &str) -> String {
     format!(
         "---\napiVersion: bargee/v1\nkind: Registry\nmetadata: {{name: models}}\n\

@@ -1,4 +1,4 @@
-//! A model of an ioFog Controller, with the behavior that was measured on versions 3.0 and 3.7.
+//! A simulated ioFog Controller, with the behavior that was observed in versions 3.0 and 3.7.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,20 +7,22 @@ use serde_json::{Value, json};
 
 use crate::random::Random;
 
-/// The longest time for which an update leaves the microservice list torn.
+/// The longest time for which the Controller serves a half-updated microservice during an update.
 const MAX_UPDATE_MS: u64 = 600;
 
 /// A microservice that has at some time been assigned to the node.
 #[derive(Default)]
 pub struct Microservice {
-    /// Counts the updates. Each version needs the registry to be at least at that version.
+    /// The Controller's `version` at this microservice's last update. The node must not apply the
+    /// microservice together with a registry list from an earlier version.
     pub version: u64,
     /// False if the microservice is stopped or deleted.
     pub is_listed: bool,
     /// The state that the node last reported.
     pub reported: Option<String>,
     rebuild: bool,
-    /// The list shows this microservice with only one of its two ports until this time.
+    /// Until this time, the microservice is half-updated: the Controller serves it with only one of
+    /// its two ports.
     torn_until: u64,
 }
 
@@ -28,7 +30,8 @@ pub struct Microservice {
 #[derive(Default)]
 pub struct Controller {
     pub microservices: BTreeMap<String, Microservice>,
-    /// The latest version of any microservice. It is served as the URL of the only registry.
+    /// Counts the operator's changes. Served as the URL of the only registry, so that the test can
+    /// tell when the node fetched the registry list.
     pub version: u64,
     /// The unacknowledged changes: each one's version, and the time when its change flag is set.
     pub changes: Vec<(u64, u64)>,
@@ -114,7 +117,7 @@ impl Controller {
     }
 }
 
-/// Returns the version up to which an acknowledgment clears the changes.
+/// Returns the latest Controller version whose changes the node acknowledges with `request`.
 pub fn acknowledged_version(request: &ControllerRequest) -> u64 {
     let body: Value = request.body.as_ref().unwrap().parse().unwrap();
     body["lastUpdated"].as_str().unwrap().parse().unwrap()

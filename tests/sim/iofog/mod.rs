@@ -1,8 +1,8 @@
-//! Simulates the synchronization with an ioFog Controller: the real `ControllerSync`, a model of
-//! the Controller, and a node that only stores what it is given.
+//! Simulates a node's synchronization with an ioFog Controller: the real `ControllerSync`, a
+//! simulated Controller, and a node that stores definitions but runs no containers.
 //!
-//! The faults are torn microservice lists, garbage, 404s from a proxy, 401s, timeouts, lost
-//! responses, slow and failed stores, and agent restarts.
+//! The injected faults are half-updated microservice lists, malformed responses, 404s from a proxy,
+//! 401s, timeouts, lost responses, slow and failed database writes, and agent restarts.
 
 mod controller;
 
@@ -25,10 +25,10 @@ use crate::random::Random;
 
 /// The number of steps to simulate when `BARGEE_SIM_STEPS` is not set.
 const DEFAULT_STEPS: u64 = 50_000;
-/// The simulated time at which the operator and the faults stop.
+/// The simulated time after which there are no more operator changes or injected faults.
 const FAULTS_END_MS: u64 = 240_000;
-/// The time that the node then has to converge. It is shorter than the interval of full reads,
-/// which would hide a lost change.
+/// The time that the node has to converge after the faults end. It is shorter than the interval at
+/// which the agent refetches all definitions, because a refetch would hide a missed change.
 const CONVERGE_MS: u64 = 150_000;
 
 /// Something that happens at a simulated time.
@@ -48,16 +48,16 @@ struct Simulation {
     random: Random,
     now: u64,
     steps: u64,
-    /// One in this many requests and stores fails.
+    /// One in this many Controller requests and database writes fails.
     fault_odds: u64,
-    /// The future happenings, by time and then by order of scheduling.
+    /// The scheduled events, ordered by time and then by when they were scheduled.
     agenda: BTreeMap<(u64, usize), Happening>,
     scheduled: usize,
     controller: Controller,
     sync: ControllerSync,
     saved: SavedState,
     connection: ControllerState,
-    /// The definitions that the node was given and has not committed.
+    /// The Controller's definitions that the node has received but not yet written to its database.
     uncommitted: Vec<ControllerDefinitions>,
     durable: ControllerDefinitions,
     /// The rebuild requests that reached the agent and are not durable yet.
@@ -88,7 +88,7 @@ impl Simulation {
             durable: ControllerDefinitions::default(),
             owed_rebuilds: BTreeSet::new(),
         };
-        // Changes come in bursts, so that they fall between the reads of one poll.
+        // Schedule changes in bursts, so that some fall between the requests of one agent poll.
         for _ in 0..12 {
             let burst_at = simulation.random.below(FAULTS_END_MS);
             for _ in 0..=simulation.random.below(8) {
@@ -219,7 +219,7 @@ impl Simulation {
         let listed = &definitions.microservices;
         self.owed_rebuilds.retain(|uuid| listed.contains_key(&Uid::new(uuid.as_str())));
         if self.is_fault() {
-            // The commit of earlier definitions no longer answers the latest `Apply`.
+            // Cancel pending commits, which the agent would mistake for the success of this write.
             self.agenda.retain(|_, next| !matches!(next, Happening::Commit));
             return self.deliver(0, SyncEvent::StoreFailed);
         }
