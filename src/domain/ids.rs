@@ -177,7 +177,8 @@ string_ids! {
     /// A random identifier in the cluster store, such as that of the cluster, of a leader's term or
     /// of one change.
     Token,
-    /// Identifies the downloaded files of a catalog item, as `sha256:` and 64 hexadecimal digits.
+    /// Identifies the downloaded files of a model or knowledge base, as `sha256:` and 64
+    /// hexadecimal digits.
     ContentDigest,
 }
 
@@ -246,7 +247,8 @@ impl Source {
     }
 
     /// Returns the order in which workloads from this manifest source are reconciled, lowest first.
-    /// The ioFog Controller's own container comes first, because managed workloads depend on it.
+    /// The ioFog Controller's own container comes first, because Controller-managed workloads
+    /// depend on it.
     pub fn reconcile_order(self) -> u8 {
         match self {
             Self::ControlPlane => 0,

@@ -45,8 +45,9 @@ pub struct Timing {
     pub monitor_stall: Millis,
     /// Timeout for one request to the ioFog Controller.
     pub controller_request: Millis,
-    /// How long one second lasts for the synchronization with an ioFog Controller. A shorter value
-    /// scales all of its periods, including those that the Controller sets in whole seconds.
+    /// The real duration of one second on the clock that times the synchronization with an ioFog
+    /// Controller. Tests shorten it to speed up all polls and status reports, including intervals
+    /// that the Controller sets in whole seconds.
     pub controller_second: Millis,
 }
 

@@ -40,8 +40,8 @@ impl ControllerFiles {
         &self.dir
     }
 
-    /// Returns the stored identity, or `None` if the node is not provisioned. Fails if the identity
-    /// file is unreadable or damaged.
+    /// Returns the node's stored credentials, or `None` if it is not provisioned with an ioFog
+    /// Controller. Fails if the identity file is unreadable or damaged.
     pub fn load_identity(&self) -> Result<Option<Identity>, String> {
         let path = self.dir.join(IDENTITY_FILE);
         let bytes = match fs::read(&path) {
@@ -60,12 +60,13 @@ impl ControllerFiles {
         remove(&self.dir.join(PROBE_FILE))
     }
 
-    /// Stores the identity durably.
+    /// Stores the node's credentials for the ioFog Controller durably.
     pub fn store_identity(&self, identity: &Identity) -> Result<(), String> {
         self.write(IDENTITY_FILE, identity)
     }
 
-    /// Durably deletes the identity and the state of the synchronization, if they exist.
+    /// Durably deletes the node's credentials for the ioFog Controller and the synchronization
+    /// state, if they exist.
     pub fn delete_identity(&self) -> Result<(), String> {
         if !self.dir.exists() {
             return Ok(());
@@ -78,7 +79,8 @@ impl ControllerFiles {
             .map_err(|error| failure("delete", &path, error))
     }
 
-    /// Returns the state of the synchronization, or the default if its file is missing or damaged.
+    /// Returns the saved state of the synchronization with the ioFog Controller, or the default if
+    /// its file is missing or damaged.
     pub fn load_state(&self) -> SavedState {
         let bytes = fs::read(self.dir.join(STATE_FILE)).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
@@ -99,8 +101,8 @@ impl ControllerFiles {
         written.map(drop).map_err(|error| failure("write", dir, error))
     }
 
-    /// Lists the directories for containers that exist on disk, and the leftovers of interrupted
-    /// writes next to them.
+    /// Lists the volume mount and configuration directories that exist on disk, and the leftovers
+    /// of interrupted writes next to them.
     pub fn list_mounted(&self) -> Vec<PathBuf> {
         let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
         let nested = entries(&self.dir).flat_map(|parent| entries(&parent.path()));

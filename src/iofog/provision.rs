@@ -14,7 +14,7 @@ use crate::util::text::truncate;
 /// Maximum length of the ioFog Controller's own error text in a message.
 const MAX_CAUSE_BYTES: usize = 300;
 
-/// Why the ioFog Controller issued no identity.
+/// Why the ioFog Controller issued no credentials to the node.
 #[derive(Debug, thiserror::Error)]
 pub enum ProvisionError {
     /// A request failed. The reason `Unauthorized` means that the provisioning key is invalid.
@@ -52,7 +52,8 @@ pub fn provision(
     let engine = match engine {
         Some(EngineKind::Docker) | None => "docker",
         Some(EngineKind::Podman) => "podman",
-        // The Controller does not know containerd, on which its own engine is built.
+        // The ioFog Controller has no engine type for containerd. The closest is `edgelet`, its own
+        // engine, which is built on containerd.
         Some(EngineKind::Containerd) => "edgelet",
     };
     let architecture = architecture_id(std::env::consts::ARCH, version);

@@ -1,4 +1,4 @@
-//! Limits on downloading a catalog item (a model or a knowledge base) from an untrusted registry.
+//! Limits on downloading a model or knowledge base from an untrusted registry.
 
 /// Timeout for looking up a registry's host name, and again for connecting to it.
 pub const ITEM_CONNECT_TIMEOUT_MS: u64 = 15_000;
@@ -8,13 +8,14 @@ pub const ITEM_REDIRECTS: usize = 10;
 pub const ITEM_METADATA_BYTES: u64 = 8 << 20;
 /// Maximum number of pages in the file list of a Hugging Face repository.
 pub const ITEM_LISTING_PAGES: usize = 1_000;
-/// Maximum number of files that one catalog item downloads, and of entries in its archives.
+/// Maximum number of files in one model or knowledge base, and of entries in its archives.
 pub const ITEM_FILES: usize = 20_000;
 /// How many times its own size an archive may expand to, beyond [`ITEM_UNPACK_MIN_BYTES`].
 pub const ITEM_UNPACK_RATIO: u64 = 100;
 /// The size that any archive may expand to, however small it is.
 pub const ITEM_UNPACK_MIN_BYTES: u64 = 256 << 20;
-/// Disk space that catalog items leave free, for the agent's store and for containers.
+/// Disk space that downloads of models and knowledge bases leave free, for the agent's store and
+/// for containers.
 pub const ITEM_DISK_RESERVE_BYTES: u64 = 64 << 20;
 /// How much is downloaded between two syncs of a partial file, and so the most that a power cut
 /// loses.

@@ -17,16 +17,17 @@ pub const IOFOG_FULL_READ_INTERVAL_MS: u64 = 300_000;
 /// The time between the two reads that must agree before a changed microservice list is used. A
 /// Controller's update of an application was measured to take up to 600 ms.
 pub const IOFOG_CONFIRM_DELAY_MS: u64 = 1_000;
-/// How often one poll tries to confirm a changed microservice list before the poll fails.
+/// How many times one poll tries to confirm a changed microservice list before the poll fails.
 pub const IOFOG_CONFIRM_ATTEMPTS: u32 = 5;
-/// How long a poll waits for the node to store the Controller's definitions. After that, the next
-/// poll acknowledges the changes.
+/// How long a poll waits for the node to store the ioFog Controller's definitions. After that, the
+/// next poll acknowledges the changes.
 pub const IOFOG_STORE_WAIT_MS: u64 = 30_000;
-/// The space in a status report for the list of microservices.
+/// The space in a status report to the ioFog Controller for the list of microservices.
 pub const IOFOG_REPORT_MICROSERVICES_BYTES: usize = 60 << 10;
-/// The space in a status report for the list of models, and again for that of knowledge bases.
+/// The space in a status report to the ioFog Controller for the list of models. The list of
+/// knowledge bases gets the same amount.
 pub const IOFOG_REPORT_ITEMS_BYTES: usize = 12 << 10;
-/// The length at which each text in a status report is cut.
+/// The length at which each text in a status report to the ioFog Controller is cut.
 pub const IOFOG_REPORT_TEXT_BYTES: usize = 512;
 
 const _: () = assert!(

@@ -115,7 +115,8 @@ pub fn seal(path: &Path) -> io::Result<()> {
         fs::set_permissions(path, Permissions::from_mode(DIRECTORY_MODE))?;
         sync_directory(path)
     } else if metadata.is_file() && metadata.nlink() == 1 {
-        // A file with more links was sealed under its first name.
+        // A file with several hard links already got its mode and was synced through its first
+        // link.
         fs::set_permissions(path, Permissions::from_mode(FILE_MODE))?;
         File::open(path)?.sync_all()
     } else {

@@ -75,8 +75,9 @@ const STEPS: &[&str] = &[
     // Schema version 11: workloads and registries can have the source `cluster`, workload rows
     // gained the applied assignment, and the `meta` table gained the last applied change.
     "",
-    // Schema version 12 adds the sources `managed` and `controlplane`, the `meta` row of catalog
-    // items, the manifest fields `registry`, `models` and `knowledge`, and the type of a registry.
+    // Schema version 12 adds the sources `managed` and `controlplane`, the `meta` row for models
+    // and knowledge bases, the manifest fields `registry`, `models` and `knowledge`, and the type
+    // of a registry.
     "",
 ];
 

@@ -32,7 +32,8 @@ const CHECKSUM_PREFIX: &str = ",\"sum\":\"";
 /// The text that follows the checksum and ends `workloads.json`.
 const CHECKSUM_SUFFIX: &str = "\"}\n";
 
-/// The desired state of all workloads, registries and catalog items, as stored in `workloads.json`.
+/// The desired state of all workloads, registries, models and knowledge bases, as stored in
+/// `workloads.json`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Snapshot {
     /// ID of the store to which `workloads.json` belongs.
@@ -216,7 +217,7 @@ impl Snapshot {
         let registries = registry::from_rows(file.registries)
             .map_err(|error| format!("contains an invalid registry: {error}"))?;
         let catalog = catalog::from_rows(file.catalog)
-            .map_err(|error| format!("contains an invalid catalog item: {error}"))?
+            .map_err(|error| format!("contains an invalid model or knowledge base: {error}"))?
             .into();
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
         let applied_change = meta::decode_applied_change(&file.applied_change);
@@ -287,7 +288,7 @@ struct SnapshotJson<'a> {
     /// The configured image registries. Absent from `workloads.json` if there are none.
     #[serde(default)]
     registries: Vec<RegistryRow>,
-    /// The catalog items. Absent from `workloads.json` if there are none.
+    /// The models and knowledge bases. Absent from `workloads.json` if there are none.
     #[serde(default)]
     catalog: Vec<ItemRow>,
     /// The ID of the last applied change to the node's cluster assignments. Absent if there is

@@ -25,7 +25,8 @@ pub struct UncertainWrites {
     pub damaged: BTreeSet<Uid>,
     /// The registries to restore, if a commit with an unknown outcome may have overwritten them.
     registries: Option<Arc<Registries>>,
-    /// The catalog items to restore, for the same reason.
+    /// The models and knowledge bases to restore, if a commit with an unknown outcome may have
+    /// overwritten them.
     catalog: Option<Arc<StoredCatalog>>,
 }
 
@@ -47,8 +48,8 @@ impl UncertainWrites {
         }
     }
 
-    /// Undoes the inserts, journal appends, and registry and catalog changes of commits whose
-    /// outcome is unknown.
+    /// Undoes what commits with an unknown outcome may have written: inserts, journal appends, and
+    /// changes to registries, models and knowledge bases.
     ///
     /// Must run before the other writes of a transaction.
     pub fn undo(&self, writer: &Writer<'_>) -> Result<(), WriteError> {

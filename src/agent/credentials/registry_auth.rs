@@ -67,8 +67,8 @@ impl RegistryCredentials {
     ///
     /// # Errors
     /// A pull error with reason `Auth` if the password file cannot be read, or `Tls` if the trust
-    /// settings cannot be applied. A transient error if the registry that `image` names cannot be
-    /// used. Engine connection errors are passed on.
+    /// settings cannot be applied. A transient error if the Registry resource that `image` refers
+    /// to cannot be used. Engine connection errors are passed on.
     pub fn prepare_pull(&self, engine: &Engine, image: &Image) -> EngineResult<RegistryAuth> {
         // First remove the registry certificates and TLS settings that are no longer configured, so
         // that the engine stops trusting those registries. Errors are ignored because

@@ -8,14 +8,16 @@ use crate::domain::ids::Source;
 use crate::domain::status::WorkloadStatus;
 use crate::domain::status::workload::RolloutPhase;
 
-/// Deletes the directories that are not `defined` by the ioFog Controller and that no managed
-/// workload may have mounted. Returns true if some of them cannot be deleted yet.
+/// Deletes the volume mount and configuration directories that the ioFog Controller no longer lists
+/// in `defined` and that none of its workloads may have mounted. Returns true if some of them
+/// cannot be deleted yet.
 pub fn delete_unused(
     link: &ControllerLink,
     state: &LinkState,
     defined: &BTreeSet<PathBuf>,
 ) -> bool {
-    // A snapshot that is not stored yet may create workloads that mount any directory.
+    // Until the reconciler has stored the ioFog Controller's latest definitions, they may still
+    // create workloads that mount any of the directories.
     if link.context.status_cache.status().managed.applied_sequence < state.sequence {
         return true;
     }

@@ -9,10 +9,11 @@ use crate::domain::spec::ItemKind;
 use crate::limits::REBOOT_COMMAND_TIMEOUT_MS;
 use crate::os::{command, thread};
 
-/// Removes unused images and catalog items, as the `prune` commands do. Never removes volumes.
+/// Removes unused images, models and knowledge bases, as the `prune` commands do. Never removes
+/// volumes.
 pub fn prune(link: &ControllerLink) {
     let Some(backend) = link.backend.upgrade() else { return };
-    log::info!("removing unused images and catalog items at the ioFog Controller's request");
+    log::info!("pruning images, models and knowledge bases at the ioFog Controller's request");
     spawn("iofog-prune", move || {
         let mut errors = match backend.prune_images(false) {
             Ok(pruned) => pruned.failed,

@@ -13,11 +13,12 @@ use crate::os::{capacity, clock, disk, process};
 /// An address that is reserved for documentation, and therefore reached by the default route.
 const DEFAULT_ROUTE_PROBE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
-/// Reads the device's facts, and computes CPU usage from the previous sample.
+/// Reads the device's CPU, memory, disk and IP address for status reports to the ioFog Controller.
+/// CPU usage is measured since the previous sample.
 pub struct HostSampler {
     /// The device's IP address is its source address on the route to this destination.
     destination: IpAddr,
-    /// The agent's used and the elapsed time at the previous sample, in seconds.
+    /// The agent's CPU time and the elapsed time at the previous sample, in seconds.
     agent_cpu: Option<(f64, f64)>,
     /// The device's busy and total CPU time at the previous sample, in clock ticks.
     device_cpu: Option<(f64, f64)>,
@@ -31,7 +32,8 @@ impl HostSampler {
         Self { destination, agent_cpu: None, device_cpu: None }
     }
 
-    /// Returns the current facts. Disk space is that of the file system that contains `dir`.
+    /// Returns the device's current resource usage and IP address. Disk space is that of the file
+    /// system that contains `dir`.
     pub fn sample(&mut self, dir: &Path, agent_started_at: BootInstant) -> HostFacts {
         let (agent, now_ms) = (process::usage(), clock::boot_ms());
         let agent_cpu = agent.cpu_seconds.map(|used| (used, now_ms as f64 / 1_000.0));

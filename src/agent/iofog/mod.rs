@@ -32,7 +32,8 @@ use crate::iofog::{self, ControllerFiles, Identity, ProvisionError};
 use crate::limits;
 use crate::os::clock;
 
-/// The agent's link to an ioFog Controller. Has no thread while the node is not provisioned.
+/// The agent's connection to an ioFog Controller. Runs no synchronization thread until the node is
+/// provisioned with a Controller.
 pub struct ControllerLink {
     context: AgentContext,
     /// Carries out the Controller's prune requests.
@@ -51,9 +52,10 @@ pub struct ControllerLink {
 #[derive(Default)]
 struct LinkState {
     identity: Option<Identity>,
-    /// The sequence number of the last snapshot that was sent to the reconciler.
+    /// The sequence number of the last snapshot of the ioFog Controller's definitions that was sent
+    /// to the reconciler.
     sequence: u64,
-    /// Dropping this sender stops the current thread.
+    /// Dropping this sender stops the thread that synchronizes with the ioFog Controller.
     stop: Option<Sender<()>>,
 }
 
@@ -76,8 +78,9 @@ impl ControllerLink {
         })
     }
 
-    /// Resumes from the stored identity when the agent starts. A damaged identity is reported as a
-    /// failed connection, and the managed workloads keep running.
+    /// Reconnects to the ioFog Controller with the stored credentials when the agent starts. A
+    /// damaged identity file is reported as a failed connection, and the Controller-managed
+    /// workloads keep running.
     pub fn start(self: &Arc<Self>) {
         match self.files.load_identity() {
             Ok(identity) => {
@@ -95,7 +98,8 @@ impl ControllerLink {
         }
     }
 
-    /// Obtains and stores an identity, and starts to synchronize. Returns a message for the user.
+    /// Provisions the node with an ioFog Controller: obtains and stores the node's credentials, and
+    /// starts to synchronize. Returns a message for the user.
     pub fn provision(self: &Arc<Self>, request: &ProvisionRequest) -> BackendResult<String> {
         let ProvisionRequest { url, key, ca } = request;
         let _lock = self.lock_for_request()?;
@@ -106,7 +110,8 @@ impl ControllerLink {
                  run `bargee deprovision` first, which removes that Controller's workloads"
             ))));
         }
-        // The key works only once, so make sure beforehand that the identity can be stored.
+        // The provisioning key works only once, so first make sure that the credentials it is
+        // exchanged for can be stored.
         self.files.check_writable(ca.as_ref().map_or(0, String::len)).map_err(Rejection::Store)?;
         let engine = self.context.status_cache.status().engine_kind;
         let identity =
@@ -131,8 +136,9 @@ impl ControllerLink {
         Ok(message)
     }
 
-    /// Removes everything that the ioFog Controller defined, except volumes, and deletes the
-    /// identity. Also works without an identity. Returns a message for the user.
+    /// Removes everything that the ioFog Controller defined, except volumes, and deletes the node's
+    /// credentials for that Controller. Also works if there are no credentials. Returns a message
+    /// for the user.
     pub fn deprovision(self: &Arc<Self>) -> BackendResult<String> {
         let _lock = self.lock_for_request()?;
         let cache = &self.context.status_cache;
@@ -150,7 +156,8 @@ impl ControllerLink {
         } else {
             Err("failed to deprovision: timed out writing to the agent's database".to_owned())
         };
-        // After a failure the node keeps its identity, so the synchronization resumes.
+        // If deprovisioning fails, the node keeps its credentials and resumes synchronizing with
+        // the ioFog Controller.
         let mut state = self.state.lock();
         let identity = state.identity.take_if(|_| deleted.is_ok());
         self.restart_thread(&mut state);
@@ -164,7 +171,7 @@ impl ControllerLink {
             return Ok("this node is not provisioned with an ioFog Controller".to_owned());
         }
         let mut message =
-            "deprovisioned; managed workloads are being removed, and their volumes are kept"
+            "deprovisioned; removing the ioFog Controller's workloads and keeping their volumes"
                 .to_owned();
         if let Some(Err(error)) = identity.map(|identity| iofog::deprovision(&identity, &uids)) {
             message += &format!("; failed to notify the ioFog Controller: {error}");
@@ -178,8 +185,9 @@ impl ControllerLink {
         self.request_lock.try_lock().ok_or_else(|| Rejection::Busy(text.to_owned()))
     }
 
-    /// Stops the current thread. With an identity, starts one that synchronizes. Without, starts
-    /// one that deletes the ioFog Controller's remaining secrets once their workloads are gone.
+    /// Replaces the background thread for the ioFog Controller. If the node has credentials for a
+    /// Controller, the new thread synchronizes with it. Otherwise the thread deletes the
+    /// Controller's remaining secrets once the workloads that mount them are gone.
     fn restart_thread(self: &Arc<Self>, state: &mut LinkState) {
         let (sender, stop) = bounded(0);
         state.stop = Some(sender);
@@ -219,7 +227,8 @@ impl ControllerLink {
         (is_current && !self.context.status_cache.is_stopping()).then_some(state)
     }
 
-    /// Sends a snapshot to the reconciler, and returns its sequence number.
+    /// Sends a snapshot of the ioFog Controller's definitions to the reconciler, and returns its
+    /// sequence number.
     fn send_snapshot(&self, state: &mut LinkState, snapshot: ManagedSnapshot) -> u64 {
         state.sequence += 1;
         let snapshot = ManagedSnapshot { sequence: state.sequence, ..snapshot };

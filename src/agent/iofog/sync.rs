@@ -27,18 +27,21 @@ struct SyncThread<'a> {
     clock_error: Option<ControllerError>,
     host: HostSampler,
     progress: Progress,
-    /// The directories for containers that the ioFog Controller's latest definitions include.
+    /// The host directories (volume mounts and configuration) that containers mount according to
+    /// the ioFog Controller's latest definitions.
     directories: BTreeSet<PathBuf>,
-    /// The warnings about the latest definitions, which have been logged.
+    /// The warnings already logged about the ioFog Controller's latest definitions.
     warnings: Vec<String>,
 }
 
 /// How far the ioFog Controller's latest definitions have been applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    /// The reconciler has yet to store the snapshot with this sequence number.
+    /// The reconciler has yet to store the snapshot of the Controller's definitions with this
+    /// sequence number.
     Storing(u64),
-    /// Directories that are no longer defined may have to be deleted.
+    /// Volume mount and configuration directories that the Controller no longer defines may have to
+    /// be deleted.
     CleaningUp,
     Idle,
 }
@@ -80,8 +83,8 @@ impl SyncThread<'_> {
         loop {
             let _ = status_changes.try_recv();
             let stored = self.check_progress(&*link.lock_unless_stopped(stop)?);
-            // `Stored` skips the queue, because a queued event may lead to a newer snapshot, to
-            // which `Stored` would then wrongly refer.
+            // `Stored` skips the queue, because a queued event may lead to a newer snapshot of the
+            // ioFog Controller's definitions, to which `Stored` would then wrongly refer.
             if let Some(event) = stored.or_else(|| events.pop_front()) {
                 for effect in sync.step(sync_time(), event) {
                     events.extend(self.execute(effect)?);
@@ -101,8 +104,8 @@ impl SyncThread<'_> {
         }
     }
 
-    /// Returns `Stored` once the reconciler has stored the latest snapshot, and afterward deletes
-    /// the directories that are no longer needed.
+    /// Returns `Stored` once the reconciler has stored the ioFog Controller's latest definitions,
+    /// and afterward deletes the directories that are no longer needed.
     fn check_progress(&mut self, state: &LinkState) -> Option<SyncEvent> {
         let applied = self.link.context.status_cache.status().managed.applied_sequence;
         match self.progress {
@@ -157,7 +160,8 @@ impl SyncThread<'_> {
         Some(None)
     }
 
-    /// Writes the files that the microservices mount, and then sends the reconciler a snapshot.
+    /// Writes the files that the microservices mount, and then sends the reconciler a snapshot of
+    /// the ioFog Controller's definitions.
     fn apply(
         &mut self,
         state: &mut LinkState,
@@ -175,7 +179,8 @@ impl SyncThread<'_> {
             files.write_mounted(dir, contents)?;
         }
         self.directories = conversion.directories.into_keys().collect();
-        // Otherwise a new workload could start with the files of a volume mount that was unlinked.
+        // Delete unused directories first. Otherwise a new workload could start with the files of a
+        // volume mount that the ioFog Controller has detached from this node.
         cleanup::delete_unused(self.link, state, &self.directories);
         self.progress = Progress::Storing(self.link.send_snapshot(state, conversion.snapshot));
         Ok(())
@@ -183,7 +188,7 @@ impl SyncThread<'_> {
 
     fn collect_status(&mut self) -> NodeSnapshot {
         let ControllerLink { context, files, usage_samples, agent_started_at, .. } = self.link;
-        // Read the node's status first, so that the workloads are at least as new.
+        // Read the node's status first, so that the workload statuses are at least as new.
         let node = context.status_cache.status();
         let workloads = context.status_cache.workloads().into_iter().map(|status| {
             let usage = usage_samples.read().get(&status.uid).copied();

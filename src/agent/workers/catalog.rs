@@ -1,5 +1,5 @@
-//! Downloads catalog items (models and knowledge bases) and updates the directories through which
-//! containers see them.
+//! Downloads models and knowledge bases and updates the directories through which containers see
+//! them.
 //!
 //! Each piece of work gets its own thread, and the reconciler limits how many there are. The
 //! threads are not joined at shutdown, because a download resumes after any interruption.
@@ -19,7 +19,8 @@ use crate::domain::spec::{CatalogMounts, Mount, MountSource};
 use crate::domain::status::{ItemError, ItemErrorReason};
 use crate::os::cancel::Cancel;
 
-/// Starts and cancels the catalog's threads on behalf of the monitor thread, without blocking.
+/// Starts and cancels the threads that download and mount models and knowledge bases. Called by the
+/// monitor thread, and never blocks.
 #[derive(Default)]
 pub struct CatalogWorkers {
     pulls: HashMap<PullId, Arc<Cancel>>,
@@ -29,7 +30,7 @@ pub struct CatalogWorkers {
 }
 
 impl CatalogWorkers {
-    /// Starts or cancels the work on catalog items that `effect` describes.
+    /// Starts or cancels the download or mount that `effect` describes.
     pub fn execute(&mut self, context: &AgentContext, effect: CatalogEffect) {
         match effect {
             CatalogEffect::Pull(id, pull) => {
@@ -64,7 +65,7 @@ impl CatalogWorkers {
         }
     }
 
-    /// Returns the result of work on catalog items that failed because no thread could be started.
+    /// Returns the result of a download or mount that failed because no thread could be started.
     pub fn take_spawn_failure(&mut self) -> Option<Event> {
         self.spawn_failures.pop_front().map(Event::Catalog)
     }
@@ -80,7 +81,7 @@ impl CatalogWorkers {
     ) {
         let after_panic = failure.clone();
         let started = context.spawn(name, move |context| {
-            let result = catch_panic("update the catalog", || Ok(work(&context)));
+            let result = catch_panic("update models or knowledge bases", || Ok(work(&context)));
             context.send(Event::Catalog(result.unwrap_or_else(|panic| after_panic(panic.message))));
         });
         if let Err(error) = started {
@@ -90,8 +91,8 @@ impl CatalogWorkers {
 }
 
 fn download(context: &AgentContext, id: PullId, pull: &ItemPull, cancel: &Cancel) -> CatalogEvent {
-    // `Catalog::pull` limits the rate of progress reports. One that finds the reconciler's inbox
-    // full is dropped, because another report or the result follows.
+    // `Catalog::pull` limits the rate of progress reports. A progress report that finds the
+    // reconciler's inbox full is dropped, because another report or the result follows.
     let mut report =
         |progress| context.try_send(Event::Catalog(CatalogEvent::Progress(id, progress)));
     CatalogEvent::Pulled(id, context.catalog.pull(pull, &mut report, cancel))
@@ -102,7 +103,8 @@ fn all_mounts_failed(layout: &CatalogLayout, message: &str) -> CatalogEvent {
     CatalogEvent::LayoutApplied(LayoutOutcome { failed_mounts, ..LayoutOutcome::default() })
 }
 
-/// Returns the bind mounts through which the containers of workload `uid` see its catalog items.
+/// Returns the bind mounts through which the containers of workload `uid` see its models and
+/// knowledge bases.
 pub fn bind_mounts(catalog: &Catalog, uid: &Uid, mounts: &CatalogMounts) -> Vec<Mount> {
     let bind_mounts = mounts.iter().map(|(kind, mount)| {
         let path = catalog.mount_path(&(uid.clone(), *kind)).display().to_string();

@@ -174,8 +174,8 @@ fn add_catalog_mounts(context: &AgentContext, new: &mut NewContainer) {
     }
 }
 
-/// Checks that the host paths exist which a new container for `manifest` would mount, including the
-/// directories of its catalog items.
+/// Checks that every host path that a new container for `manifest` would mount exists, including
+/// the directories of its models and knowledge bases.
 fn check_host_paths(context: &AgentContext, manifest: &WorkloadManifest) -> EngineResult<()> {
     if manifest.spec.catalog.is_empty() {
         return preflight::check(&manifest.spec);

@@ -7,7 +7,7 @@ use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
 use crate::domain::runtime::inventory::users_of_volume;
 use crate::engine::Engine;
 
-/// Deletes those of `owner`'s volumes that `cleanup` selects and that no container uses.
+/// Deletes each volume of `owner` that `cleanup` selects and that no container uses.
 pub fn run(engine: &Engine, owner: &VolumeOwner, cleanup: VolumeCleanup) -> EngineResult<()> {
     for volume in engine.volumes()?.into_iter().filter(|volume| owner.owns(&volume.name)) {
         let name = &volume.name;

@@ -1,4 +1,4 @@
-//! Turns API requests that concern catalog items into changes to the desired state.
+//! Turns API requests that concern models and knowledge bases into changes to the desired state.
 
 use super::{PendingChange, Proposal, Reply, Validator, Verdict, changed_manifests};
 use crate::domain::protocol::catalog::CatalogRequest;
@@ -6,7 +6,7 @@ use crate::domain::protocol::{AppliedItem, Rejection, Response};
 use crate::domain::spec::{CatalogItem, Registries};
 
 impl Validator<'_> {
-    /// Plans a user's request to pull or remove catalog items.
+    /// Plans a user's request to pull or remove models and knowledge bases.
     pub fn catalog_request(&self, request: CatalogRequest) -> Verdict {
         match request {
             CatalogRequest::Pull(key) => {
@@ -26,8 +26,9 @@ impl Validator<'_> {
         }
     }
 
-    /// Adds the applied catalog `items` to `changes`, and checks that the workloads which `changes`
-    /// creates or updates can get their catalog items. `registries` are those after the apply.
+    /// Adds the applied models and knowledge bases (`items`) to `changes`. Also checks that each
+    /// workload created or updated by `changes` can mount the ones it refers to. `registries` are
+    /// the Registry resources as they will be after the apply.
     pub(super) fn apply_items(
         &self,
         items: Vec<CatalogItem>,

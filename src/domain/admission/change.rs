@@ -37,9 +37,9 @@ pub(crate) enum PendingChange {
     AcceptEngine(Uid),
     /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
-    /// Replaces the full set of catalog items.
+    /// Replaces the full set of models and knowledge bases.
     Catalog(Arc<StoredCatalog>),
-    /// Retries the failed download of a catalog item. Needs no store write of its own.
+    /// Retries the failed download of a model or knowledge base. Needs no store write of its own.
     RetryItem(ItemKey),
     /// Skips removing the containers left on previously used container engines. Carries the
     /// resulting state of the engine migration.
@@ -144,7 +144,7 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
             PendingChange::Registries(_) => ("registries changed", None),
             PendingChange::Catalog(_) | PendingChange::RetryItem(_) => {
-                ("catalog items changed", None)
+                ("models or knowledge bases changed", None)
             }
             PendingChange::SkipCleanup(_) | PendingChange::SetAppliedChange(_) => continue,
         };

@@ -39,8 +39,8 @@ pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), 
     find_cycle(cx, changes).map_or(Ok(()), |keys| Err(Rejection::Manifest(cycle::describe(&keys))))
 }
 
-/// A reason to reject the changes that a source, such as the manifests directory, makes to the
-/// workloads `keys`.
+/// A reason to reject the changes that a workload source, such as the manifests directory, makes to
+/// the workloads listed in `keys`.
 pub(crate) struct Problem {
     pub keys: Vec<WorkloadKey>,
     /// The manifest field that causes the problem.

@@ -7,8 +7,9 @@ use crate::domain::record::Desired;
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
-/// Rejects deploying the control plane as `key` if the node has one with another name or namespace,
-/// or one that is being deleted, whose volumes the new one could mount before they are deleted.
+/// Rejects deploying the control plane (a local ioFog Controller) under the name `key` if the node
+/// already has one with another name or namespace. Also rejects it while the old one is being
+/// deleted, because the new one could mount volumes that are about to be deleted.
 pub(super) fn check_singleton(cx: &Cx, key: &WorkloadKey) -> Result<(), Rejection> {
     let mut records = cx.workloads.iter().map(Workload::record);
     let Some(existing) = records.find(|record| record.source == Source::ControlPlane) else {
@@ -29,8 +30,8 @@ pub(super) fn check_singleton(cx: &Cx, key: &WorkloadKey) -> Result<(), Rejectio
     Ok(())
 }
 
-/// Checks an action of `bargee controlplane`. While the node is provisioned with an ioFog
-/// Controller, which may be this one, the control plane cannot be deleted.
+/// Checks a `bargee controlplane` command. The control plane cannot be deleted while the node is
+/// provisioned with an ioFog Controller, because the control plane may be running that Controller.
 pub(super) fn check_own_action(
     key: &WorkloadKey,
     action: &WorkloadAction,
@@ -38,8 +39,8 @@ pub(super) fn check_own_action(
 ) -> Result<(), Rejection> {
     if action.is_removal() && is_provisioned {
         return Err(Rejection::Conflict(format!(
-            "the control plane {key} cannot be deleted while this node is provisioned; run \
-             `bargee deprovision` first"
+            "the control plane {key} cannot be deleted while this node is provisioned with an \
+             ioFog Controller; run `bargee deprovision` first"
         )));
     }
     Ok(())
@@ -54,7 +55,8 @@ pub(super) fn check_workload_action(
     let advice = if action.is_removal() {
         "run `bargee controlplane delete` to remove it"
     } else if is_provisioned {
-        "while this node is provisioned, only `bargee controlplane restart` can act on it"
+        "while this node is provisioned with an ioFog Controller, only \
+         `bargee controlplane restart` can act on it"
     } else {
         return Ok(());
     };

@@ -63,7 +63,8 @@ pub(crate) enum Reply {
         /// one.
         done_message: String,
     },
-    /// Respond with the ID of a background task that tracks the download of this catalog item.
+    /// Respond with the ID of a background task that tracks the download of this model or knowledge
+    /// base.
     ItemPull(ItemKey),
 }
 
@@ -76,8 +77,8 @@ pub(crate) enum Requester {
     /// A source of manifests, such as the manifests directory, requested the change and is told to
     /// retry if the commit fails. `summary` is logged on success.
     Source { source: Source, summary: String },
-    /// The agent itself requested the change, and detects the need for it again if the commit
-    /// fails. `summary` is logged on success, unless it is empty.
+    /// The agent itself requested the change, and detects the need for the change again if the
+    /// commit fails. `summary` is logged on success, unless it is empty.
     Internal { summary: String },
 }
 

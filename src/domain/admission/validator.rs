@@ -214,7 +214,8 @@ impl Validator<'_> {
         self.plan_task(action, uid, vec![uid.clone()], String::new())
     }
 
-    /// Plans an allowed `action` on the workloads `all`, with a task that tracks it for `uid`.
+    /// Plans an `action` that has passed validation on each workload in `all`, with a background
+    /// task that tracks its progress on the workload `uid`.
     fn plan_task(
         &self,
         action: &WorkloadAction,

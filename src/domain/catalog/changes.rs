@@ -1,5 +1,5 @@
-//! Plans changes to the set of catalog items, or rejects them. Nothing here modifies the agent's
-//! state: each plan is the complete set of catalog items to commit.
+//! Plans changes to the set of models and knowledge bases, or rejects them. Nothing here modifies
+//! the agent's state: each plan is the complete set of models and knowledge bases to commit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,24 +13,26 @@ use crate::domain::state::Cx;
 use crate::domain::status::{ItemState, ItemStatus};
 use crate::limits;
 
-/// The effect of an API client's apply on the catalog.
+/// The effect of an API client's apply on the node's models and knowledge bases.
 #[derive(Debug)]
 pub(crate) struct ApplyPlan {
-    /// The effect on each applied catalog item.
+    /// The effect on each applied model or knowledge base.
     pub applied: Vec<AppliedItem>,
-    /// All catalog items after the apply, or `None` if they stay the same.
+    /// All models and knowledge bases after the apply, or `None` if they stay the same.
     pub all: Option<Arc<StoredCatalog>>,
 }
 
 impl ApplyPlan {
-    /// Returns the failed catalog items that were applied unchanged, and are downloaded again.
+    /// Returns the models and knowledge bases whose failed download is retried because they were
+    /// applied again without changes.
     pub fn retried(&self) -> impl Iterator<Item = &ItemKey> {
         self.applied.iter().filter(|item| item.change == Change::Started).map(|item| &item.key)
     }
 }
 
 impl Catalog {
-    /// Plans an API client's apply of catalog items. `registries` are those after the same apply.
+    /// Plans an API client's apply of models and knowledge bases. `registries` are the Registry
+    /// resources as they will be after the same apply.
     pub fn plan_apply(
         &self,
         items: Vec<CatalogItem>,
@@ -60,8 +62,8 @@ impl Catalog {
         Ok(ApplyPlan { applied, all: self.change_to(all) })
     }
 
-    /// Rejects a workload manifest from an API client if it names a catalog item that, after
-    /// `plan`, does not exist or has failed.
+    /// Rejects a workload manifest from an API client if it mounts a model or knowledge base that,
+    /// after `plan`, does not exist or has failed to download.
     pub fn check_workload(
         &self,
         manifest: &WorkloadManifest,
@@ -72,7 +74,7 @@ impl Catalog {
             let (kind, name) = (key.kind.as_str(), &key.name);
             if find_item(all, &key, Source::Local).is_none() {
                 let problem = match all.contains_key(&key) {
-                    true => "belongs to the ioFog Controller; only managed workloads can mount it",
+                    true => "is reserved for workloads from the ioFog Controller",
                     false => "does not exist; deploy it before or together with the workload",
                 };
                 let text = format!("{workload} mounts {key}, which {problem}");
@@ -90,8 +92,9 @@ impl Catalog {
         Ok(())
     }
 
-    /// Returns all catalog items after those of `source` are replaced with `items`, or `None` if
-    /// nothing changes. Each of `items` also replaces another source's item of the same name.
+    /// Returns the node's models and knowledge bases after replacing the ones from `source` with
+    /// `items`, or `None` if nothing changes. An entry of `items` also replaces one with the same
+    /// kind and name from another source.
     pub fn plan_source(&self, source: Source, items: &[CatalogItem]) -> Option<Arc<StoredCatalog>> {
         let mut all = StoredCatalog::clone(&self.stored);
         all.retain(|_, stored| stored.item.source != source);
@@ -101,15 +104,15 @@ impl Catalog {
         self.change_to(all)
     }
 
-    /// Plans a user's request to download a catalog item again. The request is stored, so that the
-    /// download resumes after an agent restart.
+    /// Plans a user's request to download a model or knowledge base again. The request is stored,
+    /// so that the download resumes after an agent restart.
     pub fn plan_pull(&self, key: &ItemKey) -> Result<Arc<StoredCatalog>, Rejection> {
         let mut all = StoredCatalog::clone(&self.stored);
         all.get_mut(key).ok_or_else(|| not_found(key))?.needs_pull = true;
         Ok(Arc::new(all))
     }
 
-    /// Plans a user's request to remove a catalog item.
+    /// Plans a user's request to remove a model or knowledge base.
     pub fn plan_removal(&self, cx: &Cx, key: &ItemKey) -> Result<Arc<StoredCatalog>, Rejection> {
         let mut all = StoredCatalog::clone(&self.stored);
         let removed = all.remove(key).ok_or_else(|| not_found(key))?;
@@ -131,8 +134,8 @@ impl Catalog {
         Ok(Arc::new(all))
     }
 
-    /// Plans the removal of all catalog items of one kind that a user could remove one by one.
-    /// Returns those items, and the remaining ones unless nothing is removed.
+    /// Plans a prune of either models or knowledge bases: removes each one that a user could remove
+    /// individually. Returns the removed ones and, if there are any, the set that remains.
     pub fn plan_prune(
         &self,
         cx: &Cx,
@@ -151,8 +154,8 @@ impl Catalog {
         matches!(self.state_of(key), ItemState::Pending | ItemState::Pulling(_))
     }
 
-    /// Returns the stored form of a declaration. It keeps the last download of the catalog item
-    /// with the same name, which running containers use until a newer one has finished.
+    /// Returns the stored form of a newly declared model or knowledge base. The last download under
+    /// the same name is kept, because running containers use it until a newer one has finished.
     fn declare(&self, item: CatalogItem) -> StoredItem {
         let old = self.stored.get(&item.key);
         let needs_pull = old.is_none_or(|old| old.needs_pull || old.item.spec != item.spec);
@@ -164,8 +167,8 @@ impl Catalog {
     }
 }
 
-/// Rejects a set of catalog items that is too large. The ioFog Controller's items do not count, so
-/// that the Controller cannot block local changes.
+/// Fails if the node would have too many models and knowledge bases. The ones from the ioFog
+/// Controller do not count, so that the Controller cannot block local changes.
 pub(crate) fn check_item_count(all: &StoredCatalog) -> Result<(), Rejection> {
     let count = all.values().filter(|stored| stored.item.source != Source::Managed).count();
     let max = limits::MAX_CATALOG_ITEMS;
@@ -176,8 +179,9 @@ pub(crate) fn check_item_count(all: &StoredCatalog) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Returns each catalog item that a workload other than a managed one names, with the workload's
-/// `application/name`. The manifests of old containers, such as a rollback target, count too.
+/// Returns each model or knowledge base that a workload mounts, with the workload's
+/// `application/name`. Skips workloads from the ioFog Controller. The manifests of old containers,
+/// such as a rollback target, count too.
 fn local_uses(cx: &Cx) -> impl Iterator<Item = (ItemKey, String)> {
     let local = cx.workloads.iter().filter(|workload| workload.record().source != Source::Managed);
     local.flat_map(|workload| {

@@ -1,4 +1,5 @@
-//! Schedules the downloads of catalog items, retries those that fail, and commits their results.
+//! Schedules the downloads of models and knowledge bases, retries those that fail, and commits
+//! their results.
 
 use std::mem;
 use std::sync::Arc;
@@ -17,11 +18,11 @@ use crate::domain::tasks::Tasks;
 use crate::domain::time::BootInstant;
 use crate::limits;
 
-/// The download of a catalog item that is not `Ready`.
+/// The download of a model or knowledge base that is not `Ready`.
 #[derive(Debug, Default)]
 pub(super) struct Download {
     phase: Phase,
-    /// The number of consecutive failed attempts to download the catalog item.
+    /// The number of consecutive failed attempts to download the model or knowledge base.
     failures: u32,
     /// The task through which API clients follow the download, if a user requested it.
     task: Option<TaskId>,
@@ -35,10 +36,11 @@ enum Phase {
         id: PullId,
         timeout_at: BootInstant,
         progress: PullProgress,
-        /// Progress that the agent reports before this time is not published.
+        /// Download progress that is reported before this time is not published, to limit the rate
+        /// of status updates.
         next_progress_at: BootInstant,
     },
-    /// The catalog item's files are durable, but the store does not know of them yet.
+    /// The downloaded files are safely on disk, but the download is not recorded in the store yet.
     Finished(ItemContent),
     Failed {
         error: ItemError,
@@ -82,7 +84,7 @@ impl Download {
         matches!(self.phase, Phase::Running { id, .. } if id == pull)
     }
 
-    /// Cancels the running attempt, if there is one, and queues a new one.
+    /// Cancels the running download attempt, if there is one, and queues a new one.
     fn requeue(&mut self, cx: &mut Cx) {
         if let Phase::Running { id, .. } = mem::take(&mut self.phase) {
             cx.out.emit(Effect::Catalog(CatalogEffect::CancelPull(id)));
@@ -91,8 +93,8 @@ impl Download {
 }
 
 impl Catalog {
-    /// Activates a committed set of catalog items. Ends the downloads that the commit recorded or
-    /// made obsolete, and queues the new ones.
+    /// Switches to the newly committed set of models and knowledge bases. Ends the downloads that
+    /// the commit recorded or made obsolete, and queues the new ones.
     pub fn set_items(&mut self, cx: &mut Cx, tasks: &mut Tasks, all: Arc<StoredCatalog>) {
         let before = mem::replace(&mut self.stored, all.clone());
         self.commit_retry_at = None;
@@ -127,7 +129,7 @@ impl Catalog {
         }
     }
 
-    /// Queues the download of a catalog item again if it has failed.
+    /// Queues a failed download of a model or knowledge base again.
     pub fn retry(&mut self, cx: &mut Cx, key: &ItemKey) {
         if let Some(download) = self.downloads.get_mut(key)
             && matches!(download.phase, Phase::Failed { .. })
@@ -147,8 +149,8 @@ impl Catalog {
             .get_or_insert_with(|| tasks.open(cx, TaskAction::Pull, None, &key.to_string()))
     }
 
-    /// Restarts the unfinished downloads whose registry differs between `before` and `after`,
-    /// because its old settings may be why they fail.
+    /// Restarts the unfinished downloads whose Registry resource differs between `before` and
+    /// `after`, because its old settings may be why they fail.
     pub fn on_registries_changed(&mut self, cx: &mut Cx, before: &Registries, after: &Registries) {
         for (key, stored) in self.stored.clone().iter() {
             let name = &stored.item.spec.registry;
@@ -178,7 +180,8 @@ impl Catalog {
                 self.fail(cx, tasks, &key, ItemError { reason, message });
             }
         }
-        // A layout that deletes unused content would also delete what a new download produces.
+        // Start no download while unused model and knowledge base files are being deleted, because
+        // the cleanup would also delete the new download's files.
         while !cx.env.suspended
             && !self.mounts.is_deleting_contents()
             && self.active_pulls.len() < limits::MAX_CONCURRENT_ITEM_PULLS
@@ -251,7 +254,7 @@ impl Catalog {
         result: Result<ItemContent, ItemError>,
     ) {
         let Some(key) = self.active_pulls.remove(&id) else { return };
-        // Unused content cannot be deleted during a download, so some may be left.
+        // Request a cleanup: unused files cannot be deleted during a download, so some may be left.
         self.mounts.request_layout();
         let Some(download) = self.downloads.get_mut(&key).filter(|one| one.is_attempt(id)) else {
             return;
@@ -284,8 +287,8 @@ impl Catalog {
         self.on_item_changed(cx, key);
     }
 
-    /// Returns all catalog items with the finished downloads recorded, if there are any to commit
-    /// now. The caller must commit the result.
+    /// Returns all models and knowledge bases with the finished downloads recorded, if there are
+    /// any to commit now. The caller must commit the result.
     pub fn plan_finished(&mut self, cx: &Cx) -> Option<Arc<StoredCatalog>> {
         if self.commit_retry_at.is_some_and(|at| at > cx.now()) {
             return None;

@@ -1,9 +1,9 @@
-//! Manages catalog items (models and knowledge bases): their declarations, their downloads, and the
-//! directories through which containers see them.
+//! Manages models and knowledge bases: their declarations, their downloads, and the directories
+//! through which containers see them.
 //!
 //! The declarations and the results of downloads are desired state, so they change only through a
 //! commit. `changes` plans those commits, `downloads` schedules the downloads, and `mounts` decides
-//! what the catalog's directory contains and which workloads may start.
+//! which of their files are kept on disk and which workloads may start.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -26,16 +26,16 @@ mod mounts;
 
 pub(crate) use changes::check_item_count;
 
-/// The node's catalog items, their downloads, and their mounts in workloads.
+/// The node's models and knowledge bases, their downloads, and their mounts in workloads.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     stored: Arc<StoredCatalog>,
-    /// The download of each catalog item that is not `Ready`.
+    /// The download of each model or knowledge base that is not `Ready`.
     downloads: BTreeMap<ItemKey, Download>,
-    /// The pulls that the agent has not answered yet, including canceled ones.
+    /// The downloads whose worker thread has not reported a result yet, including canceled ones.
     active_pulls: BTreeMap<PullId, ItemKey>,
     last_pull_id: u64,
-    /// The earliest time to repeat a failed commit of finished downloads.
+    /// The earliest time to retry recording finished downloads in the store, after a failed write.
     commit_retry_at: Option<BootInstant>,
     mounts: Mounts,
     statuses: Arc<[ItemStatus]>,
@@ -43,7 +43,7 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// Creates the catalog from the stored items. Downloads that had not finished are queued again.
+    /// Restores the stored models and knowledge bases, and queues their unfinished downloads again.
     pub fn new(stored: Arc<StoredCatalog>) -> Self {
         let unfinished = stored.iter().filter(|(_, item)| item.needs_pull);
         let downloads = unfinished.map(|(key, _)| (key.clone(), Download::default())).collect();
@@ -51,12 +51,12 @@ impl Catalog {
         Self { stored, downloads, mounts, is_status_stale: true, ..Self::default() }
     }
 
-    /// Returns the committed catalog items.
+    /// Returns the committed models and knowledge bases.
     pub fn items(&self) -> &StoredCatalog {
         &self.stored
     }
 
-    /// Returns the status of each catalog item, for the node status.
+    /// Returns the status of each model or knowledge base, for the node status.
     pub fn statuses(&mut self) -> Arc<[ItemStatus]> {
         if mem::take(&mut self.is_status_stale) {
             self.statuses = self.stored.values().map(|item| self.status_of(item)).collect();
@@ -64,7 +64,7 @@ impl Catalog {
         self.statuses.clone()
     }
 
-    /// Handles a report from the threads that download and mount catalog items.
+    /// Handles a report from the threads that download and mount models and knowledge bases.
     pub fn on_event(&mut self, cx: &mut Cx, tasks: &mut Tasks, event: CatalogEvent) {
         match event {
             CatalogEvent::Progress(id, progress) => self.on_progress(cx, tasks, id, progress),
@@ -86,27 +86,28 @@ impl Catalog {
         ItemStatus { state: self.state_of(&item.key), item, content }
     }
 
-    /// Returns the state of a declared catalog item.
+    /// Returns the state of a declared model or knowledge base.
     fn state_of(&self, key: &ItemKey) -> ItemState {
         self.downloads.get(key).map_or(ItemState::Ready, Download::state)
     }
 
-    /// Publishes the new state of a catalog item, and queues the workloads that name the item for
-    /// reconciliation.
+    /// Publishes the new state of a model or knowledge base, and queues the workloads that mount it
+    /// for reconciliation.
     fn on_item_changed(&mut self, cx: &mut Cx, key: &ItemKey) {
         self.is_status_stale = true;
         self.mounts.wake_users(cx, key, false);
     }
 }
 
-/// Returns the catalog item `key` if a workload from `source` may mount it. Managed workloads mount
-/// only the ioFog Controller's catalog items, and all other workloads only the rest.
+/// Returns the model or knowledge base `key` if a workload from `source` may mount it. Workloads
+/// from the ioFog Controller mount only the ones that the Controller defines, and other workloads
+/// mount only the rest.
 fn find_item<'a>(all: &'a StoredCatalog, key: &ItemKey, source: Source) -> Option<&'a StoredItem> {
     let is_managed = source == Source::Managed;
     all.get(key).filter(|stored| (stored.item.source == Source::Managed) == is_managed)
 }
 
-/// Returns the configured registry called `name`, or else the built-in one.
+/// Returns the Registry resource named `name`, or else the built-in registry with that name.
 fn find_registry(registries: &Registries, name: &DnsLabel) -> Option<Registry> {
     registries.get(name).cloned().or_else(|| {
         let (kind, host) = match name.as_str() {

@@ -1,8 +1,9 @@
-//! Decides what the directories that containers mount should contain, and keeps a workload from
-//! starting until the agent has confirmed its directories.
+//! Decides which models and knowledge bases belong in the directories that containers mount, and
+//! keeps a workload from starting until its directories have been written.
 //!
-//! A directory switches to new content only when all catalog items of the workload's manifest are
-//! `Ready`. Until then it is left as it is, so that the workload keeps running and can restart.
+//! A directory switches to new content only when every model and knowledge base in the workload's
+//! manifest is `Ready`. Until then the directory is left as it is, so that the workload keeps
+//! running and can restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -21,18 +22,19 @@ use crate::domain::status::{CatalogWait, ItemState};
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{CatalogGate, Workload};
 
-/// The directories that containers mount, and the progress of writing them.
+/// The model and knowledge base directories that containers mount, and the progress of writing
+/// them.
 #[derive(Debug, Default)]
 pub(super) struct Mounts {
-    /// The workloads that mount catalog items.
+    /// The workloads that mount models or knowledge bases.
     users: BTreeMap<Uid, Usage>,
     /// The state of each mounted directory, as reported since the agent started.
     confirmed: BTreeMap<MountKey, Directory>,
-    /// The layout that the agent is applying.
+    /// The directory layout for models and knowledge bases that a worker thread is writing to disk.
     in_flight: Option<Arc<CatalogLayout>>,
     needs_layout: bool,
-    /// True if the last layout could not delete unknown directories because the store may not know
-    /// all containers.
+    /// True if the last cleanup kept unknown model and knowledge base directories, because
+    /// containers that are missing from the store may use them.
     awaits_complete_store: bool,
     /// The number of times in a row that a directory could not be written.
     failures: u32,
@@ -40,14 +42,14 @@ pub(super) struct Mounts {
     retry_at: Option<BootInstant>,
 }
 
-/// The catalog items that one workload and its containers mount.
+/// The models and knowledge bases that one workload and its containers mount.
 #[derive(Debug, Default)]
 struct Usage {
     items: BTreeSet<ItemKey>,
     /// The wanted contents of each directory. `None` leaves the directory as it is.
     directories: BTreeMap<MountKey, Option<MountContents>>,
-    /// True if one of the workload's catalog items has become `Ready`, so that the workload skips
-    /// its backoff once its directories have the new content.
+    /// True if a download for this workload has finished. The workload then skips its restart
+    /// backoff once its directories have the new content.
     has_new_content: bool,
 }
 
@@ -66,7 +68,7 @@ impl Mounts {
         Self { needs_layout, ..Self::default() }
     }
 
-    /// Makes the reconciler send a new layout as soon as it can.
+    /// Requests an update of the model and knowledge base directories on disk as soon as possible.
     pub fn request_layout(&mut self) {
         self.needs_layout = true;
     }
@@ -83,7 +85,7 @@ impl Mounts {
         self.retry_at.filter(|_| self.can_send_layout(cx))
     }
 
-    /// Queues the workloads that name the catalog item `key` for reconciliation.
+    /// Queues for reconciliation the workloads that mount the model or knowledge base `key`.
     pub fn wake_users(&mut self, cx: &mut Cx, key: &ItemKey, has_new_content: bool) {
         for (uid, usage) in self.users.iter_mut().filter(|(_, usage)| usage.items.contains(key)) {
             usage.has_new_content |= has_new_content;
@@ -102,8 +104,9 @@ impl Mounts {
         }
     }
 
-    /// Returns the directories of the next layout, and forgets what that layout may overwrite. A
-    /// directory that could not be written is left as it is until `is_retry`.
+    /// Returns the wanted contents of each mounted directory for the next update on disk, and marks
+    /// the contents that it may overwrite as unknown. A directory that could not be written is left
+    /// as it is unless `is_retry` is true.
     fn begin_update(&mut self, is_retry: bool) -> BTreeMap<MountKey, Option<MountContents>> {
         let wanted = self.users.values().flat_map(|usage| usage.directories.clone());
         let mut all: BTreeMap<_, _> = wanted.collect();
@@ -121,8 +124,8 @@ impl Mounts {
 }
 
 impl Catalog {
-    /// Recomputes the directories that a workload needs, and tells the workload whether it may
-    /// start. Called each time the workload is reconciled.
+    /// Recomputes the model and knowledge base directories that a workload needs, and tells the
+    /// workload whether it may start. Called each time the workload is reconciled.
     pub fn update_workload(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
         if !workload.uses_catalog() {
@@ -141,7 +144,8 @@ impl Catalog {
         });
         let mounted = workload.mounted_directories();
         let missing = mounted.iter().find_map(|key| self.mounts.check(key, |found| found.exists));
-        // A directory that does not exist is written once the catalog items are `Ready`.
+        // A directory that does not exist is written once the models and knowledge bases are
+        // `Ready`.
         let restart = missing.map(|wait| unready.clone().unwrap_or(wait));
         let new_revision = unready.or(outdated);
 
@@ -153,13 +157,14 @@ impl Catalog {
         self.mounts.users.insert(uid.clone(), usage);
     }
 
-    /// Deletes the directories of a workload that was removed or no longer mounts catalog items.
+    /// Schedules the deletion of a workload's model and knowledge base directories, after the
+    /// workload was removed or stopped mounting them.
     pub fn forget_workload(&mut self, uid: &Uid) {
         self.mounts.needs_layout |= self.mounts.users.remove(uid).is_some();
     }
 
-    /// Returns a catalog item of the workload's manifest that is not `Ready`, preferably one that
-    /// has failed.
+    /// Returns a model or knowledge base in the workload's manifest that is not `Ready`, preferably
+    /// one that has failed.
     fn find_unready_item(&self, workload: &Workload) -> Option<CatalogWait> {
         let record = workload.record();
         let waits = record.manifest.spec.catalog_items().filter_map(|key| {
@@ -178,12 +183,12 @@ impl Catalog {
         waits.min_by_key(|wait| (!wait.is_permanent(), !wait.is_failure()))
     }
 
-    /// Returns the directories of a workload. `is_ready` is true if all catalog items of its
-    /// manifest are `Ready`.
+    /// Returns the model and knowledge base directories that a workload needs. `is_ready` is true
+    /// if everything that its manifest mounts there is `Ready`.
     ///
     /// An old and a new container share a directory during an update. The directory therefore keeps
-    /// the old container's catalog items for a rollback, and holds copies as long as either
-    /// container may write to it.
+    /// the old container's files for a rollback, and holds copies instead of hard links as long as
+    /// either container may write to it.
     fn plan_usage(&self, workload: &Workload, is_ready: bool) -> Usage {
         let record = workload.record();
         let containers = workload.container_manifests();
@@ -210,8 +215,8 @@ impl Catalog {
         usage
     }
 
-    /// Tells the agent what the catalog's directory should contain, if that has changed. Must run
-    /// after the reconcile pass, which updates the directories of the workloads.
+    /// Tells the agent which model and knowledge base files should be on disk, if that has changed.
+    /// Must run after the reconcile pass, which updates the directories of the workloads.
     pub fn send_layout(&mut self, cx: &mut Cx) {
         let mounts = &mut self.mounts;
         if !mounts.can_send_layout(cx) {
@@ -226,8 +231,8 @@ impl Catalog {
         mounts.awaits_complete_store = !is_complete;
         let committed = self.stored.values().filter_map(|stored| stored.content.as_ref());
         let contents = committed.chain(self.downloads.values().filter_map(Download::uncommitted));
-        // A running download may have produced content that the reconciler does not know yet. So
-        // may a queued one, just before the previous agent process exited.
+        // A running download may have written files that the reconciler does not know of yet. A
+        // queued download may have done so too, just before the previous agent process exited.
         let is_pulling =
             !self.active_pulls.is_empty() || self.downloads.values().any(Download::is_queued);
         let layout = Arc::new(CatalogLayout {
@@ -257,8 +262,8 @@ impl Catalog {
 }
 
 impl Mounts {
-    /// Records the state of each directory after `layout`, and queues the workloads whose
-    /// directories have changed for reconciliation.
+    /// Records the state of each directory after `layout` was written to disk, and queues the
+    /// workloads whose directories have changed for reconciliation.
     fn record_outcome(&mut self, cx: &mut Cx, layout: &CatalogLayout, outcome: &LayoutOutcome) {
         let mut changed = BTreeSet::new();
         for (key, wanted) in &layout.mounts {
@@ -278,8 +283,8 @@ impl Mounts {
                     }
                     (directory.contents, directory.failure) =
                         (None, Some((contents, error.clone())));
-                    // The next layout leaves the directory as it is, which tells whether the
-                    // workload can restart with the old content.
+                    // Request another update that only checks this directory without writing it, to
+                    // find out whether the workload can restart with the old content.
                     self.needs_layout |= !directory.exists;
                 }
             }

@@ -18,7 +18,7 @@ pub struct ControllerDefinitions {
     /// The microservices to run, by UUID. Each UUID has 1 to 64 ASCII letters, digits and hyphens,
     /// so it is safe as a file name.
     pub microservices: BTreeMap<Uid, Microservice>,
-    /// The registries that microservices, models and knowledge bases refer to.
+    /// The image and model registries that microservices, models and knowledge bases refer to.
     pub registries: Vec<ControllerRegistry>,
     /// The secrets and config maps that microservices can mount.
     pub volume_mounts: Vec<VolumeMount>,
@@ -26,7 +26,8 @@ pub struct ControllerDefinitions {
     pub models: Vec<ControllerItem>,
     /// The knowledge bases to download.
     pub knowledge: Vec<ControllerItem>,
-    /// One message for the log for each malformed entry that was left out of these lists.
+    /// A warning to log for each malformed entry that was left out of the ioFog Controller's
+    /// definitions.
     pub warnings: Vec<String>,
 }
 
@@ -52,7 +53,7 @@ impl fmt::Debug for Microservice {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ControllerRegistry {
-    /// The number by which microservices and catalog items refer to the registry.
+    /// The number by which microservices, models and knowledge bases refer to the registry.
     pub id: u64,
     /// The registry's host or URL, or `from_cache` for images that are never pulled.
     #[serde(deserialize_with = "null_as_default")]
@@ -92,10 +93,10 @@ pub struct VolumeMount {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ControllerItem {
-    /// The Controller's ID for the catalog item, or empty.
+    /// The ioFog Controller's ID for the model or knowledge base, or empty.
     #[serde(deserialize_with = "null_as_default")]
     pub uuid: String,
-    /// The name by which microservices refer to the catalog item. Not validated.
+    /// The name by which microservices refer to the model or knowledge base. Not validated.
     pub name: String,
     /// The repository's path in the registry, without a host.
     #[serde(deserialize_with = "null_as_default")]

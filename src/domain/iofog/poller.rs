@@ -20,7 +20,8 @@ use crate::limits;
 
 const CHANGES_PATH: &str = "agent/config/changes";
 
-/// The reads that produce one set of definitions. The microservice list must be last.
+/// The requests that together read everything the ioFog Controller defines for the node. The
+/// microservice list must be last.
 const DEFINITION_READS: [Resource; 5] = [
     Resource::Registries,
     Resource::VolumeMounts,
@@ -38,29 +39,32 @@ const MICROSERVICE_FLAGS: [&str; 4] =
 pub enum PollOutcome {
     /// Every request succeeded.
     Succeeded,
-    /// A request failed, or the microservice list kept changing.
+    /// A request to the ioFog Controller failed, or its microservice list changed on every read.
     Failed(ControllerError),
-    /// Every request succeeded, but the node failed to store the definitions.
+    /// Every request succeeded, but the node failed to store the ioFog Controller's definitions.
     NotStored,
 }
 
 /// The next step of a poll.
 #[derive(Debug, Default)]
 enum Phase {
-    /// The next request reads the change flags, which begins a poll.
+    /// No poll is in progress. The next request begins one by reading the ioFog Controller's change
+    /// flags.
     #[default]
     Idle,
     Reading(Box<Reading>),
-    /// The poll waits for the node to store the definitions, until the given time.
+    /// The poll waits for the node to store the ioFog Controller's definitions, until the given
+    /// time.
     Storing(Changes, BootInstant),
     Acknowledging(Changes),
 }
 
-/// The progress of a poll that is reading definitions.
+/// The progress of a poll that is reading the ioFog Controller's definitions.
 #[derive(Debug)]
 struct Reading {
     changes: Changes,
-    /// The reads that remain. The first one is in flight, or is sent at `not_before`.
+    /// The requests that this poll still has to send. The first one is in flight, or is sent at
+    /// `not_before`.
     queue: VecDeque<Resource>,
     not_before: BootInstant,
     draft: ControllerDefinitions,
@@ -69,36 +73,40 @@ struct Reading {
     attempts: u32,
 }
 
-/// A summary of the definitions that were last given to the node.
+/// A summary of the ioFog Controller's definitions that were last passed on to be applied.
 #[derive(Debug)]
 pub struct Applied {
-    /// Hashes take the place of the definitions, whose parsed JSON needs much memory.
+    /// A hash is kept instead of the definitions themselves, whose parsed JSON needs much memory.
     hash: u64,
     microservices_hash: u64,
     /// The UUIDs of the microservices in the definitions.
     pub microservices: BTreeSet<Uid>,
     /// The number of volume mounts in the definitions.
     pub volume_mounts: usize,
-    /// True once the node has confirmed that the definitions are durable.
+    /// True once the node has confirmed that the ioFog Controller's definitions are stored on disk.
     pub is_stored: bool,
 }
 
-/// The state of the current poll, and what earlier polls have read.
+/// The state of the current poll of the ioFog Controller, and what earlier polls have read.
 #[derive(Debug)]
 pub struct Poller {
     phase: Phase,
     intervals: Intervals,
-    /// A poll that begins at or after this time reads everything, whatever the change flags say.
+    /// A poll that begins at or after this time reads all of the ioFog Controller's definitions,
+    /// whatever the change flags say.
     full_read_at: BootInstant,
     applied: Option<Applied>,
-    /// The rebuild requests that were read and have not been given to the node.
+    /// The microservices that the ioFog Controller asked to rebuild, where the request has not been
+    /// passed on to the reconciler yet.
     unsent_rebuilds: BTreeSet<Uid>,
-    /// The rebuild requests that were given to the node and are not durable yet.
+    /// The microservices whose rebuild request was passed on to the reconciler but is not stored
+    /// yet.
     unstored_rebuilds: BTreeSet<Uid>,
 }
 
 impl Poller {
-    /// Creates a poller that passes on `rebuilds`, which an earlier agent process received.
+    /// Creates a poller. `rebuilds` are the microservices whose rebuild an earlier agent process
+    /// was asked for but had not stored.
     pub fn new(rebuilds: BTreeSet<Uid>) -> Self {
         Self {
             phase: Phase::Idle,
@@ -115,7 +123,8 @@ impl Poller {
         self.intervals
     }
 
-    /// Returns a summary of the definitions that the node was last given, if there are any.
+    /// Returns a summary of the ioFog Controller's definitions that were last passed on to be
+    /// applied, if any.
     pub fn applied(&self) -> Option<&Applied> {
         self.applied.as_ref()
     }
@@ -125,7 +134,7 @@ impl Poller {
         &self.unsent_rebuilds | &self.unstored_rebuilds
     }
 
-    /// Makes the next poll read everything.
+    /// Makes the next poll read all of the ioFog Controller's definitions, changed or not.
     pub fn require_full_read(&mut self) {
         self.full_read_at = BootInstant(0);
     }
@@ -140,7 +149,8 @@ impl Poller {
         }
     }
 
-    /// Returns the next request of the poll, or `None` while the poll waits for the node.
+    /// Returns the next request of the poll, or `None` while the poll waits for the node to store
+    /// the ioFog Controller's definitions.
     pub fn next_request(&self) -> Option<ControllerRequest> {
         match &self.phase {
             Phase::Idle => {
@@ -195,7 +205,7 @@ impl Poller {
         }
     }
 
-    /// Records that the definitions that the node was last given are durable.
+    /// Records that the node has stored the ioFog Controller's latest definitions.
     pub fn on_stored(&mut self) {
         if let Some(applied) = &mut self.applied {
             applied.is_stored = true;
@@ -203,15 +213,16 @@ impl Poller {
         }
     }
 
-    /// Forgets the definitions that the node was last given, so that the next poll applies them.
+    /// Records that the node failed to store the ioFog Controller's latest definitions, so that the
+    /// next poll reads and applies them again.
     pub fn on_store_failed(&mut self) {
         self.applied = None;
         self.unsent_rebuilds.append(&mut self.unstored_rebuilds);
         self.require_full_read();
     }
 
-    /// Ends the poll's wait for the node, if the wait is over. Returns the outcome if that ends the
-    /// poll.
+    /// Advances a poll that is waiting for the node to store the ioFog Controller's definitions,
+    /// once storing has succeeded, failed or timed out. Returns the outcome if the poll ends.
     pub fn check_stored(
         &mut self,
         now: BootInstant,
@@ -234,7 +245,7 @@ impl Poller {
         None
     }
 
-    /// Chooses the reads of a poll from its change flags.
+    /// Chooses which definitions a poll reads, based on the ioFog Controller's change flags.
     fn begin(&mut self, now: BootInstant, changes: Changes) -> Phase {
         let is_full_read = self.full_read_at <= now;
         if is_full_read {
@@ -281,8 +292,8 @@ impl Poller {
         Ok(continue_reading(now, reading))
     }
 
-    /// Applies the definitions if this read confirms the microservice list, and otherwise schedules
-    /// the reads again.
+    /// Handles a read of the ioFog Controller's microservice list. Applies the definitions if the
+    /// list is the same as on the previous read, and otherwise schedules all reads again.
     fn on_microservices(
         &mut self,
         now: BootInstant,
@@ -291,7 +302,8 @@ impl Poller {
         effects: &mut Vec<SyncEffect>,
     ) -> Result<(), ControllerError> {
         let entries = response::entries(Resource::Microservices, response)?;
-        // The Controller clears `rebuild` when it is read, so keep it even if the list is invalid.
+        // The ioFog Controller sends each `rebuild` flag only once, so remember the flags even if
+        // the microservice list is invalid.
         let known_rebuilds = self.unsent_rebuilds.len();
         let room = limits::MAX_WORKLOADS.saturating_sub(known_rebuilds);
         self.unsent_rebuilds.extend(response::rebuild_requests(&entries).take(room));
@@ -301,19 +313,20 @@ impl Poller {
         let list_hash = hash(&definitions.microservices);
         let is_unchanged = self.unsent_rebuilds.is_empty()
             && self.applied.as_ref().is_some_and(|applied| applied.microservices_hash == list_hash);
-        // An update sets `rebuild` before it changes the rest of the microservice. Acting on a new
-        // request at once could therefore replace the container twice.
+        // The ioFog Controller sets `rebuild` before it updates the rest of a microservice. Acting
+        // on a new request at once could therefore replace the container twice.
         let is_confirmed =
             reading.candidate == Some(list_hash) && self.unsent_rebuilds.len() == known_rebuilds;
         if is_unchanged || is_confirmed {
-            // A poll's first read of the list comes before the other definitions have been read.
+            // A poll's first read of the microservice list comes before the other definitions have
+            // been read.
             if reading.queue.is_empty() {
                 self.apply(definitions, list_hash, effects);
             }
             return Ok(());
         }
         if reading.attempts == limits::IOFOG_CONFIRM_ATTEMPTS {
-            let cause = "the microservice list changes between every two reads";
+            let cause = "the microservice list was different on every read";
             return Err(response::bad_response(cause.to_owned()));
         }
         reading.attempts += 1;
@@ -323,7 +336,8 @@ impl Poller {
         Ok(())
     }
 
-    /// Gives the definitions to the node, unless it already has them.
+    /// Emits the ioFog Controller's definitions to be applied, unless they are unchanged and no
+    /// rebuild is pending.
     fn apply(
         &mut self,
         mut definitions: ControllerDefinitions,

@@ -38,11 +38,12 @@ pub enum SyncEffect {
     /// Make these definitions the node's desired state. Answer with [`SyncEvent::Stored`] or
     /// [`SyncEvent::StoreFailed`], and keep executing other effects in the meantime.
     Apply(Box<ControllerDefinitions>),
-    /// Write this state to disk, for the next agent process. Only emitted when the state changes.
+    /// Write the synchronization state to disk, for the next agent process. Only emitted when the
+    /// state changes.
     Save(SavedState),
     /// The state of the connection to the ioFog Controller changed. It starts as `Connecting`.
     Connection(ControllerState),
-    /// The ioFog Controller asked the node to remove unused images and catalog items.
+    /// The ioFog Controller asked the node to remove unused images, models and knowledge bases.
     Prune,
     /// The ioFog Controller asked the node to reboot. The request is already acknowledged, so the
     /// node does not receive it again after the reboot.
@@ -97,7 +98,8 @@ pub struct NodeSnapshot {
     pub controller_time_ms: u64,
     /// The published status of the node.
     pub node: Arc<NodeStatus>,
-    /// The node's workloads. Only those that the Controller manages are reported.
+    /// The node's workloads. Only those that the ioFog Controller manages appear in its status
+    /// report.
     pub workloads: Vec<WorkloadSample>,
     /// Facts about the device and the agent process.
     pub host: HostFacts,
@@ -124,9 +126,9 @@ pub struct HostFacts {
     pub agent_uptime_ms: u64,
     /// The agent process's resident memory.
     pub agent_memory_bytes: Option<u64>,
-    /// The agent process's CPU usage since the previous report, in percent of one core.
+    /// The agent process's CPU usage since the previous status report, in percent of one core.
     pub agent_cpu_percent: Option<f64>,
-    /// The device's CPU usage since the previous report, from 0 to 100.
+    /// The device's CPU usage since the previous status report, from 0 to 100.
     pub cpu_percent: Option<f64>,
     /// The number of CPUs in the device.
     pub cpus: Option<u64>,

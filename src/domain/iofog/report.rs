@@ -28,19 +28,20 @@ const WARNING_CONDITIONS: [ConditionType; 4] = [
 /// A status report that is ready to be sent.
 #[derive(Debug)]
 pub struct Report {
-    /// The `PUT` request that carries the report.
+    /// The `PUT` request that carries the status report to the ioFog Controller.
     pub request: ControllerRequest,
-    /// The microservices that the report shows as `DELETED`.
+    /// The microservices that the status report for the ioFog Controller shows as `DELETED`.
     pub deleted: BTreeSet<Uid>,
 }
 
-/// Builds status reports, and remembers which microservices they must mention.
+/// Builds status reports for the ioFog Controller, and remembers which microservices they must
+/// mention.
 #[derive(Debug)]
 pub struct Reporter {
     /// The microservices that were assigned to the node and have not been reported as `DELETED`.
     tracked: BTreeSet<Uid>,
-    /// The first microservice that did not fit into the previous report. The next report starts
-    /// there, so that a node with many microservices reports all of them in turn.
+    /// The first microservice that did not fit into the previous status report. The next report
+    /// starts there, so that a node with many microservices reports all of them in turn.
     resume_at: Option<Uid>,
 }
 
@@ -58,7 +59,8 @@ impl Reporter {
     /// Notes that these microservices must be reported as `DELETED` once they are gone.
     pub fn track<'a>(&mut self, microservices: impl IntoIterator<Item = &'a Uid>) {
         for uid in microservices {
-            // Bounds the set if the Controller keeps replacing microservices and accepts no report.
+            // Bounds memory use if the ioFog Controller keeps replacing microservices and accepts
+            // no status report.
             if self.tracked.len() < 2 * limits::MAX_WORKLOADS {
                 self.tracked.insert(uid.clone());
             }
@@ -70,7 +72,8 @@ impl Reporter {
         self.tracked.retain(|uid| !deleted.contains(uid));
     }
 
-    /// Builds a status report. `applied` describes the definitions that the node was last given.
+    /// Builds a status report for the ioFog Controller. `applied` summarizes the Controller's
+    /// definitions that were last passed on to be applied.
     pub fn build(&mut self, snapshot: &NodeSnapshot, applied: Option<&Applied>) -> Report {
         let managed = snapshot.workloads.iter().filter(|w| w.status.source == Source::Managed);
         let workloads: BTreeMap<&Uid, &WorkloadSample> =
@@ -78,8 +81,8 @@ impl Reporter {
         let rejections = &snapshot.node.managed.rejections;
         self.track(workloads.keys().copied().chain(rejections.keys()));
 
-        // Until the node has stored the definitions, a microservice may be missing only because it
-        // has not been created yet.
+        // Until the node has stored the ioFog Controller's definitions, a microservice may be
+        // missing only because it has not been created yet.
         let stored = applied.filter(|applied| applied.is_stored);
         let (mut list, mut deleted) = (JsonList::default(), BTreeSet::new());
         let start = self.resume_at.take().unwrap_or_else(|| Uid::new(""));
@@ -110,11 +113,11 @@ impl Reporter {
     }
 }
 
-/// A JSON array that is sent as a string inside the report.
+/// A JSON array that is sent as a string inside the status report for the ioFog Controller.
 #[derive(Default)]
 struct JsonList {
     entries: Vec<String>,
-    /// The size of the entries in the report, where they are escaped a second time.
+    /// The size of the array's entries in the status report, where they are escaped a second time.
     bytes: usize,
 }
 
@@ -181,8 +184,8 @@ fn warning(node: &NodeStatus) -> String {
     engine.into_iter().chain(conditions).collect::<Vec<_>>().join("; ")
 }
 
-/// Returns the entry of a microservice that has no workload. It resets every value that an earlier
-/// report may have set.
+/// Returns the status report entry of a microservice that has no workload. It resets every value
+/// that an earlier report may have set.
 fn deleted_entry() -> Value {
     json!({
         "status": "DELETED",
@@ -243,8 +246,9 @@ fn error_message(status: &WorkloadStatus) -> String {
     status.failures.message.redacted()
 }
 
-/// Returns the status list of the catalog items of one kind, and how many of them the Controller
-/// manages. Those come first, because the list has limited space.
+/// Returns the status report's list of either models or knowledge bases, and how many of them the
+/// ioFog Controller manages. The Controller-managed ones come first, because the list has a size
+/// limit.
 fn catalog_list(node: &NodeStatus, kind: ItemKind) -> (Value, usize) {
     let items = node.catalog.iter().filter(|status| status.item.key.kind == kind);
     let (managed, local): (Vec<&ItemStatus>, Vec<_>) =
@@ -277,7 +281,8 @@ fn item_entry(status: &ItemStatus) -> Value {
     })
 }
 
-/// Shortens a text for the report, and replaces control characters, whose escapes are long.
+/// Shortens a text for the status report to the ioFog Controller, and replaces control characters,
+/// whose escapes are long.
 fn clip(text: &str) -> String {
     truncate(text, limits::IOFOG_REPORT_TEXT_BYTES).replace(char::is_control, " ")
 }

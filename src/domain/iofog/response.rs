@@ -68,7 +68,8 @@ impl Resource {
 #[derive(Debug)]
 pub struct Changes {
     flags: BTreeMap<String, bool>,
-    /// The time of the latest change. Sending it back clears the flags that were set up to then.
+    /// The time of the latest change. Sending this time back to the ioFog Controller clears the
+    /// change flags that were set up to then.
     pub last_updated: String,
 }
 
@@ -155,8 +156,9 @@ pub fn rebuild_requests(entries: &[Value]) -> impl Iterator<Item = Uid> {
 
 /// Replaces the list of `resource` in `definitions` with `entries`.
 ///
-/// An entry without its ID or name fails the whole list, because the node could not tell that entry
-/// from one that was deleted. An entry with any other defect affects only itself.
+/// An entry in the ioFog Controller's response without its ID or name fails the whole list, because
+/// the node could not tell that entry from one that was deleted. An entry with any other defect
+/// affects only itself.
 pub fn fill(
     definitions: &mut ControllerDefinitions,
     resource: Resource,

@@ -97,8 +97,8 @@ impl ControllerSync {
         self.poller.continues_at().unwrap_or(next_poll)
     }
 
-    /// Starts what is due. A status report goes first, even in the middle of a poll, because the
-    /// Controller considers a node offline when its reports stop.
+    /// Starts the poll request or status report that is due. A status report goes first, even in
+    /// the middle of a poll, because the Controller considers a node offline when its reports stop.
     fn start_next(&mut self, now: BootInstant) -> Option<SyncEffect> {
         if self.next_deadline()? > now {
             return None;
@@ -154,7 +154,8 @@ impl ControllerSync {
         }
     }
 
-    /// Returns the schedule of `exchange`, and the schedule of the other exchange.
+    /// Returns the schedule of `exchange` (polls or status reports), followed by the other of the
+    /// two schedules.
     fn schedules(&mut self, exchange: Exchange) -> (&mut Schedule, &mut Schedule) {
         match exchange {
             Exchange::Poll => (&mut self.polls, &mut self.reports),

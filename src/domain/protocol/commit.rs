@@ -80,7 +80,7 @@ pub enum Write {
     SetEngineKind(EngineKind),
     /// Replace the stored set of registries.
     Registries(Arc<Registries>),
-    /// Replace the stored set of catalog items.
+    /// Replace the stored set of models and knowledge bases.
     Catalog(Arc<StoredCatalog>),
     /// Replace the stored set of images that the agent pulled and has not removed.
     PulledImages(Arc<ManagedImages>),

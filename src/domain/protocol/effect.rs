@@ -46,7 +46,7 @@ pub enum Effect {
     RecoverEngine,
     /// Use these registry settings for all later pulls.
     UseRegistries(Arc<Registries>),
-    /// Download or mount catalog items.
+    /// Download or mount models or knowledge bases.
     Catalog(CatalogEffect),
     /// Send the response to an API request.
     Respond(RequestId, Response),

@@ -79,7 +79,7 @@ pub enum Event {
     ImageGcStepDone(ImageGcStep),
     /// An image pull succeeded or failed.
     PullDone(PullId, Result<(), EngineError>),
-    /// A download or a mount of catalog items made progress or ended.
+    /// A download or a mount of models or knowledge bases made progress or ended.
     Catalog(CatalogEvent),
     /// A migration to another container engine reported progress.
     Migration(MigrationProgress),
@@ -96,7 +96,7 @@ pub enum Event {
     /// The node has read everything that its ioFog Controller defines for it.
     Managed(Box<ManagedSnapshot>),
     /// The state of the node's connection to its ioFog Controller has changed. `None` means that
-    /// the node is not provisioned.
+    /// the node is not provisioned with one.
     ControllerConnection(Option<ControllerConnection>),
 }
 

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use crate::domain::ids::Uid;
 use crate::domain::spec::{CatalogItem, Registry, WorkloadManifest};
 
-/// Everything that the ioFog Controller wants on this node. Managed workloads, registries and
-/// catalog items that it does not list are removed.
+/// Everything that the ioFog Controller wants on this node. Controller-managed workloads,
+/// registries, models and knowledge bases that are not listed here are removed.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ManagedSnapshot {
-    /// A number that increases with each snapshot that this agent process sends, starting at 1.
+    /// A number that increases with each snapshot of the ioFog Controller's definitions that this
+    /// agent process sends, starting at 1.
     pub sequence: u64,
     /// The microservices to run, by the Controller's UUID, which becomes the workload's UID.
     pub workloads: BTreeMap<Uid, ManagedWorkload>,
@@ -28,6 +29,7 @@ pub struct ManagedWorkload {
     /// The workload's manifest, or why the microservice is invalid. An invalid microservice keeps
     /// the container that it already has.
     pub manifest: Result<Arc<WorkloadManifest>, String>,
-    /// True if the Controller asked for a new container since the previous snapshot.
+    /// True if the Controller asked for a new container since the previous snapshot of its
+    /// definitions.
     pub rebuild: bool,
 }

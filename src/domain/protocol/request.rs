@@ -28,7 +28,8 @@ pub enum Request {
     /// first.
     Cascade(WorkloadAction, Uid),
     /// Restart or delete the control plane, which has this UID. Unlike [`Request::Action`], this
-    /// may delete it, and may restart it while the node is provisioned.
+    /// may delete the control plane, and may restart it while the node is provisioned with an ioFog
+    /// Controller.
     ControlPlane(WorkloadAction, Uid),
     /// Replay this journal entry now. `None` replays all failed entries.
     Replay(Option<Seq>),
@@ -46,7 +47,7 @@ pub enum Request {
     Pull(Image),
     /// Cancel the pulls of this image that clients requested.
     CancelPull(String),
-    /// Pull or remove catalog items.
+    /// Pull or remove models or knowledge bases.
     Catalog(CatalogRequest),
     /// Pause reconciliation for this long, starting now.
     Quiesce(Millis),
@@ -57,19 +58,20 @@ pub enum Request {
     LeaveCluster,
 }
 
-/// A request to apply a set of workload, registry and catalog item manifests.
+/// A request to apply a set of workload, Registry, Model and Knowledge manifests.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Apply {
     /// The source of the manifests to apply: an API client or the manifests directory.
     pub source: Source,
     /// The workload manifests to apply. No two have the same `application/name`.
     pub manifests: Vec<Arc<WorkloadManifest>>,
-    /// Names the one of `manifests` that is the control plane, if any. Its source is always
-    /// [`Source::ControlPlane`].
+    /// The name of the workload in `manifests` that is the control plane (a local ioFog
+    /// Controller), if any. Its source is always [`Source::ControlPlane`].
     pub control_plane: Option<WorkloadKey>,
     /// The registries to apply along with the workloads. Their names are unique.
     pub registries: Vec<Registry>,
-    /// The catalog items to apply along with the workloads. No two have the same kind and name.
+    /// The models and knowledge bases to apply along with the workloads. No two have the same kind
+    /// and name.
     pub items: Vec<CatalogItem>,
     /// Newly generated UIDs, one per manifest. A UID is only used if its workload is new.
     pub uids: Vec<Uid>,

@@ -7,9 +7,9 @@ use crate::domain::status::ItemStatus;
 /// The reconciler's response to an API request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
-    /// The result of an apply, for each workload, registry and catalog item.
+    /// The result of an apply, for each workload, registry, model and knowledge base.
     Applied(Vec<Applied>, Vec<AppliedRegistry>, Vec<AppliedItem>),
-    /// The catalog items that a prune removed, or that a dry run would remove.
+    /// The models and knowledge bases that a prune removed, or that a dry run would remove.
     PrunedItems(Vec<ItemStatus>),
     /// The result of a request that concerns the agent itself, as a one-sentence message.
     Done(String),
@@ -44,12 +44,12 @@ pub struct AppliedRegistry {
     pub change: Change,
 }
 
-/// The effect of an apply, or of a dry run, on one catalog item.
+/// The effect of an apply, or of a dry run, on one model or knowledge base.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AppliedItem {
-    /// The catalog item's kind and name.
+    /// The kind and name of the model or knowledge base.
     pub key: ItemKey,
-    /// Whether the catalog item was created, updated, retried or left as it was.
+    /// Whether the model or knowledge base was created, updated, retried or left as it was.
     pub change: Change,
 }
 
@@ -65,7 +65,7 @@ pub enum Change {
     /// The manifest is identical to the stored one.
     Unchanged,
     /// The manifest is unchanged, but the workload's desired state was set back to running, or the
-    /// catalog item's failed download is retried.
+    /// failed download of a model or knowledge base is retried.
     Started,
     /// The workload is being removed.
     Removed,

@@ -63,7 +63,7 @@ pub enum FileState {
     Invalid(Arc<[ValidationError]>),
 }
 
-/// The workloads, registries and catalog items that a valid manifest file defines.
+/// The workloads, registries, models and knowledge bases that a valid manifest file defines.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FileContents {
     /// The workloads that one manifest file defines, validated and with defaults filled in.
@@ -71,8 +71,8 @@ pub struct FileContents {
     /// The image registries that one manifest file defines. Their `source` and `origin` fields are
     /// ignored.
     pub registries: Arc<[Registry]>,
-    /// The catalog items that one manifest file defines. Their `source` and `origin` fields are
-    /// ignored.
+    /// The models and knowledge bases that one manifest file defines. Their `source` and `origin`
+    /// fields are ignored.
     pub items: Arc<[CatalogItem]>,
 }
 
@@ -93,8 +93,8 @@ impl FileContents {
     }
 }
 
-/// The name of a workload, catalog item or registry, or a registry host, each of which only one
-/// manifest file may define.
+/// Something that only one manifest file may define: a registry host, or the name of a workload,
+/// Registry resource, model or knowledge base.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum UniqueName<'a> {
     Workload(&'a WorkloadKey),

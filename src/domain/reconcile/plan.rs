@@ -163,8 +163,8 @@ fn unless_in_backoff(workload: &Workload, decision: Decision, now: BootInstant) 
     if workload.is_call_in_backoff(call, now) { Decision::Nothing } else { decision }
 }
 
-/// Returns `decision`, unless it would create or start a container whose catalog items are not
-/// mounted yet.
+/// Returns `decision`, unless it would create or start a container whose models and knowledge bases
+/// are not mounted yet.
 fn unless_waiting_for_catalog(workload: &Workload, decision: Decision) -> Decision {
     match decision {
         _ if workload.catalog_wait().is_none() => decision,

@@ -376,7 +376,8 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     summary(State::PendingStarting, runtime, reason)
 }
 
-/// Returns the wait for catalog items that keeps a workload which is not running from starting.
+/// Returns why a workload that is not running cannot start, if it is waiting for a model or
+/// knowledge base.
 fn reported_catalog_wait<'a>(workload: &'a Workload, context: Context) -> Option<&'a CatalogWait> {
     let has_ended = workload.record().current.is_some() || workload.is_finished_one_off();
     if has_ended && workload.will_not_restart(context) {

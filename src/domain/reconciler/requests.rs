@@ -195,8 +195,8 @@ impl Reconciler {
         }
     }
 
-    /// Records in the store the downloads of catalog items whose files are durable, which makes
-    /// those items `Ready`.
+    /// Records finished downloads in the store, which makes their models and knowledge bases
+    /// `Ready`.
     pub(super) fn record_finished_downloads(&mut self) {
         if self.can_commit_changes()
             && let Some(all) = self.catalog.plan_finished(&self.cx)

@@ -42,8 +42,9 @@ pub struct ContainerRecord {
     /// The image reference by digest from which a rollback recreates this container. Set before an
     /// update with the strategy `remove-first` removes the container's image.
     pub repo_digest: Option<String>,
-    /// The UID of the workload that the container was created for with another state database. Only
-    /// kept if the workload mounts catalog items, whose directories are named after that UID.
+    /// The UID that the workload had when this container was created, if the container was adopted
+    /// from an earlier state database. Only kept if the workload mounts models or knowledge bases,
+    /// whose directories are named after that UID.
     pub adopted_from: Option<Uid>,
     /// The resource limits that have been applied to the container.
     pub resources: AppliedResources,

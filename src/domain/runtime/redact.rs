@@ -33,13 +33,15 @@ impl fmt::Debug for Environment {
     }
 }
 
-/// The length from which an environment value counts as secret if its source does not mark secrets.
-/// Redacting shorter values, such as `1` or `true`, would make a container's output unreadable.
+/// The minimum length at which an environment value is treated as secret, for workload sources that
+/// do not mark their secrets (such as the ioFog Controller). Redacting shorter values, such as `1`
+/// or `true`, would make a container's output unreadable.
 const MIN_UNMARKED_SECRET_BYTES: usize = 6;
 
 /// Returns the value of the container label that lists the secret environment variables of `spec`,
 /// or `None` if there are none. These are the variables that are read from files, and for a
-/// `source` that does not mark secrets also all that have a longer value.
+/// `source` that does not mark secrets also every variable whose value has at least
+/// `MIN_UNMARKED_SECRET_BYTES` bytes.
 pub fn secret_names(spec: &Spec, source: Source) -> Option<String> {
     let unmarked = spec.env.iter().filter_map(|(name, value)| {
         (source.masks_env() && value.len() >= MIN_UNMARKED_SECRET_BYTES).then_some(name)

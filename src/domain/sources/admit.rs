@@ -17,12 +17,14 @@ pub(super) trait Admissible {
     /// Returns the changes to the workload that have not been rejected so far.
     fn changes(&self) -> &[PendingChange];
 
-    /// Withdraws some or all of the changes to the workload. Repeated calls must leave none.
+    /// Withdraws some or all of the changes to the workload. Repeated calls must eventually
+    /// withdraw all of them.
     fn reject(&mut self, message: String);
 }
 
-/// Rejects candidates until the node can admit the others together with `removals`, and returns
-/// those changes. Checking all changes at once lets workloads swap host ports.
+/// Rejects workloads from `candidates` until the changes to the remaining ones, together with
+/// `removals`, pass admission. Returns the admitted changes. Checking all changes at once lets
+/// workloads swap host ports.
 pub(super) fn admit(
     cx: &Cx,
     resources: &ResourceManager,

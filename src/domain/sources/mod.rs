@@ -68,8 +68,8 @@ impl Sources {
         }
     }
 
-    /// Makes the sources that report their progress, the cluster and the ioFog Controller, plan
-    /// again. Called after the desired state has changed or a workload is gone.
+    /// Requests another sync for the two workload sources that report their progress: the cluster
+    /// and the ioFog Controller. Called after the desired state has changed or a workload is gone.
     pub fn request_sync(&mut self) {
         self.cluster.request_sync();
         self.managed.request_sync();

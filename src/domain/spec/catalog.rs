@@ -1,5 +1,5 @@
-//! Catalog items: machine learning models and knowledge bases, which the agent downloads and mounts
-//! into containers.
+//! Machine learning models and knowledge bases, which the agent downloads and mounts into
+//! containers. The code calls both "catalog items".
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::domain::ids::{DnsLabel, Origin, Source};
 
-/// The kind of a catalog item. Each kind has its own set of names and its own mount in a container.
+/// Distinguishes models from knowledge bases. Each kind has its own set of names and its own mount
+/// in a container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ItemKind {
@@ -19,7 +20,7 @@ pub enum ItemKind {
 }
 
 impl ItemKind {
-    /// Both kinds of catalog item.
+    /// Both kinds: model and knowledge base.
     pub const ALL: [Self; 2] = [Self::Model, Self::Knowledge];
 
     /// Returns `model` or `knowledge`, as used in commands and messages.
@@ -39,12 +40,13 @@ impl ItemKind {
     }
 }
 
-/// Identifies a catalog item on the node. Displayed as `model/NAME` or `knowledge/NAME`.
+/// Identifies a model or knowledge base on the node. Displayed as `model/NAME` or `knowledge/NAME`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ItemKey {
-    /// Whether the catalog item is a model or a knowledge base.
+    /// Whether this is a model or a knowledge base.
     pub kind: ItemKind,
-    /// The catalog item's `metadata.name`, which is also its directory name in a container.
+    /// The `metadata.name` of the model or knowledge base, which is also its directory name in a
+    /// container.
     pub name: DnsLabel,
 }
 
@@ -57,15 +59,16 @@ impl fmt::Display for ItemKey {
 /// The declaration of a model or a knowledge base.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CatalogItem {
-    /// The catalog item's kind and name.
+    /// The kind and name of the model or knowledge base.
     pub key: ItemKey,
-    /// Where the catalog item's files are downloaded from.
+    /// Where the files of the model or knowledge base are downloaded from.
     pub spec: ItemSpec,
-    /// Whether the API, the manifests directory or the ioFog Controller declared the catalog item.
+    /// Whether the API, the manifests directory or the ioFog Controller declared the model or
+    /// knowledge base.
     pub source: Source,
-    /// The file in the manifests directory that declares the catalog item, if any.
+    /// The file in the manifests directory that declares the model or knowledge base, if any.
     pub origin: Option<Origin>,
-    /// The ioFog Controller's ID for the catalog item, if the Controller declared it.
+    /// The ioFog Controller's ID for the model or knowledge base, if the Controller declared it.
     pub controller_id: Option<String>,
 }
 
@@ -73,7 +76,7 @@ pub struct CatalogItem {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ItemSpec {
-    /// The name of a configured registry, or of a built-in one such as `huggingface`.
+    /// The name of a Registry resource, or of a built-in registry such as `huggingface`.
     pub registry: DnsLabel,
     /// The repository's path in the registry, without a host, such as `acme/detector`.
     pub repo: String,
@@ -86,16 +89,17 @@ pub struct ItemSpec {
     pub format: Option<String>,
 }
 
-/// The catalog items that a workload mounts, by kind: its `spec.models` and `spec.knowledge`.
+/// The models and knowledge bases that a workload mounts, by kind: its `spec.models` and
+/// `spec.knowledge`.
 pub type CatalogMounts = BTreeMap<ItemKind, CatalogMount>;
 
-/// A directory in a container that has one subdirectory for each of a set of catalog items.
+/// A directory in a container that has one subdirectory for each mounted model or knowledge base.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CatalogMount {
-    /// The absolute path in the container at which the catalog items appear.
+    /// The absolute path in the container at which the models or knowledge bases appear.
     pub bind_path: String,
-    /// If false, the container gets its own writable copy of the catalog items.
+    /// If false, the container gets its own writable copy of the models or knowledge bases.
     pub read_only: bool,
-    /// The names of the mounted catalog items. Never empty.
+    /// The names of the mounted models or knowledge bases. Never empty.
     pub items: BTreeSet<DnsLabel>,
 }

@@ -267,7 +267,8 @@ pub const TABLE: &[FieldSupport] = &[
     checked("spec.log.maxFiles", [Native, Unsupported, Emulated], |s| {
         s.log.max_files != crate::limits::LOG_FILES_KEPT
     }),
-    // The engine sees the catalog items of one kind as an ordinary bind mount.
+    // A workload's models reach the engine as one ordinary bind mount, and so do its knowledge
+    // bases.
     emulated("spec.models"),
     emulated("spec.models.bindPath"),
     emulated("spec.models.permissions"),

@@ -67,7 +67,8 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         // the value and not the path of the file.
         hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
     }
-    // The catalog items themselves are left out, because they change in a running container.
+    // The hash leaves out which models and knowledge bases are mounted, because they can change in
+    // a running container.
     for (kind, mount) in &spec.catalog {
         hasher.field(kind.plural(), &[&mount.bind_path, if mount.read_only { "ro" } else { "rw" }]);
     }

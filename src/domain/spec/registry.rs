@@ -1,6 +1,6 @@
-//! Registry definitions: the credentials and TLS settings for pulling images and catalog items. The
-//! reconciler stores and compares them but never reads the secrets. A pull looks them up on each
-//! attempt.
+//! Registry definitions: the credentials and TLS settings for pulling images, models and knowledge
+//! bases. The reconciler stores and compares them but never reads the secrets. The secrets are
+//! looked up again for each pull.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,8 @@ use crate::domain::ids::{DnsLabel, Origin, Source};
 /// All configured registries, by name.
 pub type Registries = BTreeMap<DnsLabel, Registry>;
 
-/// The settings for pulling images or catalog items from one registry.
+/// A Registry resource: the settings for pulling images, models or knowledge bases from one
+/// registry server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registry {
     /// The `metadata.name` of the `kind: Registry` document.
@@ -32,14 +33,15 @@ pub struct Registry {
     pub ca: Option<CaCertificate>,
     /// If true, the registry's certificate is not verified and plain HTTP is allowed.
     pub insecure: bool,
-    /// Where the registry's definition came from, such as the API or the manifests directory.
+    /// Where the Registry resource came from, such as the API or the manifests directory.
     pub source: Source,
     /// The file in the manifests directory that defines the registry, if any.
     pub origin: Option<Origin>,
 }
 
 impl Registry {
-    /// Returns a local OCI registry without credentials or TLS settings.
+    /// Returns a locally defined Registry resource for an OCI registry, without credentials or TLS
+    /// settings.
     pub fn new(name: DnsLabel, host: impl Into<String>) -> Self {
         Self {
             name,
@@ -54,26 +56,27 @@ impl Registry {
     }
 
     /// Returns the host whose images are pulled with this registry's settings if the workload has
-    /// no `spec.registry`. No two registries may return the same host. Returns `None` for Hugging
-    /// Face and for the ioFog Controller's registries, which are selected only by name.
+    /// no `spec.registry`. No two Registry resources may return the same host. Returns `None` for
+    /// Hugging Face and for the ioFog Controller's registries, which are selected only by name.
     pub fn default_for_host(&self) -> Option<&str> {
         let is_default = self.kind == RegistryKind::Oci && self.source != Source::Managed;
         is_default.then_some(&self.host)
     }
 
-    /// Returns true if the two registries cannot both be configured, because they have the same
-    /// name or are the default for the same host.
+    /// Returns true if the two Registry resources cannot both be configured, because they have the
+    /// same name or are the default for the same host.
     pub fn conflicts_with(&self, other: &Self) -> bool {
         let host = self.default_for_host();
         self.name == other.name || host.is_some() && host == other.default_for_host()
     }
 }
 
-/// Returns the registry whose settings are used to pull `image`, or `None` for an anonymous pull.
+/// Returns the Registry resource whose settings are used to pull `image`, or `None` for an
+/// anonymous pull.
 ///
 /// # Errors
-/// Fails if the image's workload names a registry that does not exist or does not serve the image.
-/// Credentials are therefore never sent to a host other than their own.
+/// Fails if the workload's `spec.registry` refers to a Registry that does not exist or does not
+/// serve the image. Credentials are therefore never sent to a host other than their own.
 pub(crate) fn registry_for<'a>(
     registries: &'a Registries,
     image: &Image,
@@ -92,21 +95,22 @@ pub(crate) fn registry_for<'a>(
     }
 }
 
-/// Why the registry in a workload's `spec.registry` cannot be used to pull the workload's image.
+/// Why the Registry resource in a workload's `spec.registry` cannot be used to pull the workload's
+/// image.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum RegistryMismatch {
-    /// No registry has this name.
-    #[error("spec.registry names registry {0}, which does not exist; deploy that registry")]
+    /// No Registry resource has this name.
+    #[error("spec.registry refers to Registry {0}, which does not exist; deploy that Registry")]
     Unknown(DnsLabel),
     /// The registry with this name is not an OCI registry.
-    #[error("spec.registry names registry {0}, which has type hf and serves no container images")]
+    #[error("spec.registry refers to Registry {0}, which has type hf and serves no images")]
     Kind(DnsLabel),
-    /// The image is on another host than the registry.
-    #[error("spec.registry names registry {name}, which is for {host} and not the image's host")]
+    /// The image's host differs from the host in the Registry resource.
+    #[error("spec.registry refers to Registry {name}, which is for {host}, not the image's host")]
     Host {
-        /// The name of the registry.
+        /// The name of the Registry resource.
         name: DnsLabel,
-        /// The host of the registry.
+        /// The host in the Registry resource.
         host: String,
     },
 }
@@ -114,11 +118,11 @@ pub(crate) enum RegistryMismatch {
 /// The protocol that a registry speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum RegistryKind {
-    /// The OCI distribution API, which serves container images and catalog items.
+    /// The OCI distribution API, which serves container images, models and knowledge bases.
     #[default]
     #[serde(rename = "oci")]
     Oci,
-    /// The API of the Hugging Face Hub, which serves only catalog items.
+    /// The API of the Hugging Face Hub, which serves only models and knowledge bases.
     #[serde(rename = "hf")]
     HuggingFace,
 }

@@ -52,8 +52,8 @@ impl WorkloadManifest {
 pub struct Spec {
     /// The image reference as written in the manifest.
     pub image: String,
-    /// The name of the registry whose credentials are used to pull the image. `None` selects the
-    /// registry by the image's host.
+    /// The name of the Registry resource whose credentials are used to pull the image. `None`
+    /// selects the registry by the image's host.
     pub registry: Option<DnsLabel>,
     /// When the image is pulled from its registry.
     pub pull: PullPolicy,
@@ -111,7 +111,8 @@ pub struct Image {
     pub name: Arc<str>,
     /// The image platform. `None` uses the device's platform.
     pub platform: Option<Arc<str>>,
-    /// The name of the registry whose credentials are used. `None` selects it by the image's host.
+    /// The name of the Registry resource whose credentials are used. `None` selects the Registry by
+    /// the image's host.
     pub registry: Option<DnsLabel>,
 }
 
@@ -403,7 +404,7 @@ impl Spec {
         Image { name: self.image.as_str().into(), platform, registry: self.registry.clone() }
     }
 
-    /// Returns the catalog items that the container mounts.
+    /// Returns the models and knowledge bases that the container mounts.
     pub fn catalog_items(&self) -> impl Iterator<Item = ItemKey> {
         self.catalog.iter().flat_map(|(&kind, mount)| {
             mount.items.iter().map(move |name| ItemKey { kind, name: name.clone() })

@@ -1,4 +1,4 @@
-//! The published status of catalog items (models and knowledge bases).
+//! The published status of models and knowledge bases.
 
 use std::fmt;
 
@@ -13,23 +13,23 @@ use crate::domain::time::BootInstant;
 /// The declaration and download state of a model or a knowledge base.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ItemStatus {
-    /// The catalog item as it was declared.
+    /// The model or knowledge base as it was declared.
     pub item: CatalogItem,
-    /// The state of the catalog item's latest download.
+    /// The state of the latest download of the model or knowledge base.
     pub state: ItemState,
     /// The result of the last successful download. Running containers keep these files while a
     /// newer download is in progress or has failed.
     pub content: Option<ItemContent>,
 }
 
-/// The state of a catalog item's latest download.
+/// The state of the latest download of a model or knowledge base.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ItemState {
     /// The download is queued behind other downloads.
     Pending,
-    /// The catalog item is being downloaded.
+    /// The model or knowledge base is being downloaded.
     Pulling(PullProgress),
-    /// The catalog item's files are verified and on disk.
+    /// The files of the model or knowledge base are verified and on disk.
     Ready,
     /// The download failed.
     Failed {
@@ -40,7 +40,7 @@ pub enum ItemState {
     },
 }
 
-/// Describes the verified files that a download of a catalog item produced.
+/// Describes the verified files that a download of a model or knowledge base produced.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ItemContent {
@@ -50,11 +50,11 @@ pub struct ItemContent {
     pub resolved_revision: String,
     /// True if the declared revision is a tag or a branch, which can later refer to other files.
     pub is_floating: bool,
-    /// The size of the catalog item's files on disk.
+    /// The size of the downloaded files on disk.
     pub total_bytes: u64,
 }
 
-/// A failed download of a catalog item.
+/// A failed download of a model or knowledge base.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct ItemError {
@@ -64,16 +64,16 @@ pub struct ItemError {
     pub message: String,
 }
 
-/// Why a catalog item could not be downloaded.
+/// Why a model or knowledge base could not be downloaded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ItemErrorReason {
     /// A cause that image pulls have too, such as a network error or a full disk.
     Pull(PullErrorReason),
-    /// The catalog item names a registry that does not exist.
+    /// The model or knowledge base refers to a Registry resource that does not exist.
     UnknownRegistry,
     /// A downloaded file does not have the digest or size that the registry announced.
     DigestMismatch,
-    /// A file name or link in the repository points outside of the catalog item's directory.
+    /// A file name or link in the repository points outside of the download's directory.
     UnsafePath,
     /// The repository's contents cannot be used, for example because no file matches `files`.
     InvalidContent,
@@ -81,27 +81,30 @@ pub enum ItemErrorReason {
     Other,
 }
 
-/// Why a workload's catalog items are not ready for its container.
+/// Why a workload's models and knowledge bases are not ready for its container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CatalogWait {
-    /// The catalog item is not declared, or belongs to a source that the workload may not use.
+    /// The model or knowledge base is not declared, or belongs to a source that the workload may
+    /// not use.
     Unknown(ItemKey),
-    /// The catalog item's download is queued.
+    /// The download of the model or knowledge base is queued.
     Pending(ItemKey),
-    /// The catalog item is being downloaded.
+    /// The model or knowledge base is being downloaded.
     Pulling(ItemKey),
-    /// The download of a catalog item failed.
+    /// The download of a model or knowledge base failed.
     Failed {
-        /// The catalog item whose download failed.
+        /// The model or knowledge base whose download failed.
         key: ItemKey,
         /// Why the download failed.
         error: ItemError,
         /// True if the agent retries the download on its own.
         is_retried: bool,
     },
-    /// The agent is writing or checking the directory with the catalog items of this kind.
+    /// The agent is writing or checking the directory with the workload's models or knowledge
+    /// bases.
     Mounting(ItemKind),
-    /// The agent failed to write the directory with the catalog items of this kind, and retries.
+    /// The agent failed to write the directory with the workload's models or knowledge bases, and
+    /// retries.
     MountFailed(ItemKind, String),
 }
 
@@ -122,8 +125,8 @@ impl fmt::Display for CatalogWait {
         match self {
             Self::Unknown(key) => write!(
                 f,
-                "{key} is not defined for this workload; managed workloads mount only the ioFog \
-                 Controller's catalog items, and other workloads only local ones"
+                "{key} is not defined for this workload; workloads from the ioFog Controller can \
+                 mount only its models and knowledge bases, and other workloads only local ones"
             ),
             Self::Pending(key) => write!(f, "waiting for {key}, which is Pending"),
             Self::Pulling(key) => write!(f, "waiting for {key}, which is Pulling"),

@@ -7,7 +7,7 @@ use crate::domain::ids::Uid;
 /// How far the node has applied the desired state from its ioFog Controller.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ManagedStatus {
-    /// The connection to the ioFog Controller, or `None` if the node is not provisioned.
+    /// The connection to the ioFog Controller, or `None` if the node is not provisioned with one.
     pub connection: Option<ControllerConnection>,
     /// The sequence number of the last snapshot of the Controller's desired state whose changes are
     /// durable, or 0 if there is none yet.

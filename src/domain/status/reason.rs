@@ -32,7 +32,7 @@ pub enum StatusReason {
     WaitingForOldWorkload,
     /// The workload cannot start until another workload has released a host port.
     WaitingForHostPort(PortWait),
-    /// The workload cannot start until its catalog items are downloaded and mounted.
+    /// The workload cannot start until its models and knowledge bases are downloaded and mounted.
     WaitingForCatalog(CatalogWait),
     /// The container with this name belongs to the workload, but was created by an agent with a
     /// different state store.
@@ -204,7 +204,7 @@ pub enum UpdateStep {
     WaitingForDependents(Vec<WorkloadKey>),
     /// The update waits until another workload has released a host port.
     WaitingForHostPort(PortWait),
-    /// The old container keeps running until the new one's catalog items are mounted.
+    /// The old container keeps running until the new one's models and knowledge bases are mounted.
     WaitingForCatalog(CatalogWait),
     /// The update waits for its turn, because the number of concurrent starts is limited.
     StartQueued,

@@ -17,8 +17,8 @@ pub struct Task {
     pub action: TaskAction,
     /// The workload that the task acts on, or `None` for an image pull.
     pub uid: Option<Uid>,
-    /// The task's subject: the workload's `application/name`, or the image or catalog item to
-    /// pull.
+    /// The task's subject: the workload's `application/name`, or the image, model or knowledge base
+    /// to pull.
     pub key: String,
     /// Whether the task is waiting or running, or how it ended.
     pub state: TaskState,
@@ -64,7 +64,7 @@ pub enum TaskAction {
     /// Deletes the workload and its containers.
     #[serde(rename = "rm")]
     Remove,
-    /// Pulls an image or a catalog item, independently of any workload.
+    /// Pulls an image, model or knowledge base, independently of any workload.
     Pull,
 }
 

@@ -1,5 +1,5 @@
-//! Keeps a workload from starting, and postpones its update, until its catalog items (models and
-//! knowledge bases) are mounted.
+//! Keeps a workload from starting, and postpones its update, until its models and knowledge bases
+//! are mounted.
 
 use std::sync::Arc;
 
@@ -10,13 +10,15 @@ use crate::domain::status::CatalogWait;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
-/// The reasons why a workload may not create or start a container that mounts catalog items.
+/// The reasons why a workload may not create or start a container that mounts models or knowledge
+/// bases.
 #[derive(PartialEq, Debug, Default)]
 pub struct CatalogGate {
-    /// The wait of the workload's first container, or of the new container in an update. That
-    /// container needs the latest content of all its catalog items.
+    /// Why the workload's first container, or the new container in an update, must wait. That
+    /// container needs the latest content of all its models and knowledge bases.
     pub new_revision: Option<CatalogWait>,
-    /// The wait of a restart or a rollback, for which older content is enough.
+    /// Why a restart or a rollback must wait. These can use an older download of a model or
+    /// knowledge base.
     pub restart: Option<CatalogWait>,
 }
 
@@ -27,7 +29,8 @@ impl Workload {
     }
 
     /// Returns the manifest of each of the workload's containers, if it is known. Each comes with
-    /// the workload UID that names the directories in which the container sees catalog items.
+    /// the workload UID under which the container's model and knowledge base directories are
+    /// stored.
     pub fn container_manifests(
         &self,
     ) -> impl Iterator<Item = (&Uid, Option<&Arc<WorkloadManifest>>)> {
@@ -37,13 +40,15 @@ impl Workload {
         all.map(|one| (one.adopted_from.as_ref().unwrap_or(&record.uid), self.manifest_for(one)))
     }
 
-    /// Returns true if the workload's manifest or one of its containers mounts catalog items.
+    /// Returns true if the workload's manifest or one of its containers mounts models or knowledge
+    /// bases.
     pub fn uses_catalog(&self) -> bool {
         let old = self.container_manifests().filter_map(|(_, manifest)| manifest);
         old.chain([&self.record.manifest]).any(|manifest| !manifest.spec.catalog.is_empty())
     }
 
-    /// Returns the directories of catalog items that a restart or a rollback may mount.
+    /// Returns the directories of models and knowledge bases that a restart or a rollback may
+    /// mount.
     pub fn mounted_directories(&self) -> Vec<MountKey> {
         let is_desired = self.record.current.is_none() || self.current_has_desired_spec();
         let desired = (self.uid(), Some(&self.record.manifest).filter(|_| is_desired));
@@ -56,7 +61,7 @@ impl Workload {
     }
 
     /// Returns why the workload may not create or start a container now, if that is because of its
-    /// catalog items.
+    /// models or knowledge bases.
     pub fn catalog_wait(&self) -> Option<&CatalogWait> {
         let gate = self.catalog_gate.as_ref()?;
         let is_restart = match self.record.current {
@@ -66,13 +71,14 @@ impl Workload {
         if is_restart { gate.restart.as_ref() } else { gate.new_revision.as_ref() }
     }
 
-    /// Returns why the workload's update may not begin, if that is because of its catalog items.
+    /// Returns why the workload's update may not begin, if that is because of its models or
+    /// knowledge bases.
     pub fn update_catalog_wait(&self) -> Option<&CatalogWait> {
         self.catalog_gate.as_ref()?.new_revision.as_ref().filter(|_| self.awaits_new_revision())
     }
 
-    /// Returns true if the workload's update may have to wait for catalog items for a long time.
-    /// Until then the old container is kept running, and is restarted if it exits.
+    /// Returns true if the workload's update may have to wait for models or knowledge bases for a
+    /// long time. Until then the old container is kept running, and is restarted if it exits.
     pub(super) fn is_update_postponed(&self) -> bool {
         let wait = self.update_catalog_wait();
         wait.is_some_and(|wait| !matches!(wait, CatalogWait::Mounting(_)))

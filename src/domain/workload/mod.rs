@@ -91,7 +91,8 @@ pub struct Workload {
     desired_hash: SpecHash,
     /// The external condition that keeps the workload from starting, if any.
     blocked_on: Option<BlockedOn>,
-    /// Set while the workload's catalog items are not mounted with their latest content.
+    /// Set while the workload's models and knowledge bases are not mounted with their latest
+    /// content.
     catalog_gate: Option<Box<CatalogGate>>,
     /// The CPUs assigned to the workload while any workload has dedicated CPUs.
     assigned_cpus: Option<Arc<str>>,

@@ -373,8 +373,8 @@ impl Opener<'_> {
     }
 }
 
-/// Loads the registries or the catalog items from the `meta` row `key`, or from their `backup` in
-/// `workloads.json` if the database lost them or is out of date.
+/// Loads either the Registry resources or the models and knowledge bases from the `meta` row `key`.
+/// Uses their `backup` from `workloads.json` if the database lost them or is out of date.
 fn load_with_backup<T: Default + PartialEq>(
     connection: &Connection,
     key: Meta,

@@ -1,4 +1,4 @@
-//! Serializes catalog items (models and knowledge bases) for the database and for `workloads.json`.
+//! Serializes models and knowledge bases for the database and for `workloads.json`.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::domain::protocol::catalog::{StoredCatalog, StoredItem};
 use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, ItemSpec};
 use crate::domain::status::ItemContent;
 
-/// The stored JSON form of a catalog item.
+/// The stored JSON form of a model or knowledge base.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ItemRow {
@@ -50,18 +50,19 @@ impl ItemRow {
     }
 }
 
-/// Converts stored rows to catalog items. The error describes the first invalid row.
+/// Converts stored rows to models and knowledge bases. The error describes the first invalid row.
 pub fn from_rows(rows: Vec<ItemRow>) -> Result<StoredCatalog, String> {
     rows.into_iter().map(ItemRow::into_domain).collect()
 }
 
-/// Serializes the catalog items as JSON for the database.
+/// Serializes the models and knowledge bases as JSON for the database.
 pub fn encode(all: &StoredCatalog) -> String {
     let rows: Vec<_> = all.values().map(ItemRow::from_domain).collect();
     serde_json::to_string(&rows).expect("catalog rows should serialize to JSON")
 }
 
-/// Parses catalog items that were serialized by [`encode`]. Returns `None` if the text is invalid.
+/// Parses models and knowledge bases that were serialized by [`encode`]. Returns `None` if the text
+/// is invalid.
 pub fn decode(text: &str) -> Option<StoredCatalog> {
     from_rows(serde_json::from_str(text).ok()?).ok()
 }

@@ -14,7 +14,7 @@ use crate::domain::spec::{
 #[serde(rename_all = "camelCase")]
 pub struct RegistryRow {
     name: String,
-    /// Omitted for an OCI registry.
+    /// The registry's protocol. Omitted for an OCI registry.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     kind: Option<RegistryKind>,
     host: String,
@@ -27,7 +27,7 @@ pub struct RegistryRow {
     password: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     password_file: Option<String>,
-    /// The path of a file, or PEM text.
+    /// The registry's CA certificate: the path of a file, or PEM text.
     #[serde(skip_serializing_if = "Option::is_none")]
     ca: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -1,10 +1,11 @@
-//! Tests that catalog items are persisted, and recovered from `workloads.json`.
+//! Tests that models and knowledge bases are persisted, and recovered from `workloads.json`.
 
 use super::*;
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::store::rows::catalog::{decode, encode};
 
-/// Catalog items in the format of schema version 12, which later versions must still read.
+/// Models and knowledge bases in the format of schema version 12, which later versions must still
+/// read.
 const STORED: &str = concat!(
     r#"[{"kind":"model","name":"a","source":"managed","controllerId":"7","#,
     r#""spec":{"registry":"iofog-3","repo":"acme/a","revision":"v1","files":["*.gguf"],"#,

@@ -84,7 +84,8 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
     let (mut reader, mut last_sent) = (Reader::new(Path::new(&*location.path), parse), None);
     let mut last_registries = Vec::new();
     loop {
-        // An edgelet manifest is invalid until the registry that supplies its image's host exists.
+        // An edgelet manifest is invalid until the Registry resource that supplies its image's host
+        // exists.
         let registries: Vec<_> =
             context.status_cache.status().registries.iter().map(|one| one.name.clone()).collect();
         if registries != last_registries {

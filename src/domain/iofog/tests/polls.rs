@@ -1,4 +1,5 @@
-//! Tests of what is read, applied and acknowledged, and of the connection state.
+//! Tests of which definitions are read from the ioFog Controller, applied and acknowledged, and of
+//! the connection state.
 
 use ControllerErrorReason::{BadResponse, Unauthorized, Unreachable};
 

@@ -21,7 +21,7 @@ fn workload(uid: &str, change: impl FnOnce(&mut WorkloadStatus)) -> WorkloadSamp
     WorkloadSample { status: Arc::new(status), cpu_percent: Some(1.234), memory_bytes: Some(4096) }
 }
 
-/// Returns a catalog item whose download failed with `message`.
+/// Returns a model or knowledge base whose download failed with `message`.
 fn failed_item(kind: ItemKind, name: &str, source: Source, message: &str) -> ItemStatus {
     let name = DnsLabel::parse(name).unwrap();
     let (registry, repo) = (name.clone(), "a/b".to_owned());
@@ -41,12 +41,12 @@ impl World {
         serde_json::from_str(self.last_body(STATUS)).unwrap()
     }
 
-    /// Returns the entries of the list that the last report has as a string under `key`.
+    /// Parses the JSON list that the last status report holds as a string under `key`.
     fn reported(&self, key: &str) -> Vec<Value> {
         serde_json::from_str(self.last_report()[key].as_str().unwrap()).unwrap()
     }
 
-    /// Runs for `seconds`, and returns the microservice states in the last report.
+    /// Runs for `seconds`, and returns the microservice states in the last status report.
     fn states_after(&mut self, seconds: u64) -> Vec<Value> {
         self.run(seconds);
         self.reported("microserviceStatus").iter().map(|entry| entry["status"].clone()).collect()

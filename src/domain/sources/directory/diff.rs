@@ -80,7 +80,7 @@ pub struct SyncPlan {
     pub changes: Vec<DirectoryChange>,
     /// The complete set of registries after syncing with the manifests directory.
     pub registries: Registries,
-    /// The catalog items that come from the manifests directory after syncing with it.
+    /// The models and knowledge bases that come from the manifests directory after syncing with it.
     pub items: Vec<CatalogItem>,
     /// The errors of each rejected manifest file. The workloads that a rejected file defined before
     /// remain unchanged.

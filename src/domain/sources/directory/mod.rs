@@ -75,7 +75,7 @@ impl DirectorySource {
     }
 
     /// Requests another evaluation of the latest scan of the manifests directory, because another
-    /// source may have taken or released the name of a catalog item that a file defines.
+    /// source may have taken or released the name of a model or knowledge base that a file defines.
     pub fn on_catalog_changed(&mut self) {
         self.schedule.request();
     }
@@ -287,8 +287,8 @@ fn directory_records(cx: &Cx) -> impl Iterator<Item = &WorkloadRecord> {
     records.filter(|record| record.source == Source::Directory)
 }
 
-/// Returns the display names of all workloads, registries and catalog items that come from the
-/// manifests directory.
+/// Returns the display names of all workloads, registries, models and knowledge bases that come
+/// from the manifests directory.
 fn object_names(cx: &Cx, registries: &Registries, catalog: &Catalog) -> Vec<String> {
     let workloads = directory_records(cx).map(|record| record.manifest.key.to_string());
     let registries =

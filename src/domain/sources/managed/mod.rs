@@ -1,5 +1,5 @@
-//! Syncs the desired state with the microservices, registries and catalog items that an ioFog
-//! Controller defines for the node.
+//! Syncs the desired state with the microservices, registries, models and knowledge bases that an
+//! ioFog Controller defines for the node.
 //!
 //! The `plan` module turns a snapshot of those definitions into changes. The snapshot is planned
 //! again after each commit, and counts as applied once no changes are left.
@@ -28,14 +28,15 @@ mod plan;
 /// The sync state of the ioFog Controller's definitions.
 #[derive(Debug, Default)]
 pub(crate) struct ManagedSource {
-    /// The latest snapshot of the Controller's definitions. Until the first one arrives, managed
-    /// workloads run as they are stored.
+    /// The latest snapshot of the Controller's definitions. Until the first one arrives,
+    /// Controller-managed workloads run as they are stored.
     snapshot: Option<Box<ManagedSnapshot>>,
     schedule: SyncSchedule,
     /// The microservices whose requested rebuild has not been committed. The Controller reports
-    /// each request only once, so the requests outlive their snapshot.
+    /// each request only once, so the requests are kept when newer definitions arrive.
     rebuilds: BTreeSet<Uid>,
-    /// The rebuild requests that the latest plan covers, which are restored if its commit fails.
+    /// The rebuild requests included in the changes being committed. They move back to `rebuilds`
+    /// if the commit fails.
     planned_rebuilds: BTreeSet<Uid>,
     status: ManagedStatus,
 }
@@ -104,8 +105,8 @@ impl ManagedSource {
         self.schedule.next_deadline()
     }
 
-    /// Compares the latest snapshot with the desired state if that is due, and returns the
-    /// resulting changes, if any.
+    /// Compares the ioFog Controller's latest definitions with the desired state if that is due,
+    /// and returns the resulting changes, if any.
     pub(super) fn sync(
         &mut self,
         cx: &mut Cx,

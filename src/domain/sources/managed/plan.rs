@@ -48,8 +48,8 @@ impl Admissible for Candidate<'_> {
     }
 }
 
-/// Plans the changes that bring the node's managed workloads in line with `snapshot`, and that
-/// rebuild the microservices in `rebuilds`.
+/// Plans the changes that bring the node's Controller-managed workloads in line with `snapshot`,
+/// and that rebuild the microservices in `rebuilds`.
 pub(super) fn workloads(
     cx: &Cx,
     resources: &ResourceManager,
@@ -92,8 +92,9 @@ fn is_managed(workload: &Workload) -> bool {
     workload.record().source == Source::Managed
 }
 
-/// Returns the change that removes a managed workload and keeps its volumes. The removal does not
-/// wait for dependents, because the Controller can neither see nor remove a local workload.
+/// Returns the change that removes a Controller-managed workload and keeps its volumes. The removal
+/// does not wait for dependents, because the Controller can neither see nor remove a local
+/// workload.
 fn removal(uid: &Uid) -> PendingChange {
     PendingChange::Action(uid.clone(), WorkloadAction::RemoveNow)
 }
@@ -166,9 +167,10 @@ fn remove_if_renamed(cx: &Cx, change: PendingChange) -> PendingChange {
     }
 }
 
-/// Returns the change that replaces the node's managed registries with those in `snapshot`. A
-/// registry from another source keeps its name. If the node's limit on registries leaves too little
-/// room, those that a microservice or catalog item names come first.
+/// Returns the change that replaces the node's Registry resources from the ioFog Controller with
+/// the ones in `snapshot`. A Registry from another source wins a name conflict. If the node's limit
+/// leaves too little room, the ones used by a microservice, model or knowledge base are added
+/// first.
 pub(super) fn registries(
     current: &Registries,
     snapshot: &ManagedSnapshot,

@@ -249,8 +249,8 @@ impl WorkloadRecord {
     /// Prepares the workload's record for a change of manifest to `new`. The records of containers
     /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
     /// is true or the manifest has a tmpfs, so that the containers can be recreated. A manifest
-    /// that uses host ports is kept too, because it tells which ports the containers have.
-    /// The same goes for catalog items.
+    /// that uses host ports is kept too, because it tells which ports the containers have. So is a
+    /// manifest that mounts models or knowledge bases.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
         let Spec { ports, network, security_context, .. } = &self.manifest.spec;
         let leaves_host_network = *network == Network::Host && !new.spec.ports.is_empty();

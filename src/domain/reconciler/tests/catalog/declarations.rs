@@ -1,5 +1,5 @@
-//! Tests how the API, the manifests directory and an ioFog Controller declare and remove catalog
-//! items.
+//! Tests how the API, the manifests directory and an ioFog Controller declare and remove models and
+//! knowledge bases.
 
 use super::super::directory::invalid_file;
 use super::*;
@@ -11,7 +11,8 @@ fn file_with(items: &[CatalogItem]) -> FileState {
     FileState::Valid(FileContents { items: items.into(), ..FileContents::default() })
 }
 
-/// Sends a snapshot of an ioFog Controller with `items` and the microservice `managed`.
+/// Sends the reconciler an ioFog Controller's definitions: `items` and a microservice named
+/// `managed`.
 fn send_snapshot(world: &mut World, items: &[CatalogItem], mounted: &[&str]) {
     let manifest = Ok(workload("managed", |spec| mount_models(spec, mounted, true)));
     let microservice = ManagedWorkload { display_name: "managed".into(), manifest, rebuild: false };

@@ -1,4 +1,4 @@
-//! Tests how downloads of catalog items are scheduled, retried and recorded.
+//! Tests how downloads of models and knowledge bases are scheduled, retried and recorded.
 
 use super::*;
 use crate::domain::ids::TaskId;

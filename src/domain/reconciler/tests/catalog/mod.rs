@@ -1,4 +1,5 @@
-//! Tests catalog items: their declarations, their downloads, and the workloads that mount them.
+//! Tests models and knowledge bases: their declarations, their downloads, and the workloads that
+//! mount them.
 
 use super::*;
 use crate::domain::ids::Source;
@@ -66,7 +67,8 @@ fn on_both_engines() -> [World; 2] {
 }
 
 impl World {
-    /// Applies catalog items and workloads together. Returns the change to each catalog item.
+    /// Applies models, knowledge bases and workloads together. Returns the change to each model
+    /// or knowledge base.
     fn deploy(
         &mut self,
         items: &[CatalogItem],
@@ -93,7 +95,8 @@ impl World {
         self.status.catalog.iter().map(|status| status.item.key.name.as_str()).collect()
     }
 
-    /// Returns the names of the catalog items that are being downloaded, oldest download first.
+    /// Returns the names of the models and knowledge bases that are being downloaded, oldest
+    /// download first.
     fn pulled_items(&self) -> Vec<&str> {
         self.catalog.pulls.values().map(|pull| pull.key.name.as_str()).collect()
     }
@@ -119,7 +122,8 @@ impl World {
         self.crash_and_restart();
     }
 
-    /// Applies the layouts that the test was holding back, and stops holding back new ones.
+    /// Applies the directory layouts that the test was holding back, and stops holding back new
+    /// ones.
     fn release_layouts(&mut self) {
         self.catalog.holds_layouts = false;
         self.apply_layout();

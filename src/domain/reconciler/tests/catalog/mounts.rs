@@ -1,4 +1,4 @@
-//! Tests how workloads wait for their catalog items, and how new content reaches them.
+//! Tests how workloads wait for their models and knowledge bases, and how new content reaches them.
 
 use super::*;
 use crate::domain::protocol::{ManagedSnapshot, ManagedWorkload};

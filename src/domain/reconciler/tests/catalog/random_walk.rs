@@ -1,6 +1,6 @@
-//! Applies random changes and faults to workloads that mount catalog items. The test world checks
-//! that no container starts or runs without its directory, and that no recorded content is deleted.
-//! After the faults stop, every workload must run with the latest content.
+//! Applies random changes and faults to workloads that mount models or knowledge bases. The test
+//! world checks that no container starts or runs without its directory, and that no recorded
+//! content is deleted. After the faults stop, every workload must run with the latest content.
 
 use super::super::random_walk::Random;
 use super::super::world::Interleaving;

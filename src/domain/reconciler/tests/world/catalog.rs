@@ -1,5 +1,5 @@
-//! A fake of the threads that download and mount catalog items, and of the catalog's directory. It
-//! checks the rules that keep a container's files and a finished download from being lost.
+//! A fake of the threads that download and mount models and knowledge bases, and of their files on
+//! disk. It checks the rules that keep a container's files and a finished download from being lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use crate::domain::runtime::container::label;
 use crate::domain::status::{ItemContent, ItemError, ItemErrorReason};
 use crate::limits;
 
-/// The catalog's directory, and the downloads and the layout that are in progress.
+/// The fake model and knowledge base files on disk, and the downloads and the directory update in
+/// progress.
 #[derive(Default)]
 pub struct CatalogDisk {
     pub contents: BTreeSet<ContentDigest>,
@@ -22,11 +23,11 @@ pub struct CatalogDisk {
     /// The downloads in progress, which end only when the test says so.
     pub pulls: BTreeMap<PullId, ItemPull>,
     pub canceled: BTreeSet<PullId>,
-    /// The layout that is waiting for [`World::apply_layout`].
+    /// The directory layout that is waiting for [`World::apply_layout`].
     pub layout: Option<Arc<CatalogLayout>>,
-    /// The number of layouts that the reconciler has sent.
+    /// The number of directory layouts that the reconciler has sent.
     pub layout_count: usize,
-    /// If true, a layout is applied only when the test says so.
+    /// If true, a directory layout is applied only when the test says so.
     pub holds_layouts: bool,
     /// If true, no mounted directory can be written.
     pub fails_mounts: bool,
@@ -73,7 +74,8 @@ impl World {
         }
     }
 
-    /// Applies the waiting layout, if there is one, and queues its outcome for the reconciler.
+    /// Applies the waiting directory layout, if there is one, and queues its outcome for the
+    /// reconciler.
     pub fn apply_layout(&mut self) {
         let disk = &mut self.catalog;
         let Some(layout) = disk.layout.take() else { return };
@@ -105,8 +107,8 @@ impl World {
         self.queue(Event::Catalog(CatalogEvent::LayoutApplied(outcome)));
     }
 
-    /// Ends the download of the catalog item `name`, either with the content that has the given
-    /// digest or with an error.
+    /// Ends the download of the model or knowledge base `name`, either with the content that has
+    /// the given digest or with an error.
     pub fn end_item_pull(&mut self, name: &str, result: Result<&str, ItemErrorReason>) {
         let found = self.catalog.pulls.iter().find(|(_, pull)| pull.key.name.as_str() == name);
         let id = *found.unwrap_or_else(|| panic!("{name} is not being pulled")).0;
