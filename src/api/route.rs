@@ -252,7 +252,7 @@ fn local_route(
         }
         ["v1", "debug", "threads"] => ("GET", Streaming(Threads)),
         ["v1", "debug", "profile"] => ("GET", profile(query)?),
-        ["v1", "deploy", verb] if matches!(verb, "models:apply" | "knowledge:apply") => {
+        ["v1", "deploy", "models:apply" | "knowledge:apply"] => {
             let dry_run = query.flag("dryRun")?;
             ("POST", Unary(Apply(ApplyOptions { dry_run, ..ApplyOptions::default() })))
         }

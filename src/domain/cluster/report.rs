@@ -8,7 +8,6 @@ use super::assignment::Allocation;
 use super::desired::Controls;
 use crate::domain::ids::{EngineKind, Token, WorkloadKey};
 use crate::domain::spec::Condition;
-use crate::domain::status::State;
 
 /// The leased value that shows that a node is up, and identifies the agent that holds its name.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -104,14 +103,6 @@ pub struct InstanceStatus {
     /// The workload as the node's API shows it, without the manifest and without the fields that
     /// change continuously. Used only for display, never for the leader's decisions.
     pub details: serde_json::Value,
-}
-
-impl InstanceStatus {
-    /// Returns the instance's state, or `None` if a newer node reported a state that this version
-    /// does not know.
-    pub fn known_state(&self) -> Option<State> {
-        State::parse(&self.state)
-    }
 }
 
 /// A node's reason for not applying an assignment.

@@ -98,7 +98,7 @@ impl InstanceSummary<'_> {
     pub fn state_override(&self) -> Option<(&'static str, &'static str)> {
         use InstanceReason as Reason;
         let is_stopping =
-            |status: &InstanceStatus| status.known_state().is_some_and(State::is_stopping);
+            |status: &InstanceStatus| State::parse(&status.state).is_some_and(State::is_stopping);
         let state = match &self.reason {
             Some(Reason::NotScheduled(_)) => return Some((NOT_SCHEDULED, "")),
             Some(Reason::AgentDisconnected) => return Some((AGENT_DISCONNECTED, "")),

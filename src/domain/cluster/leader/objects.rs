@@ -84,7 +84,7 @@ impl Leader {
 fn has_finished(placed: PlacedInstance) -> bool {
     let report = placed.node.trusted_report(placed.id).filter(|_| placed.assignment().is_some());
     report.is_some_and(|report| match &report.status {
-        Some(status) => status.known_state().is_some_and(State::has_ended),
+        Some(status) => State::parse(&status.state).is_some_and(State::has_ended),
         None => report.rejection.is_some(),
     })
 }
