@@ -33,14 +33,14 @@ fn until_config_changed(controller: &Controller, device: &Device) {
 
 #[test]
 fn torn_list_restarts_nothing() {
-    let cases: [(&str, fn(&mut Value)); 2] = [
-        ("variables missing", |list| list[0]["env"] = json!([])),
-        ("microservice missing", |list| *list = json!([])),
+    let cases = [
+        ("variables missing", Fault::TearNextList(|list| list[0]["env"] = json!([]))),
+        ("microservice missing", Fault::TearNextList(|list| *list = json!([]))),
     ];
     run_in_parallel(&cases, |tear| {
         let (controller, device) = running_web();
         let before = device.fingerprint();
-        controller.proxy.set_fault(Some(Fault::TearNextList(*tear)));
+        controller.proxy.set_fault(Some(*tear));
         change_config(&controller);
         until_config_changed(&controller, &device);
         assert_eq!(controller.proxy.affected(), 1);

@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use bargee::api::wire::Reason;
 use serde_json::{Value, json};
 
 use super::controller::{
@@ -97,6 +98,12 @@ fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
     assert_eq!(connection(&device)["rejected"].as_array().unwrap().len(), 3);
     assert!(!device.data("iofog/mounts/evil").exists());
     assert!(!device.data(&format!("iofog/mounts/{settings}/evil")).exists());
+
+    // Without the volume mount, the microservice waits instead of starting with its valid files.
+    let link = format!("/volumeMounts/{settings}/link");
+    controller.call("DELETE", &link, json!({"fogUuids": [controller.agent]}));
+    until("the workload", || (device.workloads().len() == 3).then_some(()));
+    device.until("evil", |evil| evil.reason == Reason::HostPathUnavailable);
 
     // The rejected microservice is accepted once the local workload with the same name is removed.
     assert_eq!(device.cli(&["rm", "taken"]).code, 0);
