@@ -123,8 +123,9 @@ fn each_route_is_documented() {
         // In the router's match arms, a path segment that is not a string literal is a wildcard.
         let segments: Vec<_> = arm.split(", ").collect();
         let fits = |path: &String| {
-            let is =
-                |(own, arm): (&str, &&str)| !arm.starts_with('"') || arm.trim_matches('"') == own;
+            let is = |(own, arm): (&str, &&str)| {
+                !arm.starts_with('"') || arm.split(" | ").any(|one| one.trim_matches('"') == own)
+            };
             path.matches('/').count() == segments.len()
                 && path[1..].split('/').zip(&segments).all(is)
         };
