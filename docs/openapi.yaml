@@ -3019,6 +3019,11 @@ components:
           type: string
           enum: [Pending, Pulling, Ready, Failed]
           description: The state of the latest download.
+        refreshing:
+          type: boolean
+          description: >-
+            True if the state is not `Ready` only because a pull looks for newer files. Workloads
+            use the files of the last successful download in the meantime.
         reason:
           type: string
           description: Why the download failed.

@@ -67,6 +67,8 @@ impl Catalog {
             let contents = layout.contents.iter().map(|digest| self.content_path(digest));
             keep_only(CONTENTS, contents.collect())?;
         }
+        let discarded: Vec<_> = layout.discarded.iter().map(|one| self.content_path(one)).collect();
+        self.retain(&self.dir.join(CONTENTS), |path| !discarded.iter().any(|one| one == path))?;
         // Keep active downloads too, because one may have started after `layout` was computed. The
         // lock makes a download that starts now wait until its old directory is gone.
         let active = self.active_downloads.lock();

@@ -146,7 +146,12 @@ impl Download<'_> {
             let mut candidates = contents.iter().map(|content| content.join(PARTS).join(name));
             match candidates.find(|candidate| candidate.exists()) {
                 Some(found) if part.placement == Placement::Archive => {
-                    self.store_directory(part, |root| tree::link_all(&found, root))?;
+                    self.store_directory(part, |root| {
+                        tree::link_all(&found, root)?;
+                        // A cleanup moves a directory away before it deletes the files. If the
+                        // directory is still in place, no file was missed.
+                        Ok(found.metadata().map(drop)?)
+                    })?;
                 }
                 Some(found) => fs::hard_link(found, self.path(PARTS, part))?,
                 None => missing.push(*part),

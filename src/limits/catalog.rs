@@ -13,5 +13,8 @@ pub const ITEM_PULL_TIMEOUT_MS: u64 = 6 * 3_600_000;
 pub const ITEM_RETRY_DELAY_MS: u64 = 10_000;
 /// The longest delay before a failed download or mount of models or knowledge bases is retried.
 pub const ITEM_RETRY_MAX_DELAY_MS: u64 = 600_000;
+/// The longest delay before a large model or knowledge base is downloaded again after its data
+/// turned out to be unusable.
+pub const ITEM_REDOWNLOAD_MAX_DELAY_MS: u64 = 7 * 24 * 3_600_000;
 /// The shortest time between two progress updates for one download of a model or knowledge base.
 pub const ITEM_PROGRESS_INTERVAL_MS: u64 = 200;

@@ -153,6 +153,11 @@ impl Store {
         results
     }
 
+    /// Returns the stored models and knowledge bases.
+    pub fn catalog(&self) -> &StoredCatalog {
+        &self.snapshot.catalog
+    }
+
     /// Returns the number of changes to the desired state over the life of the store.
     pub fn revision(&self) -> u64 {
         self.snapshot.revision

@@ -85,7 +85,7 @@ impl Writer {
     /// Returns false if that thread has exited.
     fn write(&mut self, batch: &[Commit]) -> bool {
         self.buffer_transitions();
-        if batch.iter().any(Commit::is_part_of_removal) {
+        if batch.iter().any(|commit| commit.is_part_of_removal(self.store.catalog())) {
             self.context.removal_reserve.make_room(Requester::User);
         }
         let results = commit(&mut self.store, batch);

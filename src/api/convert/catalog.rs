@@ -42,6 +42,7 @@ fn item(status: &ItemStatus, workloads: &[Arc<WorkloadStatus>], now: Now) -> wir
         files: spec.files.clone(),
         format: spec.format.clone().unwrap_or_default(),
         state: state(&status.state),
+        refreshing: status.is_refreshing,
         used_by: users.map(|workload| workload.manifest.key.to_string()).collect(),
         ..wire::CatalogItem::default()
     };

@@ -32,6 +32,10 @@ pub struct CatalogItem {
     pub format: String,
     /// The state of the latest download of the model or knowledge base.
     pub state: ItemState,
+    /// True if the state is not `Ready` only because a pull looks for newer files. The files of the
+    /// declared revision are on disk, and workloads use them in the meantime.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub refreshing: bool,
     /// The class of the download's failure, such as `auth`. `docs/openapi.yaml` lists the values.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,

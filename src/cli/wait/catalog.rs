@@ -12,8 +12,12 @@ use crate::domain::spec::ItemKind;
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// Waits until every applied model and knowledge base is ready. Fails as soon as a download has
-/// failed and will not be retried, or once `timeout` has passed since `start_ms`.
+/// The download failures that are not worth waiting for, even if the agent retries them.
+const LASTING_FAILURES: [&str; 6] =
+    ["auth", "notFound", "unknownRegistry", "invalidContent", "digestMismatch", "unsafePath"];
+
+/// Waits until workloads can mount every applied model and knowledge base. Fails as soon as a
+/// download has failed for a lasting reason, or once `timeout` has passed since `start_ms`.
 pub(crate) fn wait_for_items(
     cx: &mut Context,
     applied: &Applied,
@@ -23,7 +27,8 @@ pub(crate) fn wait_for_items(
     let mut display = LiveDisplay::new(cx.io);
     let mut printed = BTreeMap::new();
     loop {
-        let items = fetch(cx, applied)?;
+        let mut items = fetch(cx, applied)?;
+        items.retain(|item| !item.refreshing);
         let is_timed_out = cx.io.clock.now_ms() - start_ms >= timeout.0;
         let is_done = items.iter().all(|item| item.state == ItemState::Ready);
         if is_done {
@@ -36,7 +41,7 @@ pub(crate) fn wait_for_items(
             let state = item.state.to_string().to_lowercase();
             let stage = join_nonempty(&[&key, &state, &failure], ": ");
             let text = join_nonempty(&[&stage, &detail], ", ");
-            if item.state == ItemState::Failed && item.next_attempt_at == 0 {
+            if LASTING_FAILURES.contains(&item.reason.as_str()) {
                 return Err(CliError::failed(format!("failed to download {key}: {failure}"))
                     .with_hint("correct the manifest or the registry, then deploy again"));
             }

@@ -11,7 +11,7 @@ use super::checks::{
 };
 use super::{Proposal, Reply, Verdict, control_plane};
 use crate::domain::catalog::Catalog;
-use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey};
+use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey, format_names};
 use crate::domain::mode::NodeMode;
 use crate::domain::ports::check_host_processes;
 use crate::domain::protocol::{
@@ -317,6 +317,21 @@ impl Validator<'_> {
         };
         if !registry.source.is_editable() {
             return Err(registry_conflict(self.cx, &registry));
+        }
+        // The ioFog Controller's workloads do not count: if they refer to this name, they are meant
+        // to use the Controller's registry, which takes the name once it is free.
+        let records = self.cx.workloads.iter().map(Workload::record).filter(|record| {
+            record.manifest.spec.registry.as_ref() == Some(name)
+                && record.source != Source::Managed
+                && record.desired != Desired::Deleted
+        });
+        let mut users = self.catalog.users_of_missing_registry(&all, name);
+        users.extend(records.map(|record| record.manifest.key.to_string()));
+        if !users.is_empty() {
+            return Err(Rejection::Conflict(format!(
+                "registry {name} is used by {}; remove those or change their spec.registry first",
+                format_names(&users)
+            )));
         }
         let host = &registry.host;
         let text = format!("removed registry {name}; pulls from {host} no longer use credentials");

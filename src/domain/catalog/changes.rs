@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Catalog, describe_unknown_registry, find_item, find_registry};
-use crate::domain::ids::{Source, format_names};
+use crate::domain::ids::{DnsLabel, Source, format_names};
 use crate::domain::protocol::catalog::{StoredCatalog, StoredItem};
 use crate::domain::protocol::{AppliedItem, Change, Rejection};
-use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, Registries, WorkloadManifest};
+use crate::domain::spec::{
+    CatalogItem, ItemKey, ItemKind, Registries, RegistryKind, WorkloadManifest,
+};
 use crate::domain::state::Cx;
 use crate::domain::status::{ItemState, ItemStatus};
 use crate::limits;
@@ -42,9 +44,16 @@ impl Catalog {
         let mut applied = Vec::new();
         for item in items {
             let key = item.key.clone();
-            if find_registry(registries, &item.spec.registry).is_none() {
+            let Some(registry) = find_registry(registries, &item.spec.registry) else {
                 let problem = describe_unknown_registry(&item.spec.registry);
                 return Err(Rejection::Manifest(format!("{key}: {problem}")));
+            };
+            if registry.kind == RegistryKind::Oci && !item.spec.files.is_empty() {
+                return Err(Rejection::Manifest(format!(
+                    "{key}: spec.files needs a registry of type hf, but registry {} has type oci; \
+                     remove that field",
+                    registry.name
+                )));
             }
             let change = match all.get(&key).map(|stored| &stored.item) {
                 None => Change::Created,
@@ -81,6 +90,7 @@ impl Catalog {
                 return Err(Rejection::Manifest(text));
             }
             if let ItemState::Failed { error, .. } = self.state_of(&key)
+                && !self.is_refreshing(&key)
                 && !plan.applied.iter().any(|item| item.key == key)
             {
                 return Err(Rejection::Conflict(format!(
@@ -108,7 +118,8 @@ impl Catalog {
     /// so that the download resumes after an agent restart.
     pub fn plan_pull(&self, key: &ItemKey) -> Result<Arc<StoredCatalog>, Rejection> {
         let mut all = StoredCatalog::clone(&self.stored);
-        all.get_mut(key).ok_or_else(|| not_found(key))?.needs_pull = true;
+        let stored = all.get_mut(key).ok_or_else(|| not_found(key))?;
+        (stored.previous_spec, stored.needs_pull) = (stored.content_spec().cloned(), true);
         Ok(Arc::new(all))
     }
 
@@ -127,15 +138,12 @@ impl Catalog {
                 format_names(&users)
             )));
         }
-        if self.is_being_pulled(key) {
-            let text = format!("{key} is being pulled; remove it when the pull has ended");
-            return Err(Rejection::Conflict(text));
-        }
         Ok(Arc::new(all))
     }
 
     /// Plans a prune of either models or knowledge bases: removes each one that a user could remove
-    /// individually. Returns the removed ones and, if there are any, the set that remains.
+    /// individually, unless it is being downloaded. Returns the removed ones and, if there are any,
+    /// the set that remains.
     pub fn plan_prune(
         &self,
         cx: &Cx,
@@ -150,16 +158,43 @@ impl Catalog {
         (pruned.values().map(|stored| self.status_of(stored)).collect(), self.change_to(kept))
     }
 
+    /// Returns the local models and knowledge bases that refer to the registry `name`, if it is
+    /// neither in `registries` nor built in.
+    pub fn users_of_missing_registry(
+        &self,
+        registries: &Registries,
+        name: &DnsLabel,
+    ) -> Vec<String> {
+        if find_registry(registries, name).is_some() {
+            return Vec::new();
+        }
+        let items = self.stored.values().map(|stored| &stored.item);
+        let users =
+            items.filter(|item| item.source != Source::Managed && item.spec.registry == *name);
+        users.map(|item| item.key.to_string()).collect()
+    }
+
     fn is_being_pulled(&self, key: &ItemKey) -> bool {
         matches!(self.state_of(key), ItemState::Pending | ItemState::Pulling(_))
     }
 
     /// Returns the stored form of a newly declared model or knowledge base. The last download under
     /// the same name is kept, because running containers use it until a newer one has finished.
+    /// A return to the spec of that download needs no new one.
     fn declare(&self, item: CatalogItem) -> StoredItem {
         let old = self.stored.get(&item.key);
-        let needs_pull = old.is_none_or(|old| old.needs_pull || old.item.spec != item.spec);
-        StoredItem { item, content: old.and_then(|old| old.content.clone()), needs_pull }
+        if let Some(old) = old.filter(|old| old.item.spec == item.spec) {
+            return StoredItem { item, ..old.clone() };
+        }
+        let content_spec = old.and_then(StoredItem::content_spec);
+        let needs_pull = content_spec != Some(&item.spec);
+        let previous_spec = content_spec.filter(|_| needs_pull).cloned();
+        StoredItem {
+            item,
+            content: old.and_then(|old| old.content.clone()),
+            needs_pull,
+            previous_spec,
+        }
     }
 
     fn change_to(&self, all: StoredCatalog) -> Option<Arc<StoredCatalog>> {

@@ -15,7 +15,7 @@ use crate::domain::status::{
     ItemContent, ItemError, ItemErrorReason, ItemState, PullProgress, TaskAction, TaskState,
 };
 use crate::domain::tasks::Tasks;
-use crate::domain::time::BootInstant;
+use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
 /// The download of a model or knowledge base that is not `Ready`.
@@ -24,6 +24,12 @@ pub(super) struct Download {
     phase: Phase,
     /// The number of consecutive failed attempts to download the model or knowledge base.
     failures: u32,
+    /// The number of attempts that downloaded at least 1 MiB and then found the data unusable.
+    wasted_attempts: u32,
+    /// Why the previous download attempt failed.
+    last_failure: Option<ItemErrorReason>,
+    /// True if the files of the last successful download are no longer on disk.
+    pub replaces_lost_files: bool,
     /// The task through which API clients follow the download, if a user requested it.
     task: Option<TaskId>,
 }
@@ -84,6 +90,28 @@ impl Download {
         matches!(self.phase, Phase::Running { id, .. } if id == pull)
     }
 
+    /// Counts a failure of the current download attempt. Returns the delay before the next one, or
+    /// `None` if only a change to the Registry resources can help.
+    fn count_failure(&mut self, reason: ItemErrorReason) -> Option<Millis> {
+        use ItemErrorReason::{DigestMismatch, InvalidContent, UnknownRegistry, UnsafePath};
+        self.failures = self.failures.saturating_add(1);
+        let delay = retry_delay(self.failures);
+        match (reason, &self.phase) {
+            (UnknownRegistry, _) => None,
+            // Unusable data must be downloaded again in full, possibly over a metered connection,
+            // so the delay also grows with its size.
+            (DigestMismatch | InvalidContent | UnsafePath, Phase::Running { progress, .. })
+                if progress.done_bytes >= 1 << 20 =>
+            {
+                let per_mib = limits::ITEM_RETRY_DELAY_MS << self.wasted_attempts.min(32);
+                self.wasted_attempts = self.wasted_attempts.saturating_add(1);
+                let by_size = per_mib.saturating_mul(progress.done_bytes >> 20);
+                Some(Millis(by_size.min(limits::ITEM_REDOWNLOAD_MAX_DELAY_MS).max(delay.0)))
+            }
+            _ => Some(delay),
+        }
+    }
+
     /// Cancels the running download attempt, if there is one, and queues a new one.
     fn requeue(&mut self, cx: &mut Cx) {
         if let Phase::Running { id, .. } = mem::take(&mut self.phase) {
@@ -99,8 +127,24 @@ impl Catalog {
         let before = mem::replace(&mut self.stored, all.clone());
         self.commit_retry_at = None;
         self.mounts.request_layout();
+        // A newly declared name may be a renamed model or knowledge base, whose download reuses the
+        // old files.
+        if all.keys().all(|key| before.contains_key(key)) {
+            let contents = before.values().filter_map(|stored| stored.content.as_ref());
+            self.mounts.formerly_used.extend(contents.map(|content| content.digest.clone()));
+        }
         for key in all.keys().chain(before.keys().filter(|key| !all.contains_key(key))) {
             let (old, new) = (before.get(key), all.get(key));
+            if let Some((from, to)) =
+                old.zip(new).map(|(old, new)| (old.item.source, new.item.source))
+                && from != to
+            {
+                let (from, to) = (from.as_str(), to.as_str());
+                cx.out.warn(format!(
+                    "{key} from source {from} was replaced by the one with the same name from \
+                     source {to}; to keep both, declare the replaced one under another name"
+                ));
+            }
             let is_obsolete = old.map(|old| &old.item.spec) != new.map(|new| &new.item.spec);
             let recorded = new.filter(|new| !new.needs_pull).and_then(|new| new.content.as_ref());
             let finished = self.downloads.get(key).and_then(Download::uncommitted);
@@ -269,10 +313,10 @@ impl Catalog {
 
     fn fail(&mut self, cx: &mut Cx, tasks: &mut Tasks, key: &ItemKey, error: ItemError) {
         let Some(download) = self.downloads.get_mut(key) else { return };
-        download.failures = download.failures.saturating_add(1);
-        let delay = is_transient(error.reason).then(|| retry_delay(download.failures));
+        let delay = download.count_failure(error.reason);
+        let is_repeat = download.last_failure.replace(error.reason) == Some(error.reason);
         // A device can be offline for weeks, so a failure that keeps repeating is logged only once.
-        if download.failures == 1 || delay.is_none() {
+        if download.failures == 1 || !is_repeat {
             let next = if delay.is_some() { "retrying with backoff" } else { "not retrying" };
             cx.out.warn(format!("failed to pull {key}: {error}; {next}"));
         }
@@ -300,22 +344,10 @@ impl Catalog {
                     all.get_or_insert_with(|| StoredCatalog::clone(&self.stored)).get_mut(key)
             {
                 (stored.content, stored.needs_pull) = (Some(content.clone()), false);
+                stored.previous_spec = None;
             }
         }
         self.commit_retry_at = all.is_some().then(|| cx.retry_at());
         all.map(Arc::new)
-    }
-}
-
-/// Returns true if a download that failed for this reason may succeed later without a change by the
-/// user.
-fn is_transient(reason: ItemErrorReason) -> bool {
-    match reason {
-        ItemErrorReason::Pull(PullErrorReason::Auth | PullErrorReason::NotFound)
-        | ItemErrorReason::UnknownRegistry
-        | ItemErrorReason::DigestMismatch
-        | ItemErrorReason::UnsafePath
-        | ItemErrorReason::InvalidContent => false,
-        ItemErrorReason::Pull(_) | ItemErrorReason::Other => true,
     }
 }

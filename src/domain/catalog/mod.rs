@@ -83,7 +83,16 @@ impl Catalog {
 
     fn status_of(&self, stored: &StoredItem) -> ItemStatus {
         let StoredItem { item, content, .. } = stored.clone();
-        ItemStatus { state: self.state_of(&item.key), item, content }
+        let (state, is_refreshing) = (self.state_of(&item.key), self.is_refreshing(&item.key));
+        ItemStatus { item, state, content, is_refreshing }
+    }
+
+    /// Returns true if a model or knowledge base has an unfinished download, although the files of
+    /// its declared spec are on disk.
+    fn is_refreshing(&self, key: &ItemKey) -> bool {
+        let is_current = |stored: &StoredItem| stored.content_spec() == Some(&stored.item.spec);
+        self.downloads.get(key).is_some_and(|download| !download.replaces_lost_files)
+            && self.stored.get(key).is_some_and(is_current)
     }
 
     /// Returns the state of a declared model or knowledge base.

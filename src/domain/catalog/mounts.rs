@@ -2,8 +2,8 @@
 //! keeps a workload from starting until its directories have been written.
 //!
 //! A directory switches to new content only when every model and knowledge base in the workload's
-//! manifest is `Ready`. Until then the directory is left as it is, so that the workload keeps
-//! running and can restart.
+//! manifest has the files of its declared spec. Until then the directory is left as it is, so that
+//! the workload keeps running and can restart. A rollback does not restore earlier content.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::downloads::Download;
 use super::{Catalog, find_item, retry_delay};
-use crate::domain::ids::Uid;
+use crate::domain::ids::{ContentDigest, Uid};
 use crate::domain::protocol::Effect;
 use crate::domain::protocol::catalog::{
     CatalogEffect, CatalogLayout, LayoutOutcome, MountContents, MountKey,
@@ -33,6 +33,9 @@ pub(super) struct Mounts {
     /// The directory layout for models and knowledge bases that a worker thread is writing to disk.
     in_flight: Option<Arc<CatalogLayout>>,
     needs_layout: bool,
+    /// The completed downloads that the store referred to before its latest changes. The next
+    /// cleanup deletes those that are unused now, without waiting for other downloads to end.
+    pub formerly_used: BTreeSet<ContentDigest>,
     /// True if the last cleanup kept unknown model and knowledge base directories, because
     /// containers that are missing from the store may use them.
     awaits_complete_store: bool,
@@ -163,8 +166,14 @@ impl Catalog {
         self.mounts.needs_layout |= self.mounts.users.remove(uid).is_some();
     }
 
-    /// Returns a model or knowledge base in the workload's manifest that is not `Ready`, preferably
-    /// one that has failed.
+    /// Checks the directories on disk again after a workload found a host path missing, because
+    /// its model or knowledge base directory may have been deleted.
+    pub fn on_host_path_missing(&mut self, uid: &Uid) {
+        self.mounts.needs_layout |= self.mounts.users.contains_key(uid);
+    }
+
+    /// Returns a model or knowledge base in the workload's manifest that lacks the files of its
+    /// declared spec, preferably one that has failed.
     fn find_unready_item(&self, workload: &Workload) -> Option<CatalogWait> {
         let record = workload.record();
         let waits = record.manifest.spec.catalog_items().filter_map(|key| {
@@ -173,6 +182,7 @@ impl Catalog {
             }
             match self.state_of(&key) {
                 ItemState::Ready => None,
+                _ if self.is_refreshing(&key) => None,
                 ItemState::Pending => Some(CatalogWait::Pending(key)),
                 ItemState::Pulling(_) => Some(CatalogWait::Pulling(key)),
                 ItemState::Failed { error, retry_at } => {
@@ -235,8 +245,12 @@ impl Catalog {
         // queued download may have done so too, just before the previous agent process exited.
         let is_pulling =
             !self.active_pulls.is_empty() || self.downloads.values().any(Download::is_queued);
+        let contents: BTreeSet<_> = contents.map(|content| content.digest.clone()).collect();
+        let mut discarded = mem::take(&mut mounts.formerly_used);
+        discarded.retain(|digest| is_complete && !contents.contains(digest));
         let layout = Arc::new(CatalogLayout {
-            contents: contents.map(|content| content.digest.clone()).collect(),
+            contents,
+            discarded,
             downloads: self.downloads.keys().chain(self.active_pulls.values()).cloned().collect(),
             mounts: mounts.begin_update(is_retry),
             may_delete_contents: is_complete && !is_pulling,
@@ -251,9 +265,11 @@ impl Catalog {
         for (key, stored) in self.stored.clone().iter() {
             let digest = stored.content.as_ref().map(|content| &content.digest);
             let is_missing = digest.is_some_and(|digest| outcome.missing.contains(digest));
-            if is_missing && !self.downloads.contains_key(key) {
+            if is_missing
+                && let download = self.downloads.entry(key.clone()).or_default()
+                && !mem::replace(&mut download.replaces_lost_files, true)
+            {
                 cx.out.warn(format!("the files of {key} are missing; pulling it again"));
-                self.downloads.insert(key.clone(), Download::default());
                 self.on_item_changed(cx, key);
             }
         }

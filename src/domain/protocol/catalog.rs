@@ -21,16 +21,25 @@ pub struct StoredItem {
     /// True if the model or knowledge base must be downloaded. Set when it is declared or changed
     /// or a user asks to pull it, and cleared when a download that began after that succeeds.
     pub needs_pull: bool,
+    /// The spec from which `content` was downloaded. Set only while `needs_pull` is true.
+    pub previous_spec: Option<ItemSpec>,
+}
+
+impl StoredItem {
+    /// Returns the spec from which the last successful download was made, if there was one.
+    pub fn content_spec(&self) -> Option<&ItemSpec> {
+        if self.needs_pull { self.previous_spec.as_ref() } else { Some(&self.item.spec) }
+    }
 }
 
 /// An API request that concerns models and knowledge bases.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CatalogRequest {
-    /// Download a model or knowledge base again after resolving its revision anew, or join the
+    /// Download a model or knowledge base again from its newly resolved revision, or join the
     /// download that is already in progress. The response contains the ID of a task that ends with
     /// that download.
     Pull(ItemKey),
-    /// Remove a local model or knowledge base and its files.
+    /// Remove a local model or knowledge base and its files, and cancel its download.
     Remove(ItemKey),
     /// Remove the local models and knowledge bases that no workload mounts and that are not being
     /// downloaded.
@@ -86,6 +95,9 @@ pub type MountKey = (Uid, ItemKind);
 pub struct CatalogLayout {
     /// The completed downloads to keep.
     pub contents: BTreeSet<ContentDigest>,
+    /// The completed downloads that are deleted even if `may_delete_contents` is false. A running
+    /// download that reuses their files at that moment fails, and is retried.
+    pub discarded: BTreeSet<ContentDigest>,
     /// The models and knowledge bases whose partial downloads are kept, so that they can be
     /// resumed.
     pub downloads: BTreeSet<ItemKey>,

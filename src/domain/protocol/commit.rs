@@ -22,10 +22,12 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Returns true if this database commit is a step in the removal of a workload.
-    pub fn is_part_of_removal(&self) -> bool {
+    /// Returns true if this database commit is a step in the removal of a workload, or removes one
+    /// of the models and knowledge bases in `stored`.
+    pub fn is_part_of_removal(&self, stored: &StoredCatalog) -> bool {
         self.writes.iter().any(|write| match write {
             Write::Update(record) => record.desired == Desired::Deleted,
+            Write::Catalog(all) => stored.keys().any(|key| !all.contains_key(key)),
             write => matches!(write, Write::Delete(_)),
         })
     }

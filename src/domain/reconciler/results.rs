@@ -42,6 +42,9 @@ impl Reconciler {
                 if error.kind == EngineErrorKind::Unreachable {
                     self.engine.schedule_relist(&self.cx);
                 }
+                if error.kind == EngineErrorKind::HostPath {
+                    self.catalog.on_host_path_missing(&uid);
+                }
                 self.on_operation_failed(&uid, &in_flight, &error);
             }
         }

@@ -20,6 +20,9 @@ pub struct ItemStatus {
     /// The result of the last successful download. Running containers keep these files while a
     /// newer download is in progress or has failed.
     pub content: Option<ItemContent>,
+    /// True if the unfinished download only looks for newer files. `content` is of the declared
+    /// spec, so workloads do not wait for that download.
+    pub is_refreshing: bool,
 }
 
 /// The state of the latest download of a model or knowledge base.

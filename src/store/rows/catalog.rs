@@ -24,11 +24,13 @@ pub struct ItemRow {
     content: Option<ItemContent>,
     #[serde(default, skip_serializing_if = "is_default")]
     needs_pull: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    previous_spec: Option<ItemSpec>,
 }
 
 impl ItemRow {
     fn from_domain(stored: &StoredItem) -> Self {
-        let StoredItem { item, content, needs_pull } = stored.clone();
+        let StoredItem { item, content, needs_pull, previous_spec } = stored.clone();
         Self {
             kind: item.key.kind,
             name: item.key.name,
@@ -38,15 +40,17 @@ impl ItemRow {
             spec: item.spec,
             content,
             needs_pull,
+            previous_spec,
         }
     }
 
     fn into_domain(self) -> Result<(ItemKey, StoredItem), String> {
-        let Self { kind, name, source, origin, controller_id, spec, content, needs_pull } = self;
+        let Self { kind, name, source, origin, controller_id, spec, content, needs_pull, .. } =
+            self;
         let (key, source) = (ItemKey { kind, name }, common::parse_source(&source)?);
         let origin = origin.map(OriginRow::into_domain);
         let item = CatalogItem { key: key.clone(), spec, source, origin, controller_id };
-        Ok((key, StoredItem { item, content, needs_pull }))
+        Ok((key, StoredItem { item, content, needs_pull, previous_spec: self.previous_spec }))
     }
 }
 

@@ -13,7 +13,8 @@ const STORED: &str = concat!(
     r#""isFloating":true,"totalBytes":9}},"#,
     r#"{"kind":"knowledge","name":"a","source":"directory","origin":{"file":"a.yaml"},"#,
     r#""spec":{"registry":"docker-hub","repo":"acme/b","revision":null,"files":[],"#,
-    r#""format":null},"needsPull":true}]"#,
+    r#""format":null},"needsPull":true,"previousSpec":{"registry":"docker-hub","#,
+    r#""repo":"acme/c","revision":null,"files":[],"format":null}}]"#,
 );
 
 fn items() -> Arc<StoredCatalog> {
@@ -48,4 +49,15 @@ fn next_commit_undoes_catalog_change_with_unknown_outcome() {
     commit_ok(&mut opened.store, false, vec![append_entry(1)]);
     drop(opened);
     assert_eq!(test_dir.open().catalog, items());
+}
+
+#[test]
+fn only_a_commit_that_removes_a_model_may_use_the_removal_reserve() {
+    let test_dir = TestDir::new();
+    let mut opened = test_dir.open();
+    let [declare, remove] =
+        [items(), Arc::default()].map(|all| commit(true, vec![Write::Catalog(all)]));
+    assert!(!declare.is_part_of_removal(opened.store.catalog()));
+    commit_ok(&mut opened.store, true, declare.writes);
+    assert!(remove.is_part_of_removal(opened.store.catalog()));
 }

@@ -80,3 +80,13 @@ fn unlisted_directories_are_deleted_only_if_the_layout_allows_it() {
     assert_eq!(apply_and_count(CatalogLayout { downloads, ..Default::default() }), [1, 1, 1, 0]);
     assert_eq!(apply_and_count(empty_layout()), [0; 4]);
 }
+
+#[test]
+fn discarded_download_is_deleted_while_others_must_be_kept() {
+    let fixture = artifact();
+    let discarded = [fixture.pull().digest].into();
+    fs::create_dir(fixture.path("contents/other")).unwrap();
+    fixture.catalog.apply_layout(&CatalogLayout { discarded, ..Default::default() });
+    assert_eq!(fs::read_dir(fixture.path("contents")).unwrap().count(), 1);
+    assert!(fixture.path("contents/other").exists());
+}

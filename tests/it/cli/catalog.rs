@@ -42,7 +42,7 @@ fn item(kind: ItemKind, name: &str, state: ItemState) -> ItemStatus {
     });
     let key = ItemKey { kind, name: label(name) };
     let item = CatalogItem { key, spec, source: Source::Local, origin: None, controller_id: None };
-    ItemStatus { item, state, content }
+    ItemStatus { item, state, content, is_refreshing: false }
 }
 
 fn model(name: &str, state: ItemState) -> ItemStatus {
@@ -58,7 +58,7 @@ fn unreachable_registry() -> ItemState {
 fn wrong_digest() -> ItemState {
     let message = "a.json has the wrong digest".to_owned();
     let error = ItemError { reason: ItemErrorReason::DigestMismatch, message };
-    ItemState::Failed { error, retry_at: None }
+    ItemState::Failed { error, retry_at: Some(BootInstant(NOW.instant.0 + 20_000)) }
 }
 
 /// Starts a fake agent with models and knowledge bases in every download state. Two workloads refer
@@ -159,6 +159,16 @@ fn deploy_waits_for_items_until_they_fail_for_good() {
         deploy("deploy -f - --wait=1s", vec![PULLING]),
     ];
     assert_snapshot!(transcripts.join("\n"));
+}
+
+#[test]
+fn deploy_does_not_wait_for_a_refresh() {
+    let server = serve(FakeBackend::new());
+    let status = ItemStatus { is_refreshing: true, ..model("mini", wrong_digest()) };
+    let applied = AppliedItem { key: status.item.key.clone(), change: Change::Started };
+    server.fake.set(|state| state.applied_items = vec![applied]);
+    server.fake.set(|state| state.status.catalog = [status].into());
+    assert_eq!(Terminal::of(&server).run("deploy -f - --wait").exit, 0);
 }
 
 #[test]

@@ -33,6 +33,7 @@ fn failed_item(kind: ItemKind, name: &str, source: Source, message: &str) -> Ite
         item: CatalogItem { key, spec, source, origin: None, controller_id },
         state: ItemState::Failed { error, retry_at: None },
         content: None,
+        is_refreshing: false,
     }
 }
 

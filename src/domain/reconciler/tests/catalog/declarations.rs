@@ -4,6 +4,7 @@
 use super::super::directory::invalid_file;
 use super::*;
 use crate::domain::protocol::{FileContents, FileState, ManagedSnapshot, ManagedWorkload};
+use crate::domain::spec::Registry;
 use crate::domain::status::{ConditionType, ItemError};
 use crate::limits;
 
@@ -70,12 +71,10 @@ fn unknown_registry_is_refused_or_fails_the_item() {
 }
 
 #[test]
-fn item_cannot_be_removed_while_it_is_pulled_or_mounted() {
+fn item_cannot_be_removed_while_it_is_mounted() {
     let mut world = with_running_web(World::new());
     world.deploy(&[model("b", "1")], &[]).unwrap();
-    for name in ["a", "b"] {
-        assert!(matches!(remove(&mut world, name), Response::Rejected(Rejection::Conflict(_))));
-    }
+    assert!(matches!(remove(&mut world, "a"), Response::Rejected(Rejection::Conflict(_))));
     assert!(matches!(remove(&mut world, "c"), Response::Rejected(Rejection::NotFound(_))));
     world.end_item_pull("b", Err(OFFLINE));
     world.request_action("web", WorkloadAction::Remove);
@@ -85,6 +84,58 @@ fn item_cannot_be_removed_while_it_is_pulled_or_mounted() {
     world.advance(MINUTE);
     assert!(world.contents_on_disk().is_empty() && world.catalog.mounts.is_empty());
     assert!(world.item_names().is_empty() && world.pulled_items().is_empty());
+}
+
+#[test]
+fn removal_cancels_the_download_and_frees_space_while_others_run() {
+    let mut world = World::new();
+    world.deploy(&["a", "b", "c", "d"].map(|name| model(name, "1")), &[]).unwrap();
+    world.end_item_pull("a", Ok("a1"));
+    for name in ["a", "b", "d"] {
+        assert!(matches!(remove(&mut world, name), Response::Done(_)));
+    }
+    assert_eq!((world.contents_on_disk(), &world.catalog.canceled), (vec![], &[PullId(2)].into()));
+    world.end_item_pull("b", Err(ItemErrorReason::Other));
+    world.advance(MINUTE);
+    assert_eq!((world.item_names(), world.pulled_items()), (vec!["c"], vec!["c"]));
+}
+
+#[test]
+fn renamed_model_keeps_its_files_for_the_new_download() {
+    let mut world = World::new();
+    world.scan_files(&[("a.yaml", file_with(&[model("a", "1")]))]);
+    world.end_item_pull("a", Ok("a1"));
+    world.scan_files(&[("a.yaml", file_with(&[model("b", "1")]))]);
+    assert_eq!((world.item_names(), world.contents_on_disk()), (vec!["b"], vec!["a1"]));
+}
+
+#[test]
+fn files_are_refused_with_an_oci_registry() {
+    let mut item = model("a", "1");
+    (item.spec.registry, item.spec.files) = (label("docker-hub"), vec!["*.gguf".to_owned()]);
+    assert!(matches!(World::new().deploy(&[item], &[]), Err(Rejection::Manifest(_))));
+}
+
+#[test]
+fn registry_in_use_can_be_removed_only_if_a_built_in_one_takes_over() {
+    let mut world = World::new();
+    let manifest = workload("web", |spec| {
+        (spec.image, spec.registry) = ("images.example/web:1".to_owned(), Some(label("images")));
+    });
+    let mut items = vec![model("a", "1"), model("b", "1")];
+    items[0].spec.registry = label("models");
+    let names = ["images", "models", "huggingface"];
+    let registries = names.map(|name| Registry::new(label(name), format!("{name}.example"))).into();
+    let Request::Apply(apply) = world.build_apply(&[&manifest]) else { unreachable!() };
+    world.send_request(Request::Apply(Apply { items, registries, ..apply }));
+    let responses = names.map(|name| world.send_request(Request::RemoveRegistry(label(name))));
+    for (response, user) in responses.iter().zip(["/web", "model/a"]) {
+        let Response::Rejected(Rejection::Conflict(text)) = response else {
+            panic!("{response:?}")
+        };
+        assert!(text.contains(user), "{text}");
+    }
+    assert!(matches!(responses[2], Response::Done(_)));
 }
 
 #[test]
@@ -142,6 +193,7 @@ fn managed_item_takes_the_name_and_only_managed_workloads_mount_it() {
     assert_eq!(status.runtime_state, RuntimeState::Failed);
 
     send_snapshot(&mut world, &[model("a", "2")], &["a"]);
+    assert!(world.logs.iter().any(|line| line.contains("model/a from source directory was")));
     world.end_item_pull("a", Ok("remote"));
     assert_eq!((world.running_count(), world.mounted()), (2, vec!["remote", "local"]));
     assert!(world.condition(ConditionType::ManifestsRejected).is_some());

@@ -72,10 +72,57 @@ fn transient_failures_are_retried_with_backoff_and_without_writes() {
 }
 
 #[test]
-fn permanent_failure_is_retried_by_an_unchanged_apply() {
+fn unusable_data_is_downloaded_again_after_a_delay_that_grows_with_its_size() {
+    let mut world = pulling_a();
+    for (mib, seconds) in [(0, 10), (100, 1_000), (100, 2_000), (1 << 40, 7 * 24 * 3_600)] {
+        let progress = PullProgress { done_bytes: mib << 20, total_bytes: u64::MAX };
+        let id = *world.catalog.pulls.keys().next().unwrap();
+        world.feed(Event::Catalog(CatalogEvent::Progress(id, progress)));
+        world.end_item_pull("a", Err(ItemErrorReason::DigestMismatch));
+        assert_eq!(retry_in(&world), Some(seconds * 1_000));
+        world.deploy(&[model("a", "1")], &[]).unwrap();
+    }
+}
+
+#[test]
+fn failed_refresh_does_not_hold_up_workloads_unless_the_files_are_lost() {
+    let mut world = with_running_web(World::new());
+    request_pull(&mut world);
+    world.crash_and_restart();
+    world.end_item_pull("a", Err(OFFLINE));
+    world.deploy(&[], &[&web("web:2", &["a"])]).unwrap();
+    assert_eq!(world.live_images(), ["web:2"]);
+    world.catalog.contents.clear();
+    world.crash_and_restart();
+    world.end_item_pull("a", Err(OFFLINE));
+    assert!(matches!(world.deploy(&[], &[&web("web:3", &["a"])]), Err(Rejection::Conflict(_))));
+}
+
+#[test]
+fn return_to_the_downloaded_revision_needs_no_registry() {
+    let mut world = with_running_web(World::new());
+    world.deploy(&[model("a", "2")], &[]).unwrap();
+    world.end_item_pull("a", Err(OFFLINE));
+    world.deploy(&[model("a", "1")], &[]).unwrap();
+    assert_eq!((world.item_state("a"), world.pulled_items()), (ItemState::Ready, vec![]));
+}
+
+#[test]
+fn start_that_misses_a_host_path_checks_the_files_again() {
+    let mut world = with_running_web(World::new());
+    world.catalog.contents.clear();
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::HostPath]);
+    world.request_action("web", WorkloadAction::Restart);
+    world.end_item_pull("a", Ok("a1"));
+    world.advance(MINUTE);
+    assert_eq!((world.state("web"), world.contents_on_disk()), (State::RunningOk, vec!["a1"]));
+}
+
+#[test]
+fn denied_download_is_retried_later_or_by_an_unchanged_apply() {
     let mut world = pulling_a();
     world.end_item_pull("a", Err(DENIED));
-    assert_eq!(retry_in(&world), None);
+    assert_eq!(retry_in(&world), Some(10_000));
     assert_eq!(world.deploy(&[model("a", "1")], &[]), Ok(vec![Change::Started]));
     assert_eq!(world.pulled_items(), ["a"]);
 }

@@ -33,9 +33,10 @@ fn first_container_waits_until_its_directory_is_confirmed() {
 fn failed_item_fails_the_waiting_workload_until_it_is_ready() {
     let mut world = World::new();
     world.deploy(&[model("a", "1"), model("b", "1")], &[&web("web:1", &["a", "b"])]).unwrap();
-    for (error, state) in
-        [(OFFLINE, State::PendingWaitingToStart), (DENIED, State::PendingStartingFailed)]
-    {
+    for (error, state) in [
+        (DENIED, State::PendingWaitingToStart),
+        (ItemErrorReason::UnknownRegistry, State::PendingStartingFailed),
+    ] {
         world.end_item_pull("b", Err(error));
         let status = world.status_of("web");
         assert_reason!(status, StatusReason::WaitingForCatalog(CatalogWait::Failed { .. }));
@@ -150,6 +151,9 @@ fn rollback_still_has_its_items() {
             let removal = world.request_catalog(CatalogRequest::Remove(key("a")));
             assert!(matches!(removal, Response::Rejected(Rejection::Conflict(_))));
             world.exit("web", 1);
+            assert_eq!((world.live_images(), world.mounted()[0]), (vec!["web:1"], "a1"));
+            world.request_catalog(CatalogRequest::Prune { kind: ItemKind::Model, dry_run: false });
+            world.reboot_device();
             assert_eq!((world.live_images(), world.mounted()[0]), (vec!["web:1"], "a1"));
         }
     }

@@ -99,6 +99,8 @@ impl World {
             assert!(digests.all(|digest| layout.contents.contains(digest)), "{stored:?}");
         }
         disk.contents.retain(|one| !layout.may_delete_contents || layout.contents.contains(one));
+        assert!(layout.discarded.is_disjoint(&layout.contents));
+        disk.contents.retain(|one| !layout.discarded.contains(one));
         for container in self.engine.model.containers.values() {
             if container.state.is_live() {
                 disk.assert_mountable(&container.name);
