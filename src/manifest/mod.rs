@@ -56,6 +56,8 @@ pub struct Documents {
     pub items: Vec<CatalogItem>,
     /// The workload that a manifest of kind `ControlPlane` defines. It is not in `workloads`.
     pub control_plane: Option<WorkloadManifest>,
+    /// The line of `kind: ControlPlane` in its file, or 0 if there is no control plane.
+    pub control_plane_line: usize,
 }
 
 /// Parses manifest files that are applied together, given as `(name, text)`. Fields that `engine`
@@ -90,7 +92,9 @@ pub fn parse_with_registries(
             Document::Workload(workload, _) => all.workloads.push(*workload),
             Document::Registry(registry) => all.registries.push(registry),
             Document::Item(item) => all.items.push(item),
-            Document::ControlPlane(manifest) => all.control_plane = Some(*manifest),
+            Document::ControlPlane(manifest, line) => {
+                (all.control_plane, all.control_plane_line) = (Some(*manifest), line);
+            }
             Document::Node(..) => unreachable!("a node is only decoded for a cluster"),
         }
     }
@@ -115,7 +119,7 @@ pub fn parse_for_cluster(
             }
             Document::Registry(registry) => all.registries.push(cluster::registry(registry)),
             Document::Item(_) => unreachable!("a catalog item is rejected in a cluster"),
-            Document::ControlPlane(_) => unreachable!("a control plane is rejected in a cluster"),
+            Document::ControlPlane(..) => unreachable!("a control plane is rejected in a cluster"),
             Document::Node(name, settings) => all.nodes.push((name, settings)),
         }
     }

@@ -109,7 +109,7 @@ impl AgentBackend {
 
     /// Parses manifest files that must contain one workload and nothing else.
     fn parse_one_workload(&self, files: &[ManifestFile]) -> BackendResult<Arc<WorkloadManifest>> {
-        let Documents { workloads, registries, items, control_plane } = self.parse(files)?;
+        let Documents { workloads, registries, items, control_plane, .. } = self.parse(files)?;
         let is_alone = registries.is_empty() && items.is_empty() && control_plane.is_none();
         match <[_; 1]>::try_from(workloads) {
             Ok([workload]) if is_alone => Ok(Arc::new(workload)),
@@ -188,7 +188,8 @@ impl StatusReader for AgentBackend {
 
 impl Commands for AgentBackend {
     fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
-        let Documents { mut workloads, registries, items, control_plane } = self.parse(files)?;
+        let Documents { mut workloads, registries, items, control_plane, .. } =
+            self.parse(files)?;
         let control_plane_key = control_plane.as_ref().map(|manifest| manifest.key.clone());
         workloads.splice(..0, control_plane);
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;

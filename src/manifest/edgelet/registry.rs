@@ -152,9 +152,16 @@ fn login(spec: &Members, kind: RegistryKind, is_private: bool) -> Vec<Pair<'stat
     vec![("username", username), ("password", spec.required("password", |field| Some(copy(field))))]
 }
 
+/// Decodes the ID by which an edgelet manifest selects a registry.
+fn selected_id(field: &Field) -> Option<u32> {
+    let expected = "a registry's numeric ID (built in: 1 for Docker Hub, 2 for from_cache, 3 for \
+                    Hugging Face)";
+    field.parse_opt(expected, |text| digits::<u32>(text).filter(|id| *id > 0))
+}
+
 /// Decodes the registry ID of a `Model` or `Knowledge` into the registry's name.
 pub fn item_registry(field: &Field) -> Option<DnsLabel> {
-    match number(1..=u32::MAX)(field)? {
+    match selected_id(field)? {
         DOCKER_HUB_ID => DnsLabel::parse("docker-hub").ok(),
         FROM_CACHE_ID => field.reject("registry 2 (from_cache) only holds container images"),
         HUGGING_FACE_ID => DnsLabel::parse("huggingface").ok(),
@@ -171,7 +178,7 @@ pub fn image_source(
 ) -> Option<ImageSource> {
     let image = image.text("an image such as nginx:1.27")?;
     let Some(field) = registry else { return Some(ImageSource::cached(image)) };
-    let id = number(1..=u32::MAX)(&field)?;
+    let id = selected_id(&field)?;
     match (id, context.edgelet_registries.0.get(&id)) {
         (DOCKER_HUB_ID, _) => Some(ImageSource::in_registry(image, None, DOCKER_HUB)),
         (FROM_CACHE_ID, _) => Some(ImageSource::cached(image)),

@@ -47,7 +47,8 @@ pub struct Conversion {
     pub snapshot: ManagedSnapshot,
     /// The directories to write before `snapshot` is applied, keyed by absolute path.
     pub directories: BTreeMap<PathBuf, Files>,
-    /// A log message for each invalid registry, volume mount, model or knowledge base.
+    /// A log message for each invalid registry, volume mount, model or knowledge base, and for
+    /// the settings of a microservice that were left out.
     pub warnings: Vec<String>,
 }
 
@@ -93,9 +94,11 @@ pub fn convert(
         // Write `config.json` for an invalid microservice too: its old container may still run.
         let config = directory.join(CONFIG_DIR).join(uid.as_str());
         result.directories.insert(config, config_files(&microservice.json["config"]));
+        let manifest =
+            workload::manifest(uid, &microservice.json, &environment, &mut result.warnings);
         let workload = ManagedWorkload {
             display_name: workload::display_name(uid, &microservice.json),
-            manifest: workload::manifest(uid, &microservice.json, &environment).map(Arc::new),
+            manifest: manifest.map(Arc::new),
             rebuild: microservice.rebuild,
         };
         result.snapshot.workloads.insert(uid.clone(), workload);

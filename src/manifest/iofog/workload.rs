@@ -14,7 +14,7 @@ use crate::manifest::translate::{self, Pair, copy_given, given, list, mapping, t
 use crate::manifest::validate_set::ParseContext;
 use crate::manifest::workload::decode::Document;
 use crate::manifest::workload::render;
-use crate::util::text::{digits, hex};
+use crate::util::text::{digits, hex, quoted};
 use crate::yaml::Node;
 use crate::yaml::field::{Field, Members};
 
@@ -56,14 +56,20 @@ fn dns_label(name: &str) -> String {
 }
 
 /// Converts a microservice from the ioFog Controller to a workload manifest. The error message
-/// lists the invalid fields under the names that the Controller uses.
+/// lists the invalid fields under the names that the Controller uses. Adds a message to `warnings`
+/// for each kind of setting that is left out.
 pub fn manifest(
     uid: &Uid,
     json: &Value,
     environment: &Environment,
+    warnings: &mut Vec<String>,
 ) -> Result<WorkloadManifest, String> {
     let fields = json.as_object().ok_or("the microservice is not a JSON object")?;
-    let Document::Workload(mut manifest, _) = decode_json(&normalize(fields), |root| {
+    let fields = normalize(fields, &mut |setting| {
+        let name = display_name(uid, json);
+        warnings.push(format!("the ioFog Controller's microservice {name}: ignoring {setting}"));
+    });
+    let Document::Workload(mut manifest, _) = decode_json(&fields, |root| {
         let members = root.mapping("a microservice")?;
         let (application, name) = names(uid, json);
         let metadata = [
@@ -96,19 +102,21 @@ pub fn manifest(
 
 /// Converts a microservice's JSON fields from any ioFog Controller version to one form. Removes
 /// fields that have no effect but would fail workload validation, such as ports on the host
-/// network.
-fn normalize(fields: &Map<String, Value>) -> Value {
+/// network, and describes each to `warn`.
+fn normalize(fields: &Map<String, Value>, warn: &mut dyn FnMut(&str)) -> Value {
     let mut fields = fields.clone();
     let is_true = |fields: &Map<String, Value>, key: &str| fields.get(key) == Some(&true.into());
     fields.remove("config");
     if is_true(&fields, "rootHostAccess") {
         fields.extend(["hostNetworkMode", "isPrivileged"].map(|key| (key.to_owned(), true.into())));
     }
-    if is_true(&fields, "hostNetworkMode") {
-        fields.remove("portMappings");
-    }
-    if is_true(&fields, "isPrivileged") {
-        fields.remove("capDrop");
+    for (flag, key) in [("hostNetworkMode", "portMappings"), ("isPrivileged", "capDrop")] {
+        if is_true(&fields, flag)
+            && let Some(Value::Array(removed)) = fields.remove(key)
+            && !removed.is_empty()
+        {
+            warn(&format!("{key}, which has no effect with {flag}"));
+        }
     }
     for key in ["capAdd", "capDrop"] {
         if let Some(Value::Array(capabilities)) = fields.get_mut(key) {
@@ -117,16 +125,22 @@ fn normalize(fields: &Map<String, Value>) -> Value {
         }
     }
     if let Some(annotations) = fields.get_mut("annotations") {
-        *annotations = labels(annotations).into_iter().collect();
+        *annotations = labels(annotations, warn).into_iter().collect();
     }
     Value::Object(fields)
 }
 
-/// Returns the annotations that are valid labels. The others are left out, because labels do not
-/// affect how a container runs. `annotations` is an object, or a string that holds one as JSON.
-fn labels(annotations: &Value) -> BTreeMap<String, String> {
+/// Returns the annotations that are valid labels. The others only cause a warning, because labels
+/// do not affect how a container runs. `annotations` is an object, or a JSON string that holds one.
+fn labels(annotations: &Value, warn: &mut dyn FnMut(&str)) -> BTreeMap<String, String> {
     let parsed = annotations.as_str().and_then(|text| serde_json::from_str::<Value>(text).ok());
-    let entries = parsed.as_ref().unwrap_or(annotations).as_object().into_iter().flatten();
+    let annotations = parsed.as_ref().unwrap_or(annotations);
+    let is_unset =
+        annotations.is_null() || annotations == "" || *annotations == Value::Array(Vec::new());
+    if !annotations.is_object() && !is_unset {
+        warn("annotations, which is not a JSON object");
+    }
+    let entries = annotations.as_object().into_iter().flatten();
     let labels = entries.map(|(key, value)| {
         (key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
     });
@@ -136,7 +150,12 @@ fn labels(annotations: &Value) -> BTreeMap<String, String> {
             && !value.contains('\0')
             && key.len() + value.len() <= MAX_LABEL_BYTES
     };
-    labels.filter(is_valid).collect()
+    let (valid, invalid): (BTreeMap<_, _>, _) = labels.partition(is_valid);
+    if let Some(first) = invalid.keys().next() {
+        let (count, first) = (invalid.len(), quoted(first));
+        warn(&format!("annotations that are not valid labels: {first} ({count} in total)"));
+    }
+    valid
 }
 
 /// Translates the microservice `root`, whose entries are `members`, to a workload's `spec`.

@@ -1,11 +1,13 @@
 //! Translates a microservice's list fields: environment, ports, volumes, hosts, devices and tmpfs.
 
+use std::collections::BTreeMap;
+
 use super::{Format, keyword, nonzero};
 use crate::manifest::enums;
 use crate::manifest::quantity::number;
 use crate::manifest::strings::is_object_name;
 use crate::manifest::translate::{copy, copy_given, given, list, mapping, text};
-use crate::util::text::{digits, must_be};
+use crate::util::text::{digits, must_be, quoted};
 use crate::yaml::Node;
 use crate::yaml::field::Field;
 
@@ -58,21 +60,30 @@ pub fn env(field: &Field, format: Format) -> Option<Node> {
     Some(mapping(field, variables))
 }
 
-/// Translates `extraHosts`, whose items are `name:address` or `{name, address}`.
+/// Translates `extraHosts`. A workload has one address per host name, so a second one is an error.
 pub fn extra_hosts(field: &Field, format: Format) -> Option<Node> {
+    let mut addresses = BTreeMap::new();
     let hosts = each(field, |item| {
-        if !item.is_mapping() {
-            return item.parse_opt("name:address, such as plc:192.0.2.7", |entry| {
-                let (name, address) = entry.split_once(':')?;
-                Some((name.to_owned(), Some(text(item, address))))
-            });
+        let (name, address) = extra_host(item, format)?;
+        if *addresses.entry(name.clone()).or_insert_with(|| address.clone()) != address {
+            let name = quoted(&name);
+            return item.reject(format!("the host {name} already has another address; keep one"));
         }
-        let members = format.members(item, &["name", "address"])?;
-        let name = members.required("name", |name| name.text("a host name").map(str::to_owned));
-        let address = members.required("address", |address| Some(copy(address)));
-        Some((name?, Some(address?)))
+        Some((name, Some(text(item, address))))
     });
     Some(mapping(field, hosts))
+}
+
+/// Decodes an item of `extraHosts`, which is `name:address` or `{name, address}`.
+fn extra_host(item: &Field, format: Format) -> Option<(String, String)> {
+    if !item.is_mapping() {
+        return item.parse_opt("name:address, such as plc:192.0.2.7", |entry| {
+            entry.split_once(':').map(|(name, address)| (name.to_owned(), address.to_owned()))
+        });
+    }
+    let members = format.members(item, &["name", "address"])?;
+    let read = |key, expected| members.required(key, |part| part.text(expected).map(str::to_owned));
+    read("name", "a host name").zip(read("address", "an IP address"))
 }
 
 /// Translates a list of published ports.

@@ -100,6 +100,7 @@ fn errors_name_the_line_and_field_of_the_edgelet_manifest() {
         ("ports: [{internal: 80, extrenal: 80}]", "ports[0].extrenal: is unknown"),
         ("ports: [{internal: 80, external: 70000}]", "ports[0].external: must be"),
         ("tmpfs: [{containerPath: '/a:exec'}]", "tmpfs[0].containerPath: must be"),
+        ("extraHosts: ['a:10.0.0.1', 'a:10.0.0.1', 'a:::1']", "extraHosts[2]: the host \"a\""),
         ("healthCheck: {interval: 5}", "healthCheck.test: is missing"),
         (
             "volumes: [{hostDestination: data, containerDestination: /a}]",
@@ -203,6 +204,17 @@ fn catalog_item_selects_its_registry_by_id() {
         assert_eq!(read(&model(id), None).unwrap().items[0].spec.registry.as_str(), name);
     }
     assert_one_error(&model(2), "f.yaml:4: spec.registry: registry 2 (from_cache)");
+    let by_name = model(3).replace("registry: 3", "registry: huggingface");
+    assert_one_error(&by_name, "f.yaml:4: spec.registry: must be a registry's numeric ID (built");
+}
+
+#[test]
+fn kind_of_the_other_api_version_names_that_version() {
+    let text = microservice("  image: a");
+    let error = "f.yaml:2: kind: Microservice requires apiVersion: edgelet.iofog.org/v1";
+    assert_one_error(&text.replace("edgelet.iofog.org", "bargee"), error);
+    let error = "f.yaml:2: kind: Workload requires apiVersion: bargee/v1";
+    assert_one_error(&text.replace("Microservice", "Workload"), error);
 }
 
 #[test]

@@ -171,6 +171,15 @@ fn settings_without_effect_do_not_fail_the_microservice() {
     assert_eq!(labels, [("a".to_owned(), r#"{"b":1}"#.to_owned())].into());
     assert!(spec.network == Network::Host && spec.security_context.privileged);
     assert_eq!((spec.ports.len(), spec.mounts.len()), (0, 1));
+
+    let ignored = |fields: &Value| -> Vec<String> {
+        let warnings = conversion(fields).warnings;
+        let settings = warnings.iter().filter_map(|text| text.split_once("shop/web: ignoring "));
+        settings.map(|(_, text)| text.split([',', ' ']).next().unwrap().to_owned()).collect()
+    };
+    assert_eq!(ignored(&fields), ["portMappings", "capDrop", "annotations"]);
+    assert_eq!(ignored(&json!({"annotations": "{"})), ["annotations"]);
+    assert!(ignored(&json!({"annotations": "", "isPrivileged": true, "capDrop": []})).is_empty());
 }
 
 #[test]

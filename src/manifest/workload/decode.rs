@@ -67,7 +67,8 @@ pub enum Document {
     Workload(Box<WorkloadManifest>, Option<Placement>),
     Registry(Registry),
     Item(CatalogItem),
-    ControlPlane(Box<WorkloadManifest>),
+    /// The workload of a control plane, and the line of the document's `kind`.
+    ControlPlane(Box<WorkloadManifest>, usize),
     Node(NodeName, NodeSettings),
 }
 
@@ -84,7 +85,7 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
         let message = "edgelet manifests are not supported in a cluster; use bargee/v1";
         return header.get("apiVersion")?.reject(message);
     }
-    let kind = header.required("kind", choice(if is_edgelet { EDGELET_KINDS } else { KINDS }))?;
+    let kind = header.required("kind", |field| kind(field, is_edgelet))?;
     let document = root.members(&schema::DOCUMENT)?;
     let decoded = match kind {
         Kind::Workload if is_edgelet => edgelet::microservice(root, &document, context),
@@ -95,14 +96,32 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
             let registry = if is_edgelet { edgelet::item_registry } else { label };
             crate::manifest::catalog::item(kind, &document, context, registry).map(Document::Item)
         }
-        Kind::ControlPlane => control_plane::decode(root, &document, is_edgelet, context)
-            .map(|manifest| Document::ControlPlane(Box::new(manifest))),
+        Kind::ControlPlane => {
+            let line = document.get("kind")?.line();
+            control_plane::decode(root, &document, is_edgelet, context)
+                .map(|manifest| Document::ControlPlane(Box::new(manifest), line))
+        }
         Kind::Node if context.is_cluster => {
             cluster::node(&document, context).map(|(name, settings)| Document::Node(name, settings))
         }
         Kind::Node => document.get("kind")?.reject(format_args!("Node {CLUSTER_ONLY}")),
     };
     version.and(decoded)
+}
+
+/// Decodes a document's `kind`. If only the other `apiVersion` has that kind, the error names it.
+fn kind(field: &Field, is_edgelet: bool) -> Option<Kind> {
+    let (kinds, other_kinds, other_version) = if is_edgelet {
+        (EDGELET_KINDS, KINDS, API_VERSION)
+    } else {
+        (KINDS, EDGELET_KINDS, edgelet::API_VERSION)
+    };
+    let name = field.text("a kind such as Workload")?;
+    let is_in = |kinds: &[(&str, Kind)]| kinds.iter().any(|(known, _)| *known == name);
+    if is_in(other_kinds) && !is_in(kinds) {
+        return field.reject(format_args!("{name} requires apiVersion: {other_version}"));
+    }
+    choice(kinds)(field)
 }
 
 /// Decodes a manifest document of kind `Workload`, whose top-level entries are `document`.

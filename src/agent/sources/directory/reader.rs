@@ -323,11 +323,11 @@ fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
 fn parse(name: String, bytes: Vec<u8>, parser: &ManifestParser) -> FileState {
     let text = manifest::text(&name, bytes).map_err(|error| vec![error]);
     match text.and_then(|text| parser(&[(name.clone(), text)])) {
-        Ok(Documents { control_plane: Some(_), .. }) => {
+        Ok(Documents { control_plane: Some(_), control_plane_line: line, .. }) => {
             let message = "a ControlPlane is not allowed in the manifests directory; deploy it \
                            with `bargee deploy`";
             let (field, message) = ("kind".to_owned(), message.to_owned());
-            FileState::Invalid([ValidationError { file: name, line: 0, field, message }].into())
+            FileState::Invalid([ValidationError { file: name, line, field, message }].into())
         }
         Ok(Documents { workloads, registries, items, .. }) => FileState::Valid(FileContents {
             workloads: workloads.into_iter().map(Arc::new).collect(),

@@ -116,7 +116,7 @@ fn file_with_a_control_plane_is_invalid() {
         auth: {mode: external, issuerUrl: u, client: {id: a, secret: b}}}\n";
     fixture.write("a.yaml", &(manifest("web") + control_plane));
     fixture.scan_after(0);
-    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:!0");
+    assert_eq!(fixture.describe_after(DEBOUNCE_MS), "a.yaml:!8");
 }
 
 #[test]
