@@ -114,9 +114,8 @@ impl PendingMigration {
         }
         if !may_pull {
             let (name, kind) = (&image.name, engine.kind().as_str());
-            let text = format!(
-                "image {name} is not present on {kind} and the pull policy is never; load it there"
-            );
+            let text =
+                format!("image {name} is not present on {kind} and is never pulled; load it there");
             return Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", "", text));
         }
         let pulled = puller.pull(image, &Cancel::default(), &mut |_| {})?;

@@ -16,40 +16,40 @@ Retries a failed download, or checks whether a tag or branch now refers to other
 containers get the new files without a restart. The download continues if this command exits.";
 
 const PRUNE_HELP: &str = "\
-Removes both the declarations and the files. Keeps items that are being downloaded, and those from \
-the manifests directory or an ioFog Controller.";
+Removes both the declarations and the files. Keeps models and knowledge bases that are being \
+downloaded, and those from the manifests directory or an ioFog Controller.";
 
 #[derive(clap::Subcommand)]
-#[command(after_help = "To add a catalog item, deploy a manifest of kind Model or Knowledge.")]
+#[command(after_help = "To add one, deploy a manifest of kind Model or Knowledge.")]
 pub(crate) enum Command {
-    /// List catalog items, their state and the workloads that use them
+    /// List models or knowledge bases, their state and the workloads that use them
     Ls,
-    /// Show the full status of catalog items
+    /// Show the full status of models or knowledge bases
     Inspect {
-        /// Names of catalog items
+        /// Names of models or knowledge bases
         #[arg(value_name = "NAME", required = true)]
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
     },
-    /// Download a catalog item again
+    /// Download a model or knowledge base again
     #[command(after_help = PULL_HELP)]
     Pull {
-        /// Name of a deployed catalog item
+        /// Name of a deployed model or knowledge base
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
         /// Return without waiting for the download to finish
         #[arg(long)]
         no_wait: bool,
     },
-    /// Remove catalog items and their files
-    #[command(after_help = "Fails if a workload uses the catalog item.")]
+    /// Remove models or knowledge bases and their files
+    #[command(after_help = "Fails if a workload uses the model or knowledge base.")]
     Rm {
-        /// Names of catalog items
+        /// Names of models or knowledge bases
         #[arg(value_name = "NAME", required = true)]
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
     },
-    /// Remove catalog items that no workload uses
+    /// Remove models or knowledge bases that no workload uses
     #[command(after_help = PRUNE_HELP)]
     Prune {
         /// Only show what would be removed
@@ -62,13 +62,20 @@ impl Command {
     pub(crate) fn run(self, cx: &mut Context, kind: ItemKind) -> Result {
         let (noun, path) = (kind.as_str(), format!("/v1/{}", kind.plural()));
         let hint = format!("run `bargee {noun} ls` to see what is deployed");
+        // Also accept `model/NAME`, which is how bargee prints the name.
+        let prefix = format!("{noun}/");
+        let bare = |name: &str| {
+            name.strip_prefix(&prefix).filter(|rest| !rest.is_empty()).unwrap_or(name).to_owned()
+        };
+        let item_path = |name: &str| format!("{path}/{}", encode(&bare(name)));
         match self {
             Self::Ls => list(cx, &path),
             Self::Inspect { names } => cx.inspect_each(&names, |cx, name| {
-                let item = cx.get::<CatalogItem>(&format!("{path}/{}", encode(name)));
+                let item = cx.get::<CatalogItem>(&item_path(name));
                 Ok(vec![item.map_err(|error| error.with_not_found_hint(&hint))?])
             }),
             Self::Pull { name, no_wait } => {
+                let name = bare(&name);
                 let accepted: Accepted = cx
                     .post(&format!("{path}:pull?name={}", encode(&name)), b"")
                     .map_err(|error| error.with_not_found_hint(&hint))?;
@@ -80,7 +87,9 @@ impl Command {
                 let task = wait_for_pull(cx, &key, accepted.task, &format!("{noun} pull {name}"))?;
                 cx.print_data_or(&task, &task.message)
             }
-            Self::Rm { names } => cx.delete_each(&path, &names, &hint),
+            Self::Rm { names } => {
+                cx.send_each(&names, &hint, |cx, name| cx.delete(&item_path(name)))
+            }
             Self::Prune { dry_run } => prune(cx, &path, dry_run),
         }
     }

@@ -22,8 +22,8 @@ Example:
   bargee provision --controller https://controller.example:51121 --ca ca.pem KEY";
 
 const DEPROVISION_HELP: &str = "\
-Removes the Controller's microservices, registries and catalog items, and deletes this device's \
-credential. Volumes and other workloads are kept. This also works if the Controller is \
+Removes the Controller's microservices, registries, models and knowledge bases, and deletes this \
+device's credential. Volumes and other workloads are kept. This also works if the Controller is \
 unreachable.";
 
 #[derive(clap::Subcommand)]

@@ -158,7 +158,10 @@ impl Catalog {
                         self.mounts.wake_users(cx, key, true);
                         let text = format!("{key} is ready at {}", content.resolved_revision);
                         cx.out.info(&text);
-                        (TaskState::Done, text)
+                        let previous = old.and_then(|old| old.content.as_ref());
+                        let is_same = previous.is_some_and(|old| old.digest == content.digest);
+                        let files = if is_same { "are unchanged" } else { "were updated" };
+                        (TaskState::Done, format!("{text}; its files {files}"))
                     }
                     None => (TaskState::Superseded, format!("a later change to {key}")),
                 };
@@ -325,7 +328,7 @@ impl Catalog {
                 ItemErrorReason::Pull(reason) => Some(reason),
                 _ => None,
             };
-            tasks.fail_pull(cx, task, reason, error.to_string());
+            tasks.fail_pull(cx, task, reason, format!("{key}: {error}"));
         }
         download.phase = Phase::Failed { error, retry_at: delay.map(|delay| cx.now() + delay) };
         self.on_item_changed(cx, key);

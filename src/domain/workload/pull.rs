@@ -204,7 +204,8 @@ impl Workload {
             self.pull.pulled_old_image == Some(spec.image_ref())
         };
         let text = if spec.pull == PullPolicy::Never && pinned.is_none() {
-            "the image is not present and the pull policy is never; load the image first"
+            "the image is not present and this workload never pulls it; load the image, or set \
+             pull: missing (in an ioFog microservice, set a registry other than from_cache)"
         } else if is_pulled {
             "the image was pulled, but the engine cannot find it"
         } else if self.is_pulling() {

@@ -115,7 +115,7 @@ fn pull_rm_and_prune_reach_the_agent() {
         "model pull --no-wait ../mini",
         "knowledge prune --dry-run",
     ]));
-    assert_eq!(Terminal::of(&server).run("knowledge rm mini").exit, 0);
+    assert_eq!(Terminal::of(&server).run("knowledge rm knowledge/mini").exit, 0);
     let key = |kind| ItemKey { kind, name: label("mini") };
     let expected = [
         CatalogRequest::Pull(key(ItemKind::Model)),

@@ -155,7 +155,7 @@ fn pull_policy_never_reports_missing_image_without_pulling() {
     assert_reason!(
         world.status_of("web"),
         StatusReason::StartBackOff { ref error, .. } | StatusReason::Rejected { ref error, .. }
-            if error.contains("pull policy is never")
+            if error.contains("never pulls it")
     );
     world.engine.missing_images.clear();
     world.advance(10_000);

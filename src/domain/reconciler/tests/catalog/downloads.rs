@@ -171,6 +171,11 @@ fn pull_task_ends_with_its_download() {
     assert_eq!(world.task_state(task), TaskState::Running);
     world.end_item_pull("a", Ok("moved"));
     assert_eq!((world.task_state(task), world.mounted()), (TaskState::Done, vec!["moved"]));
+    let repeated = request_pull(&mut world);
+    world.end_item_pull("a", Ok("moved"));
+    for (task, text) in [(failed, "model/a: "), (task, "updated"), (repeated, "unchanged")] {
+        assert!(world.tasks[&task].message.contains(text), "{text}");
+    }
 }
 
 #[test]
