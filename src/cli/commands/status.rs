@@ -6,6 +6,7 @@ use crate::api::wire::{
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text;
+use crate::domain::status::ConditionType;
 use crate::util::rfc3339::utc;
 
 /// Show the status of the agent and the container engine
@@ -29,7 +30,10 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
     }
     rows.extend(cluster.into_iter().flat_map(cluster_rows));
     rows.extend(status.controller.iter().flat_map(controller_rows));
-    for condition in &status.conditions {
+    // The `rejected` rows already list what the `MicroservicesRejected` condition says.
+    let is_listed = status.controller.as_ref().is_some_and(|one| !one.rejected.is_empty());
+    let listed = is_listed.then(|| ConditionType::MicroservicesRejected.to_string());
+    for condition in status.conditions.iter().filter(|one| Some(&one.kind) != listed.as_ref()) {
         rows.push(("condition", format!("{}: {}", condition.kind, condition.message)));
     }
     rows

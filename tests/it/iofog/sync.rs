@@ -96,6 +96,7 @@ fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
     }
     until_only_running(&device, &["good", "taken"]);
     assert_eq!(connection(&device)["rejected"].as_array().unwrap().len(), 3);
+    assert_eq!(device.cli(&["status"]).out.matches("cdiDevices:").count(), 1);
     assert!(!device.data("iofog/mounts/evil").exists());
     assert!(!device.data(&format!("iofog/mounts/{settings}/evil")).exists());
 
