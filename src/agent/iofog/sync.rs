@@ -10,7 +10,8 @@ use super::host::HostSampler;
 use super::{ControllerLink, LinkState, cleanup, commands};
 use crate::agent::now;
 use crate::domain::iofog::{
-    ControllerDefinitions, ControllerSync, NodeSnapshot, SyncEffect, SyncEvent, WorkloadSample,
+    ControllerDefinitions, ControllerSync, InvalidItem, NodeSnapshot, SyncEffect, SyncEvent,
+    WorkloadSample,
 };
 use crate::domain::status::{ControllerError, ControllerState};
 use crate::domain::time::BootInstant;
@@ -32,6 +33,8 @@ struct SyncThread<'a> {
     directories: BTreeSet<PathBuf>,
     /// The warnings already logged about the ioFog Controller's latest definitions.
     warnings: Vec<String>,
+    /// The invalid models and knowledge bases in the ioFog Controller's latest definitions.
+    invalid_items: Vec<InvalidItem>,
 }
 
 /// How far the ioFog Controller's latest definitions have been applied.
@@ -67,6 +70,7 @@ pub fn run(link: &ControllerLink, identity: &Identity, stop: &Receiver<()>) {
         progress: Progress::Idle,
         directories: BTreeSet::new(),
         warnings: Vec::new(),
+        invalid_items: Vec::new(),
     };
     thread.run();
 }
@@ -175,6 +179,7 @@ impl SyncThread<'_> {
             log::warn!("{warning}");
         }
         self.warnings = warnings;
+        self.invalid_items = conversion.invalid_items;
         for (dir, contents) in &conversion.directories {
             files.write_mounted(dir, contents)?;
         }
@@ -205,6 +210,7 @@ impl SyncThread<'_> {
             node,
             workloads: workloads.collect(),
             host: self.host.sample(files.dir(), *agent_started_at),
+            invalid_items: self.invalid_items.clone(),
         }
     }
 }

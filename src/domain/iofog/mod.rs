@@ -18,7 +18,7 @@ pub use definitions::{
     ControllerDefinitions, ControllerItem, ControllerRegistry, Microservice, VolumeMount,
 };
 pub use protocol::{
-    ControllerRequest, ControllerResponse, HostFacts, NodeSnapshot, SavedState, SyncEffect,
-    SyncEvent, WorkloadSample,
+    ControllerRequest, ControllerResponse, HostFacts, InvalidItem, NodeSnapshot, SavedState,
+    SyncEffect, SyncEvent, WorkloadSample,
 };
 pub use sync::ControllerSync;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::definitions::ControllerDefinitions;
+use super::definitions::{ControllerDefinitions, ControllerItem};
 use crate::domain::ids::Uid;
+use crate::domain::spec::ItemKind;
 use crate::domain::status::{ControllerError, ControllerState, NodeStatus, WorkloadStatus};
 use crate::domain::time::Now;
 
@@ -103,6 +104,19 @@ pub struct NodeSnapshot {
     pub workloads: Vec<WorkloadSample>,
     /// Facts about the device and the agent process.
     pub host: HostFacts,
+    /// The invalid models and knowledge bases in the ioFog Controller's latest definitions.
+    pub invalid_items: Vec<InvalidItem>,
+}
+
+/// A model or knowledge base that the node cannot download as the ioFog Controller defines it.
+#[derive(Clone, Debug)]
+pub struct InvalidItem {
+    /// Whether the definition is a model or a knowledge base.
+    pub kind: ItemKind,
+    /// The ioFog Controller's definition of the model or knowledge base.
+    pub definition: ControllerItem,
+    /// The invalid fields of the definition, and what is wrong with each.
+    pub error: String,
 }
 
 /// A workload's published status and its latest resource usage.

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::poller::Applied;
-use super::protocol::{ControllerRequest, NodeSnapshot, WorkloadSample};
+use super::protocol::{ControllerRequest, InvalidItem, NodeSnapshot, WorkloadSample};
 use crate::domain::ids::{Source, Uid};
+use crate::domain::record::Desired;
 use crate::domain::spec::ItemKind;
 use crate::domain::status::{
     ConditionType, ItemState, ItemStatus, NodeStatus, RuntimeState, State, WorkloadStatus,
@@ -142,8 +143,8 @@ fn node_fields(snapshot: &NodeSnapshot) -> Value {
     let (node, host, time_ms) = (&*snapshot.node, &snapshot.host, snapshot.controller_time_ms);
     let warning = warning(node);
     let registries = node.registries.iter().filter(|registry| registry.source == Source::Managed);
-    let (models, active_models) = catalog_list(node, ItemKind::Model);
-    let (knowledge, active_knowledge) = catalog_list(node, ItemKind::Knowledge);
+    let (models, active_models) = catalog_list(snapshot, ItemKind::Model);
+    let (knowledge, active_knowledge) = catalog_list(snapshot, ItemKind::Knowledge);
     json!({
         "daemonStatus": if warning.is_empty() { "RUNNING" } else { "WARNING" },
         "warningMessage": clip(&warning),
@@ -234,9 +235,14 @@ fn workload_entry(workload: &WorkloadSample, snapshot: &NodeSnapshot) -> Value {
     })
 }
 
-/// Returns the workload's current error, or else why it is waiting or was rolled back. Health probe
-/// output is left out, because it can hold secrets.
+/// Returns the workload's current error, or else why it is stopped, is waiting or was rolled back.
+/// Health probe output is left out, because it can hold secrets.
 fn error_message(status: &WorkloadStatus) -> String {
+    // Only the device's user can stop a workload: a stop in the ioFog Controller removes it.
+    if status.desired == Desired::Stopped {
+        let key = &status.manifest.key;
+        return format!("stopped on the device; run `bargee start {key}` there to start it again");
+    }
     let needs_explanation = status.state == State::PendingWaitingToStart
         || status.runtime_state == RuntimeState::Failed
         || status.rollout.failed_update.is_some();
@@ -249,15 +255,28 @@ fn error_message(status: &WorkloadStatus) -> String {
 /// Returns the status report's list of either models or knowledge bases, and how many of them the
 /// ioFog Controller manages. The Controller-managed ones come first, because the list has a size
 /// limit.
-fn catalog_list(node: &NodeStatus, kind: ItemKind) -> (Value, usize) {
-    let items = node.catalog.iter().filter(|status| status.item.key.kind == kind);
+fn catalog_list(snapshot: &NodeSnapshot, kind: ItemKind) -> (Value, usize) {
+    let items = snapshot.node.catalog.iter().filter(|status| status.item.key.kind == kind);
     let (managed, local): (Vec<&ItemStatus>, Vec<_>) =
         items.partition(|status| status.item.source == Source::Managed);
-    let mut list = JsonList::default();
-    for status in managed.iter().chain(&local) {
-        list.push(item_entry(status), limits::IOFOG_REPORT_ITEMS_BYTES);
+    let invalid = snapshot.invalid_items.iter().filter(|item| item.kind == kind);
+    let mut entries: Vec<Value> = managed.into_iter().map(item_entry).collect();
+    entries.extend(invalid.map(invalid_item_entry));
+    let (mut list, managed_count) = (JsonList::default(), entries.len());
+    for entry in entries.into_iter().chain(local.into_iter().map(item_entry)) {
+        list.push(entry, limits::IOFOG_REPORT_ITEMS_BYTES);
     }
-    (list.into_string(), managed.len())
+    (list.into_string(), managed_count)
+}
+
+fn invalid_item_entry(InvalidItem { definition, error, .. }: &InvalidItem) -> Value {
+    json!({
+        "uuid": (!definition.uuid.is_empty()).then(|| clip(&definition.uuid)),
+        "name": clip(&definition.name),
+        "source": "managed",
+        "state": "Failed",
+        "lastError": clip(error),
+    })
 }
 
 fn item_entry(status: &ItemStatus) -> Value {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::validate_set::ParseContext;
 use super::workload::decode::{self, Document};
 use crate::domain::ids::{EngineKind, Source};
-use crate::domain::iofog::{ControllerDefinitions, ControllerItem};
+use crate::domain::iofog::{ControllerDefinitions, ControllerItem, InvalidItem};
 use crate::domain::protocol::{ManagedSnapshot, ManagedWorkload};
 use crate::domain::spec::{CatalogItem, ItemKind};
 use crate::util::text::quoted;
@@ -50,6 +50,8 @@ pub struct Conversion {
     /// A log message for each invalid registry, volume mount, model or knowledge base, and for
     /// the settings of a microservice that were left out.
     pub warnings: Vec<String>,
+    /// The invalid models and knowledge bases, for the status report to the ioFog Controller.
+    pub invalid_items: Vec<InvalidItem>,
 }
 
 /// The settings and other definitions that the conversion of a microservice depends on.
@@ -87,6 +89,8 @@ pub fn convert(
                 let message = format!("the ioFog Controller's {noun} {name} is invalid: {error}");
                 result.warnings.push(message.clone());
                 environment.invalid_items.insert((kind, &definition.name), message);
+                let definition = definition.clone();
+                result.invalid_items.push(InvalidItem { kind, definition, error });
             }
         }
     }

@@ -258,7 +258,8 @@ fn invalid_microservice_names_the_field_and_no_secret() {
 
 #[test]
 fn only_valid_keys_become_files() {
-    let Conversion { directories, warnings, .. } = conversion(&json!({"config": "{\"a\":1}"}));
+    let Conversion { directories, warnings, invalid_items, .. } =
+        conversion(&json!({"config": "{\"a\":1}"}));
     let files = directories.iter().flat_map(|(directory, files)| {
         files.iter().map(|(name, content)| {
             format!("{} {}", directory.join(name).display(), String::from_utf8_lossy(content))
@@ -275,6 +276,8 @@ fn only_valid_keys_become_files() {
     );
     // There is one warning each for registry 5, two volume mounts and a model.
     assert!(warnings.len() == 4 && !warnings.concat().contains("hunter2"), "{warnings:?}");
+    let invalid: Vec<_> = invalid_items.iter().map(|item| item.definition.name.as_str()).collect();
+    assert_eq!(invalid, ["broken"]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use super::*;
 use crate::domain::dependencies::unsatisfiable::tests::new_status;
 use crate::domain::ids::{ContainerId, DnsLabel, Source};
 use crate::domain::message::Message;
+use crate::domain::record::Desired;
 use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, ItemSpec};
 use crate::domain::status::{
     ItemError, ItemErrorReason, ItemState, ItemStatus, ManagedRejection, RuntimeState, State,
@@ -104,6 +105,15 @@ fn waiting_and_rejected_microservices_and_an_unreachable_engine_are_explained() 
 }
 
 #[test]
+fn workload_that_was_stopped_on_the_device_is_explained() {
+    let mut world = World::synced();
+    world.snapshot.workloads = vec![workload("a", |status| status.desired = Desired::Stopped)];
+    world.run(10);
+    let message = world.reported("microserviceStatus")[0]["errorMessage"].to_string();
+    assert!(message.contains("stopped on the device"), "{message}");
+}
+
+#[test]
 fn deleted_is_reported_once_the_workload_is_gone_until_a_report_succeeds() {
     let mut world = World::synced();
     assert!(world.states_after(10).is_empty(), "the workload has not been created yet");
@@ -131,16 +141,20 @@ fn catalog_items_are_listed_by_kind_with_managed_ones_first() {
         failed_item(ItemKind::Model, "a", Source::Directory, "x"),
         failed_item(ItemKind::Model, "b", Source::Managed, "y"),
     ]);
+    let definition = ControllerItem { name: "C!".into(), ..Default::default() };
+    let invalid = InvalidItem { kind: ItemKind::Model, definition, error: "z".into() };
+    world.snapshot.invalid_items = vec![invalid];
     world.run(10);
     let expected = [
         json!({
             "uuid": "id", "name": "b", "source": "managed", "state": "Failed", "lastError": "y",
         }),
+        json!({ "name": "C!", "source": "managed", "state": "Failed", "lastError": "z" }),
         json!({ "name": "a", "source": "local", "state": "Failed", "lastError": "x" }),
     ];
     assert_eq!(world.reported("modelStatus"), expected);
     assert!(world.reported("knowledgeStatus").is_empty());
-    assert_eq!(world.last_report()["activeModels"], 1);
+    assert_eq!(world.last_report()["activeModels"], 2);
 }
 
 #[test]
