@@ -14,11 +14,18 @@ pub const IOFOG_RETRY_MIN_MS: u64 = 1_000;
 pub const IOFOG_RETRY_MAX_MS: u64 = 60_000;
 /// How often the agent reads all definitions, in case the Controller did not announce a change.
 pub const IOFOG_FULL_READ_INTERVAL_MS: u64 = 300_000;
-/// The time between the two reads that must agree before a changed microservice list is used. A
-/// Controller's update of an application was measured to take up to 600 ms.
+/// How many consecutive reads must agree before a changed microservice list is used.
+pub const IOFOG_CONFIRM_READS: u32 = 3;
+/// The time between the reads that confirm a changed microservice list. A Controller's update of an
+/// application was measured to take up to 600 ms.
 pub const IOFOG_CONFIRM_DELAY_MS: u64 = 1_000;
 /// How many times one poll tries to confirm a changed microservice list before the poll fails.
 pub const IOFOG_CONFIRM_ATTEMPTS: u32 = 5;
+/// Maximum number of entries in each of the ioFog Controller's lists: microservices, volume mounts,
+/// registries, models and knowledge bases. A longer list fails the poll.
+pub const IOFOG_MAX_LIST_ENTRIES: usize = 1_000;
+/// Maximum combined number of files in the ioFog Controller's volume mounts. More fail the poll.
+pub const IOFOG_MAX_MOUNT_FILES: usize = 10_000;
 /// How long a poll waits for the node to store the ioFog Controller's definitions. After that, the
 /// next poll acknowledges the changes.
 pub const IOFOG_STORE_WAIT_MS: u64 = 30_000;

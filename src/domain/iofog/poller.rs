@@ -3,8 +3,13 @@
 //!
 //! The Controller does not update an application atomically, so a read of the microservice list can
 //! be torn: it shows a microservice with only part of its ports or variables. A changed list is
-//! therefore used only after a later read returns the same list. The other definitions are read
-//! between those two reads, so they are never older than the microservices that refer to them.
+//! therefore used only after several reads return the same list. Equal reads are not enough,
+//! because back-to-back updates pass through the same torn states. The Controller sets its change
+//! flags at the end of each update, so the flags must also show no new change after the last read.
+//! A torn list then passes only if one update stalls for the whole time, or fails halfway.
+//!
+//! The other definitions are read between the equal reads, so they are never older than the
+//! microservices that refer to them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -17,8 +22,6 @@ use crate::domain::ids::Uid;
 use crate::domain::status::ControllerError;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
-
-const CHANGES_PATH: &str = "agent/config/changes";
 
 /// The requests that together read everything the ioFog Controller defines for the node. The
 /// microservice list must be last.
@@ -39,7 +42,7 @@ const MICROSERVICE_FLAGS: [&str; 4] =
 pub enum PollOutcome {
     /// Every request succeeded.
     Succeeded,
-    /// A request to the ioFog Controller failed, or its microservice list changed on every read.
+    /// A request to the ioFog Controller failed, or its microservice list kept changing.
     Failed(ControllerError),
     /// Every request succeeded, but the node failed to store the ioFog Controller's definitions.
     NotStored,
@@ -68,9 +71,33 @@ struct Reading {
     queue: VecDeque<Resource>,
     not_before: BootInstant,
     draft: ControllerDefinitions,
-    /// The hash of the changed microservice list that the next read must confirm.
+    /// The hash of the changed microservice list that the next reads must confirm.
     candidate: Option<u64>,
+    /// The number of consecutive reads that returned `candidate`.
+    equal_reads: u32,
+    /// The time of the latest change that the change flags showed before `candidate` was read.
+    latest_change: Option<String>,
     attempts: u32,
+}
+
+impl Reading {
+    /// Starts to confirm the microservice list anew. `candidate` is its hash, if it has been read.
+    fn start_attempt(&mut self, candidate: Option<u64>) -> Result<(), ControllerError> {
+        if self.attempts == limits::IOFOG_CONFIRM_ATTEMPTS {
+            let cause = "the Controller kept changing while the microservice list was read";
+            return Err(response::bad_response(cause.to_owned()));
+        }
+        self.attempts += 1;
+        (self.candidate, self.equal_reads) = (candidate, 1);
+        Ok(())
+    }
+
+    /// Schedules another read of all definitions, after a delay.
+    fn read_again(&mut self, now: BootInstant) {
+        self.draft = ControllerDefinitions::default();
+        self.not_before = now + Millis(limits::IOFOG_CONFIRM_DELAY_MS);
+        self.queue = DEFINITION_READS.into();
+    }
 }
 
 /// A summary of the ioFog Controller's definitions that were last passed on to be applied.
@@ -153,14 +180,13 @@ impl Poller {
     /// the ioFog Controller's definitions.
     pub fn next_request(&self) -> Option<ControllerRequest> {
         match &self.phase {
-            Phase::Idle => {
-                Some(ControllerRequest { method: "GET", path: CHANGES_PATH, body: None })
-            }
+            Phase::Idle => Some(Resource::Changes.request()),
             Phase::Reading(reading) => reading.queue.front().copied().map(Resource::request),
             Phase::Storing(..) => None,
             Phase::Acknowledging(changes) => {
                 let body = serde_json::json!({ "lastUpdated": changes.last_updated }).to_string();
-                Some(ControllerRequest { method: "PATCH", path: CHANGES_PATH, body: Some(body) })
+                let path = Resource::Changes.request().path;
+                Some(ControllerRequest { method: "PATCH", path, body: Some(body) })
             }
         }
     }
@@ -264,9 +290,16 @@ impl Poller {
         if is_full_read || expects_new_list || is_flagged {
             queue.extend(DEFINITION_READS);
         }
-        let draft = ControllerDefinitions::default();
-        let reading =
-            Reading { changes, queue, not_before: now, draft, candidate: None, attempts: 0 };
+        let reading = Reading {
+            latest_change: changes.latest_change(),
+            changes,
+            queue,
+            not_before: now,
+            draft: ControllerDefinitions::default(),
+            candidate: None,
+            equal_reads: 0,
+            attempts: 0,
+        };
         continue_reading(now, Box::new(reading))
     }
 
@@ -280,6 +313,18 @@ impl Poller {
     ) -> Result<Phase, ControllerError> {
         match resource {
             Resource::Config => self.intervals = Intervals::parse(&response)?,
+            Resource::Changes => {
+                // The poll acknowledges only the flags that it began with, so the next poll handles
+                // any other flag in this response.
+                let latest_change = Changes::parse(&response)?.latest_change();
+                if latest_change == reading.latest_change {
+                    self.apply(mem::take(&mut reading.draft), effects);
+                } else {
+                    reading.latest_change = latest_change;
+                    reading.start_attempt(None)?;
+                    reading.read_again(now);
+                }
+            }
             Resource::Microservices => {
                 self.on_microservices(now, &mut reading, &response, effects)?;
             }
@@ -293,7 +338,7 @@ impl Poller {
     }
 
     /// Handles a read of the ioFog Controller's microservice list. Applies the definitions if the
-    /// list is the same as on the previous read, and otherwise schedules all reads again.
+    /// list is unchanged, and otherwise schedules the next step of confirming it.
     fn on_microservices(
         &mut self,
         now: BootInstant,
@@ -307,44 +352,38 @@ impl Poller {
         let known_rebuilds = self.unsent_rebuilds.len();
         let room = limits::MAX_WORKLOADS.saturating_sub(known_rebuilds);
         self.unsent_rebuilds.extend(response::rebuild_requests(&entries).take(room));
-        let mut definitions = mem::take(&mut reading.draft);
-        response::fill(&mut definitions, Resource::Microservices, entries)?;
+        response::fill(&mut reading.draft, Resource::Microservices, entries)?;
 
-        let list_hash = hash(&definitions.microservices);
+        let list_hash = hash(&reading.draft.microservices);
         let is_unchanged = self.unsent_rebuilds.is_empty()
             && self.applied.as_ref().is_some_and(|applied| applied.microservices_hash == list_hash);
-        // The ioFog Controller sets `rebuild` before it updates the rest of a microservice. Acting
-        // on a new request at once could therefore replace the container twice.
-        let is_confirmed =
-            reading.candidate == Some(list_hash) && self.unsent_rebuilds.len() == known_rebuilds;
-        if is_unchanged || is_confirmed {
+        if is_unchanged {
             // A poll's first read of the microservice list comes before the other definitions have
             // been read.
             if reading.queue.is_empty() {
-                self.apply(definitions, list_hash, effects);
+                self.apply(mem::take(&mut reading.draft), effects);
             }
             return Ok(());
         }
-        if reading.attempts == limits::IOFOG_CONFIRM_ATTEMPTS {
-            let cause = "the microservice list was different on every read";
-            return Err(response::bad_response(cause.to_owned()));
+        // The ioFog Controller sets `rebuild` before it updates the rest of a microservice. Acting
+        // on a new request at once could therefore replace the container twice.
+        if reading.candidate == Some(list_hash) && self.unsent_rebuilds.len() == known_rebuilds {
+            reading.equal_reads += 1;
+        } else {
+            reading.start_attempt(Some(list_hash))?;
         }
-        reading.attempts += 1;
-        reading.candidate = Some(list_hash);
-        reading.not_before = now + Millis(limits::IOFOG_CONFIRM_DELAY_MS);
-        reading.queue = DEFINITION_READS.into();
+        if reading.equal_reads == limits::IOFOG_CONFIRM_READS {
+            reading.queue.push_back(Resource::Changes);
+        } else {
+            reading.read_again(now);
+        }
         Ok(())
     }
 
     /// Emits the ioFog Controller's definitions to be applied, unless they are unchanged and no
     /// rebuild is pending.
-    fn apply(
-        &mut self,
-        mut definitions: ControllerDefinitions,
-        microservices_hash: u64,
-        effects: &mut Vec<SyncEffect>,
-    ) {
-        let hash = hash(&definitions);
+    fn apply(&mut self, mut definitions: ControllerDefinitions, effects: &mut Vec<SyncEffect>) {
+        let (hash, microservices_hash) = (hash(&definitions), hash(&definitions.microservices));
         let mut rebuilds = mem::take(&mut self.unsent_rebuilds);
         rebuilds.retain(|uid| definitions.microservices.contains_key(uid));
         if rebuilds.is_empty() && self.applied.as_ref().is_some_and(|last| last.hash == hash) {

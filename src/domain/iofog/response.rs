@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use super::definitions::{ControllerDefinitions, Microservice};
+use super::definitions::{ControllerDefinitions, Microservice, VolumeMount};
 use super::protocol::{ControllerRequest, ControllerResponse};
 use crate::domain::ids::Uid;
 use crate::domain::status::{ControllerError, ControllerErrorReason};
@@ -33,9 +33,11 @@ const UNORDERED_LISTS: [&str; 10] = [
     "/knowledge/items",
 ];
 
-/// A part of the node's desired state that the ioFog Controller serves on its own route.
+/// The change flags, or a part of the node's desired state. The ioFog Controller serves each on its
+/// own route.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Resource {
+    Changes,
     Config,
     Registries,
     VolumeMounts,
@@ -48,6 +50,7 @@ impl Resource {
     /// Returns the request that reads the resource.
     pub fn request(self) -> ControllerRequest {
         let path = match self {
+            Self::Changes => "agent/config/changes",
             Self::Config => "agent/config",
             Self::Registries => "agent/registries",
             Self::VolumeMounts => "agent/volumeMounts",
@@ -82,7 +85,7 @@ impl Changes {
         let flags = members.into_iter().filter_map(|(name, value)| Some((name, value.as_bool()?)));
         let changes = Self { flags: flags.collect(), last_updated };
         if changes.is_set("deleteNode") {
-            return Err(unauthorized("this node was deleted from the Controller"));
+            return Err(unauthorized("this node was deleted from the Controller".to_owned()));
         }
         Ok(changes)
     }
@@ -95,6 +98,12 @@ impl Changes {
     /// Returns true if any change flag is set, including flags that the agent does not know.
     pub fn is_any_set(&self) -> bool {
         self.flags.values().any(|is_set| *is_set)
+    }
+
+    /// Returns the time of the latest unacknowledged change, if there is one. Without one, the
+    /// ioFog Controller sends its current time as `lastUpdated`.
+    pub fn latest_change(&self) -> Option<String> {
+        self.is_any_set().then(|| self.last_updated.clone())
     }
 
     /// Returns true if the Controller's version may predate the route of `resource`. A Controller
@@ -143,6 +152,10 @@ pub fn entries(
     response: &ControllerResponse,
 ) -> Result<Vec<Value>, ControllerError> {
     match object(response)?.remove(resource.name()) {
+        Some(Value::Array(entries)) if entries.len() > limits::IOFOG_MAX_LIST_ENTRIES => {
+            let (count, max) = (entries.len(), limits::IOFOG_MAX_LIST_ENTRIES);
+            Err(bad_response(format!("the list has {count} entries, but the limit is {max}")))
+        }
         Some(Value::Array(entries)) => Ok(entries),
         _ => Err(missing(resource.name())),
     }
@@ -182,9 +195,9 @@ pub fn fill(
     }
     let mut ignored = BTreeSet::new();
     match resource {
-        Resource::Config => {}
+        Resource::Changes | Resource::Config => {}
         Resource::Registries => definitions.registries = typed(by_id, &mut ignored),
-        Resource::VolumeMounts => definitions.volume_mounts = typed(by_id, &mut ignored),
+        Resource::VolumeMounts => definitions.volume_mounts = volume_mounts(by_id, &mut ignored)?,
         Resource::Models => definitions.models = typed(by_id, &mut ignored),
         Resource::Knowledge => definitions.knowledge = typed(by_id, &mut ignored),
         Resource::Microservices => definitions.microservices = microservices(by_id, &mut ignored),
@@ -205,6 +218,19 @@ fn typed<T: DeserializeOwned>(
 ) -> Vec<T> {
     let parse = |(id, entry)| serde_json::from_value(entry).map_err(|_| ignored.insert(id)).ok();
     entries.into_iter().filter_map(parse).collect()
+}
+
+fn volume_mounts(
+    entries: BTreeMap<String, Value>,
+    ignored: &mut BTreeSet<String>,
+) -> Result<Vec<VolumeMount>, ControllerError> {
+    let mounts: Vec<VolumeMount> = typed(entries, ignored);
+    let count: usize = mounts.iter().map(|mount| mount.data.len()).sum();
+    let max = limits::IOFOG_MAX_MOUNT_FILES;
+    if count > max {
+        return Err(bad_response(format!("the list has {count} files, but the limit is {max}")));
+    }
+    Ok(mounts)
 }
 
 fn microservices(
@@ -264,7 +290,7 @@ fn object(response: &ControllerResponse) -> Result<Map<String, Value>, Controlle
     let message = members.as_ref().and_then(|members| members.get("message")?.as_str());
     let detail = message.map(|text| format!(" {}", quoted(text))).unwrap_or_default();
     let cause = format!("HTTP {}{detail}", response.status);
-    Err(if response.status == 401 { unauthorized(&cause) } else { bad_response(cause) })
+    Err(if response.status == 401 { unauthorized(cause) } else { bad_response(cause) })
 }
 
 fn missing(key: &str) -> ControllerError {
@@ -276,11 +302,7 @@ pub fn bad_response(message: String) -> ControllerError {
     ControllerError { reason: ControllerErrorReason::BadResponse, message }
 }
 
-fn unauthorized(cause: &str) -> ControllerError {
-    let message = format!(
-        "{cause}; run `bargee provision` with a new key, or `bargee deprovision` to remove the \
-         Controller's workloads"
-    );
+fn unauthorized(message: String) -> ControllerError {
     ControllerError { reason: ControllerErrorReason::Unauthorized, message }
 }
 

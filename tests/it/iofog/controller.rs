@@ -153,7 +153,8 @@ impl Controller {
     pub fn until_polled(&self) {
         let polls = || self.proxy.count("GET /agent/config/changes");
         let before = polls();
-        until("two polls", || (polls() >= before + 2).then_some(()));
+        // A poll that finds a changed microservice list reads the change flags twice.
+        until("a complete poll", || (polls() >= before + 3).then_some(()));
     }
 
     fn microservice(&self, name: &str) -> Value {

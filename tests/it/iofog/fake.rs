@@ -206,7 +206,8 @@ impl FakeController {
         match (method, route) {
             ("GET", ["config", "changes"]) => {
                 self.counter += 1;
-                let mut changes = json!({"lastUpdated": format!("change-{:08}", self.counter)});
+                let latest = self.flags.values().max().unwrap_or(&self.counter);
+                let mut changes = json!({"lastUpdated": format!("change-{latest:08}")});
                 for flag in FLAGS {
                     if flag != "volumeMounts" || self.version == Version::V3_7 {
                         changes[flag] = self.flags.contains_key(flag).into();

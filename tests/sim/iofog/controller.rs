@@ -8,7 +8,10 @@ use serde_json::{Value, json};
 use crate::random::Random;
 
 /// The longest time for which the Controller serves a half-updated microservice during an update.
-const MAX_UPDATE_MS: u64 = 600;
+/// This is just under the time for which the agent confirms a changed microservice list.
+const MAX_UPDATE_MS: u64 = 1_900;
+/// The time between the starts of back-to-back updates of the application.
+pub const REDEPLOY_INTERVAL_MS: u64 = 400;
 
 /// A microservice that has at some time been assigned to the node.
 #[derive(Default)]
@@ -58,6 +61,17 @@ impl Controller {
         self.changes.push((self.version, done_at));
     }
 
+    /// Deploys the unchanged application again, as a script in a loop would. Every such update
+    /// passes through the same half-updated state, and sets the change flag only at its end.
+    pub fn redeploy(&mut self, now: u64) {
+        self.version += 1;
+        let done_at = now + REDEPLOY_INTERVAL_MS * 3 / 4;
+        for microservice in self.microservices.values_mut() {
+            microservice.torn_until = microservice.torn_until.max(done_at);
+        }
+        self.changes.push((self.version, done_at));
+    }
+
     /// Handles a request of the node.
     pub fn handle(
         &mut self,
@@ -93,7 +107,7 @@ impl Controller {
     }
 
     fn flags(&self, now: u64) -> Value {
-        let mut flags = json!({ "lastUpdated": "0", "volumeMounts": false });
+        let mut flags = json!({ "lastUpdated": format!("at {now}"), "volumeMounts": false });
         for (version, _) in self.changes.iter().take_while(|change| change.1 <= now) {
             flags["microserviceList"] = json!(true);
             flags["lastUpdated"] = json!(version.to_string());

@@ -19,7 +19,7 @@ use bargee::domain::status::{
 };
 use bargee::domain::time::BootInstant;
 
-use self::controller::{Controller, acknowledged_version};
+use self::controller::{Controller, REDEPLOY_INTERVAL_MS, acknowledged_version};
 use crate::env_number;
 use crate::random::Random;
 
@@ -34,6 +34,7 @@ const CONVERGE_MS: u64 = 150_000;
 /// Something that happens at a simulated time.
 enum Happening {
     Operate,
+    Redeploy,
     RestartAgent,
     /// A request reaches the Controller.
     Arrive(ControllerRequest),
@@ -96,6 +97,11 @@ impl Simulation {
                 simulation.schedule(at, Happening::Operate);
             }
             if simulation.random.one_in(3) {
+                for n in 0..simulation.random.below(50) {
+                    simulation.schedule(burst_at + n * REDEPLOY_INTERVAL_MS, Happening::Redeploy);
+                }
+            }
+            if simulation.random.one_in(3) {
                 let at = burst_at + simulation.random.below(8_000);
                 simulation.schedule(at, Happening::RestartAgent);
             }
@@ -135,6 +141,7 @@ impl Simulation {
             self.now = next_at;
             match self.agenda.pop_first().unwrap().1 {
                 Happening::Operate => self.controller.operate(self.now, &mut self.random),
+                Happening::Redeploy => self.controller.redeploy(self.now),
                 Happening::RestartAgent => self.restart_agent(),
                 Happening::Arrive(request) => self.serve(&request),
                 Happening::Commit => self.commit(),
@@ -148,7 +155,8 @@ impl Simulation {
     }
 
     fn restart_agent(&mut self) {
-        self.agenda.retain(|_, next| matches!(next, Happening::Operate | Happening::RestartAgent));
+        use Happening::{Operate, Redeploy, RestartAgent};
+        self.agenda.retain(|_, next| matches!(next, Operate | Redeploy | RestartAgent));
         self.uncommitted.clear();
         self.connection = ControllerState::Connecting;
         self.sync = ControllerSync::new(self.saved.clone());

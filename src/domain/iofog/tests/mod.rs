@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// Returns a test world that has applied image `v1`, and whose next poll is due in 16 s.
+    /// Returns a test world that has applied image `v1`, and whose next poll is due in 17 s.
     fn synced() -> Self {
         let mut world = Self::new();
         world.run(5);

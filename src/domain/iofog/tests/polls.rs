@@ -4,12 +4,13 @@
 use ControllerErrorReason::{BadResponse, Unauthorized, Unreachable};
 
 use super::*;
+use crate::limits;
 
 #[test]
 fn idle_node_polls_and_reports_without_applying_saving_or_acknowledging() {
     let mut world = World::synced();
     world.run(60);
-    assert_eq!(world.times(CHANGES), [21, 41, 61]);
+    assert_eq!(world.times(CHANGES), [22, 42, 62]);
     assert_eq!(world.times(STATUS), [10, 20, 30, 40, 50, 60]);
     assert_eq!(world.requests.len(), 9);
     world.run(300);
@@ -22,21 +23,35 @@ fn intervals_follow_the_controller_within_bounds() {
     let mut world = World::synced();
     world.once(CHANGES, changes(&["config"]));
     world.always(CONFIG, ok(json!({ "changeFrequency": u64::MAX, "statusFrequency": 0 })));
-    world.run(16);
+    world.run(17);
     assert_eq!((world.count(ACKNOWLEDGE), world.count(LIST)), (1, 0));
     world.run(300);
-    assert_eq!((world.times(CHANGES), world.count(STATUS)), (vec![321], 300));
+    assert_eq!((world.times(CHANGES), world.count(STATUS)), (vec![322], 300));
 }
 
 #[test]
-fn changed_list_is_applied_once_two_reads_a_second_apart_agree() {
+fn changed_list_is_applied_once_three_reads_a_second_apart_agree() {
     let mut world = World::synced();
-    world.once(CHANGES, changes(&["microserviceList"]));
-    world.once(LIST, list("torn", false));
+    world.always(CHANGES, changes(&["microserviceList"]));
+    (0..2).for_each(|_| world.once(LIST, list("torn", false)));
     world.always(LIST, list("v2", false));
-    world.run(20);
-    assert_eq!((world.times(LIST), world.applied()), (vec![21, 22, 23], vec![("v2", false)]));
+    world.run(25);
+    assert_eq!(world.times(LIST), [22, 23, 24, 25, 26]);
+    assert_eq!(world.applied(), [("v2", false)]);
     assert_eq!(world.last_body(ACKNOWLEDGE), r#"{"lastUpdated":"T1"}"#);
+}
+
+#[test]
+fn equal_reads_are_discarded_if_the_controller_finished_an_update_meanwhile() {
+    let later = ok(json!({ "lastUpdated": "T2", "microserviceList": true }));
+    for first in [changes(&[]), changes(&["microserviceList"])] {
+        let mut world = World::new();
+        world.once(CHANGES, first);
+        world.always(CHANGES, later.clone());
+        (0..3).for_each(|_| world.once(LIST, list("torn", false)));
+        world.run(10);
+        assert_eq!(world.applied(), [("v1", false)]);
+    }
 }
 
 #[test]
@@ -52,9 +67,9 @@ fn list_that_never_settles_is_not_applied_and_does_not_stop_reports() {
 #[test]
 fn changed_list_comes_with_registries_that_were_read_after_it() {
     let mut world = World::synced();
-    world.once(CHANGES, changes(&["microserviceConfig"]));
+    world.always(CHANGES, changes(&["microserviceConfig"]));
     world.always(LIST, list("v2", false));
-    world.run(16);
+    world.run(18);
     world.always(REGISTRIES, ok(json!({ "registries": [{ "id": 3, "url": "new" }] })));
     world.run(1);
     let sizes = world.definitions().map(|all| (all.registries.len(), all.volume_mounts.len()));
@@ -66,7 +81,7 @@ fn changed_volume_mount_alone_is_applied() {
     let mut world = World::synced();
     world.once(CHANGES, changes(&["volumeMounts"]));
     world.always(MOUNTS, ok(json!({ "volumeMounts": [{ "name": "creds", "data": { "k": "" } }] })));
-    world.run(16);
+    world.run(17);
     assert_eq!((world.applied(), world.count(ACKNOWLEDGE)), (vec![("v1", false)], 1));
 }
 
@@ -85,11 +100,11 @@ fn rebuild_survives_invalid_list_restart_and_store_failure_and_is_applied_once()
     let mut world = World::synced();
     world.once(CHANGES, changes(&["microserviceList"]));
     world.once(LIST, ok(json!({ "microservices": [{ "uuid": "a", "rebuild": true }, null] })));
-    world.run(16);
+    world.run(17);
     world.restart_agent();
     world.always(CHANGES, changes(&["microserviceList"]));
     world.store_result = Some(SyncEvent::StoreFailed);
-    world.run(1);
+    world.run(2);
     assert_eq!((world.applied(), world.count(ACKNOWLEDGE)), (vec![("v1", true)], 0));
     world.store_result = Some(SyncEvent::Stored);
     world.run(60);
@@ -117,7 +132,7 @@ fn reboot_waits_for_a_successful_acknowledgment() {
     let mut world = World::synced();
     world.always(CHANGES, changes(&["reboot"]));
     world.once(ACKNOWLEDGE, ok(json!("<html>Please log in</html>")));
-    world.run(16);
+    world.run(17);
     assert_eq!((world.count(ACKNOWLEDGE), world.effects.len()), (1, 0));
     world.run(1);
     assert_eq!(world.effects, [SyncEffect::Reboot]);
@@ -125,7 +140,11 @@ fn reboot_waits_for_a_successful_acknowledgment() {
 
 #[test]
 fn failed_or_malformed_read_applies_and_acknowledges_nothing() {
+    let too_many = (0..=limits::IOFOG_MAX_LIST_ENTRIES).map(|n| json!({ "uuid": n, "name": n }));
+    let too_many: Value = too_many.collect();
     let cases = [
+        (LIST, ok(json!({ "microservices": too_many }))),
+        (MOUNTS, ok(json!({ "volumeMounts": too_many }))),
         (LIST, http_error(404)),
         (LIST, ok(json!({}))),
         (LIST, ok(json!({ "microservices": null }))),
@@ -154,7 +173,7 @@ fn rejected_credential_removes_nothing_and_is_retried_with_bounded_backoff() {
         let mut world = World::synced();
         world.always(CHANGES, answer);
         world.run(300);
-        assert_eq!(world.times(CHANGES), [21, 22, 24, 28, 36, 52, 84, 144, 204, 264]);
+        assert_eq!(world.times(CHANGES), [22, 23, 25, 29, 37, 53, 85, 145, 205, 265]);
         assert_eq!((world.connections(), world.effects.len()), (vec![Some(Unauthorized)], 1));
     }
 }

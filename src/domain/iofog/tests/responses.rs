@@ -105,6 +105,14 @@ fn malformed_entry_is_left_out_without_revealing_its_content() {
 }
 
 #[test]
+fn too_many_files_fail_the_list_of_volume_mounts() {
+    let keys = 0..=crate::limits::IOFOG_MAX_MOUNT_FILES;
+    let data: BTreeMap<_, _> = keys.map(|key| (key, "")).collect();
+    let body = json!({ "volumeMounts": [{ "name": "big", "data": data }] });
+    assert!(read(Resource::VolumeMounts, &response(200, &body)).is_err());
+}
+
+#[test]
 fn catalog_items_accept_nulls() {
     let entries = json!([{ "name": "m", "repo": "a/b", "registryId": 3, "files": null }]);
     let (name, repo) = ("m".to_owned(), "a/b".to_owned());
