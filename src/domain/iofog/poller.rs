@@ -81,7 +81,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// Starts to confirm the microservice list anew. `candidate` is its hash, if it has been read.
+    /// Restarts the confirmation of the microservice list. `candidate` is its hash, if known.
     fn start_attempt(&mut self, candidate: Option<u64>) -> Result<(), ControllerError> {
         if self.attempts == limits::IOFOG_CONFIRM_ATTEMPTS {
             let cause = "the Controller kept changing while the microservice list was read";
