@@ -91,6 +91,8 @@ impl CatalogWorkers {
 }
 
 fn download(context: &AgentContext, id: PullId, pull: &ItemPull, cancel: &Cancel) -> CatalogEvent {
+    // Reserve the disk space for a later `model rm`, even on a node that has no containers yet.
+    context.removal_reserve.replenish();
     // `Catalog::pull` limits the rate of progress reports. A progress report that finds the
     // reconciler's inbox full is dropped, because another report or the result follows.
     let mut report =

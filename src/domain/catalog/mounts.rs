@@ -247,7 +247,7 @@ impl Catalog {
             !self.active_pulls.is_empty() || self.downloads.values().any(Download::is_queued);
         let contents: BTreeSet<_> = contents.map(|content| content.digest.clone()).collect();
         let mut discarded = mem::take(&mut mounts.formerly_used);
-        discarded.retain(|digest| is_complete && !contents.contains(digest));
+        discarded.retain(|digest| !contents.contains(digest));
         let layout = Arc::new(CatalogLayout {
             contents,
             discarded,
