@@ -24,16 +24,40 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Bounds the headers of one entry, because the `tar` crate reads long names into memory.
 const MAX_HEADER_BYTES: u64 = 256 << 10;
 
-/// Unpacks the tar or tar+gzip file `archive` into the empty directory `root`. `entry_count` is the
-/// running total of entries in all archives of the model or knowledge base being downloaded.
+/// Limits what all archives of one model or knowledge base together may expand to.
+pub(super) struct Budget {
+    entries: usize,
+    bytes_left: u64,
+}
+
+impl Budget {
+    /// Returns the budget for archives with a combined size of `archive_bytes`. `entries` is the
+    /// number of files and directories that do not come from an archive.
+    pub fn new(archive_bytes: u64, entries: usize) -> Self {
+        let bytes_left = archive_bytes.saturating_mul(ITEM_UNPACK_RATIO).max(ITEM_UNPACK_MIN_BYTES);
+        Self { entries, bytes_left }
+    }
+
+    /// Counts unpacked entries and bytes, and fails if there are too many of either.
+    pub fn spend(&mut self, entries: usize, bytes: u64) -> Result<()> {
+        self.entries += entries;
+        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| {
+            error::invalid(format_args!(
+                "the archives expand to more than {ITEM_UNPACK_RATIO} times their size; push them \
+                 without compression"
+            ))
+        })?;
+        check_file_count(self.entries)
+    }
+}
+
+/// Unpacks the tar or tar+gzip file `archive` into the empty directory `root`.
 pub(super) fn unpack(
     archive: &Path,
     root: &Path,
-    entry_count: &mut usize,
+    budget: &mut Budget,
     cancel: &Cancel,
 ) -> Result<()> {
-    let max_bytes =
-        archive.metadata()?.len().saturating_mul(ITEM_UNPACK_RATIO).max(ITEM_UNPACK_MIN_BYTES);
     let mut file = BufReader::new(File::open(archive)?);
     let inner: Box<dyn Read> = if file.fill_buf()?.starts_with(&GZIP_MAGIC) {
         Box::new(MultiGzDecoder::new(file))
@@ -42,30 +66,27 @@ pub(super) fn unpack(
     };
     let allowance = Cell::new(MAX_HEADER_BYTES);
     let mut archive = Archive::new(LimitedReader { inner, allowance: &allowance });
-    let mut unpacked_bytes: u64 = 0;
     for entry in archive.entries().map_err(malformed)? {
         if cancel.is_cancelled() {
             return Err(error::canceled());
         }
         let mut entry = entry.map_err(malformed)?;
-        *entry_count += 1;
-        check_file_count(*entry_count)?;
-        unpacked_bytes = unpacked_bytes.saturating_add(entry.size());
-        if unpacked_bytes > max_bytes {
-            return Err(error::invalid(format_args!(
-                "the archive expands to more than {ITEM_UNPACK_RATIO} times its size; push it \
-                 without compression"
-            )));
-        }
+        let header_bytes = MAX_HEADER_BYTES - allowance.get();
+        budget.spend(1, entry.size().saturating_add(header_bytes))?;
         tree::require_space(root, entry.size())?;
         allowance.set(entry.size());
-        unpack_entry(&mut entry, root, cancel)?;
+        unpack_entry(&mut entry, root, budget, cancel)?;
         allowance.set(MAX_HEADER_BYTES);
     }
     Ok(())
 }
 
-fn unpack_entry(entry: &mut Entry<impl Read>, root: &Path, cancel: &Cancel) -> Result<()> {
+fn unpack_entry(
+    entry: &mut Entry<impl Read>,
+    root: &Path,
+    budget: &mut Budget,
+    cancel: &Cancel,
+) -> Result<()> {
     let kind = entry.header().entry_type();
     let name = text(&entry.path_bytes())?;
     let name = name.trim_start_matches("./");
@@ -74,6 +95,9 @@ fn unpack_entry(entry: &mut Entry<impl Read>, root: &Path, cancel: &Cancel) -> R
     }
     let name = name.strip_suffix('/').filter(|_| kind.is_dir()).unwrap_or(name);
     relative_path::check(name).map_err(error::unsafe_path)?;
+    // Parent directories that the archive does not list are created too.
+    let parents = Path::new(name).ancestors().skip(1);
+    budget.spend(parents.take_while(|parent| !root.join(parent).exists()).count(), 0)?;
     match kind {
         EntryType::Directory => tree::add_directory(root, Path::new(name)),
         EntryType::Regular | EntryType::Continuous => {
@@ -169,12 +193,12 @@ mod tests {
     }
 
     /// Unpacks `archive`, and asserts that nothing was written next to the target directory.
-    fn failure(archive: &[u8], mut entry_count: usize) -> Option<ItemErrorReason> {
+    fn failure(archive: &[u8], budget: &mut Budget) -> Option<ItemErrorReason> {
         let dir = tempfile::tempdir().unwrap();
         let (file, root) = (dir.path().join("archive"), dir.path().join("root"));
         File::create(&file).unwrap().write_all(archive).unwrap();
         fs::create_dir(&root).unwrap();
-        let result = unpack(&file, &root, &mut entry_count, &Cancel::default());
+        let result = unpack(&file, &root, budget, &Cancel::default());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
         result.err().map(|error| error.reason)
     }
@@ -187,7 +211,7 @@ mod tests {
             (Directory, "d/", ""),
             (Symlink, "d/e/up", "../../d/./f"),
         ];
-        assert_eq!(failure(&pack(&entries), 0), None);
+        assert_eq!(failure(&pack(&entries), &mut Budget::new(0, 0)), None);
     }
 
     #[test]
@@ -205,7 +229,8 @@ mod tests {
             &[(Fifo, "pipe", "")],
         ];
         for entries in cases {
-            assert_eq!(failure(&pack(entries), 0), Some(UnsafePath), "{entries:?}");
+            let reason = failure(&pack(entries), &mut Budget::new(0, 0));
+            assert_eq!(reason, Some(UnsafePath), "{entries:?}");
         }
     }
 
@@ -223,8 +248,18 @@ mod tests {
             vec![b'x'; 512],
         ];
         for (index, archive) in archives.iter().enumerate() {
-            assert_eq!(failure(archive, 0), Some(InvalidContent), "archive {index}");
+            let reason = failure(archive, &mut Budget::new(0, 0));
+            assert_eq!(reason, Some(InvalidContent), "archive {index}");
         }
-        assert_eq!(failure(&pack(&[file]), ITEM_FILES), Some(InvalidContent));
+    }
+
+    #[test]
+    fn budget_covers_all_archives_and_implicit_directories() {
+        let archive = pack(&[(Regular, "a/b/f", "")]);
+        for mut budget in [Budget::new(0, ITEM_FILES - 5), Budget { entries: 0, bytes_left: 1000 }]
+        {
+            assert_eq!(failure(&archive, &mut budget), None);
+            assert_eq!(failure(&archive, &mut budget), Some(InvalidContent));
+        }
     }
 }

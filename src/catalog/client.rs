@@ -14,9 +14,10 @@ use ureq::config::Config;
 use ureq::http::{self, StatusCode, Uri};
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
-use ureq::{Agent, Body};
+use ureq::{Agent, Body, BodyReader};
 
 use super::error::{self, Result};
+use super::rate::MinimumRate;
 use super::url::Url;
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::image_ref::DOCKER_HUB;
@@ -29,11 +30,15 @@ use crate::util::text::truncate;
 
 const BUFFER_BYTES: usize = 64 << 10;
 
+/// The body of a registry's response.
+pub(super) type BodyStream = MinimumRate<BodyReader<'static>>;
+
 pub(super) struct Client {
     agent: Agent,
     /// The registry's URL, which ends with a slash.
     base: Url,
     is_insecure: bool,
+    stall_timeout: Duration,
     /// The `Authorization` header with the registry's user name and password.
     basic_login: Option<String>,
     /// The `Authorization` header that is currently sent to the registry.
@@ -44,6 +49,7 @@ pub(super) struct Client {
 pub(super) struct Response {
     pub url: Url,
     inner: http::Response<Body>,
+    stall_timeout: Duration,
 }
 
 impl Client {
@@ -78,7 +84,14 @@ impl Client {
         {
             base = Url::parse(&format!("http://{host}/"))?;
         }
-        Ok(Self { agent, base, is_insecure: registry.insecure, basic_login, authorization })
+        Ok(Self {
+            agent,
+            base,
+            is_insecure: registry.insecure,
+            stall_timeout,
+            basic_login,
+            authorization,
+        })
     }
 
     /// Returns the URL of `path`, which is relative to the registry's URL and already escaped.
@@ -159,7 +172,7 @@ impl Client {
             });
             let inner = request.call().map_err(error::network);
             let inner = inner.map_err(error::failed_to(format!("connect to {host}")))?;
-            let response = Response { url, inner };
+            let response = Response { url, inner, stall_timeout: self.stall_timeout };
             match response.header("location").filter(|_| response.status().is_redirection()) {
                 Some(location) => url = response.url.join(location)?,
                 None => return Ok(response),
@@ -178,23 +191,39 @@ impl Response {
         str::from_utf8(self.inner.headers().get(name)?.as_bytes()).ok()
     }
 
+    /// Returns the size of the body, if the server announced it.
+    pub fn content_length(&self) -> Option<u64> {
+        self.inner.body().content_length()
+    }
+
+    /// Returns true for a successful response with an HTML page, as a captive portal sends.
+    pub fn is_web_page(&self) -> bool {
+        let media_type = self.header("content-type").unwrap_or_default().to_ascii_lowercase();
+        self.status().is_success() && media_type.starts_with("text/html")
+    }
+
     /// Returns the body, or an error if the status is not a success.
-    pub fn into_body(self) -> Result<Body> {
+    pub fn into_body(self) -> Result<BodyStream> {
         if !self.status().is_success() {
             return Err(error::status(self.url.authority(), self.status()));
         }
-        Ok(self.inner.into_body())
+        Ok(MinimumRate::new(self.inner.into_body().into_reader(), self.stall_timeout))
     }
 
     /// Reads a small response body, such as an OCI manifest, into memory.
     pub fn into_bytes(self) -> Result<Vec<u8>> {
-        let body = self.into_body()?.into_with_config().limit(ITEM_METADATA_BYTES).read_to_vec();
-        body.map_err(|error| match error {
-            ureq::Error::BodyExceedsLimit(limit) => {
-                error::invalid(format_args!("the registry's response has more than {limit} bytes"))
-            }
-            error => error::network(error),
-        })
+        if self.is_web_page() {
+            return Err(error::web_page(self.url.authority()));
+        }
+        let mut bytes = Vec::new();
+        let mut body = self.into_body()?.take(ITEM_METADATA_BYTES + 1);
+        body.read_to_end(&mut bytes).map_err(|cause| error::network(cause.into()))?;
+        if body.limit() == 0 {
+            return Err(error::invalid(format_args!(
+                "the registry's response has more than {ITEM_METADATA_BYTES} bytes"
+            )));
+        }
+        Ok(bytes)
     }
 }
 
@@ -231,6 +260,7 @@ fn new_agent(registry: &Registry, stall_timeout: Duration) -> Result<Agent> {
         .output_buffer_size(BUFFER_BYTES)
         .timeout_resolve(connect_timeout)
         .timeout_connect(connect_timeout)
+        .timeout_recv_response(Some(stall_timeout))
         .timeout_per_read(Some(stall_timeout))
         .timeout_per_write(Some(stall_timeout))
         .user_agent(concat!("bargee/", env!("CARGO_PKG_VERSION")))

@@ -38,6 +38,15 @@ pub(super) fn canceled() -> ItemError {
     other("the download was canceled")
 }
 
+/// Returns the retryable error for an HTML page that arrived instead of the requested data.
+pub(super) fn web_page(host: &str) -> ItemError {
+    let message = format!(
+        "{host} responded with a web page instead of the requested data; the network may require \
+         a login (captive portal)"
+    );
+    pull(PullErrorReason::Connect, message)
+}
+
 /// Returns a function that rewrites an error's message as `failed to ACTION: MESSAGE`.
 pub(super) fn failed_to(action: impl Display) -> impl FnOnce(ItemError) -> ItemError {
     move |error| new(error.reason, format_args!("failed to {action}: {error}"))
@@ -55,7 +64,10 @@ pub(super) fn network(error: ureq::Error) -> ItemError {
         (_, ureq::Error::HostNotFound) => PullErrorReason::Dns,
         (_, ureq::Error::Timeout(Timeout::Connect)) => PullErrorReason::Connect,
         (_, ureq::Error::Timeout(_)) => {
-            return pull(PullErrorReason::Stalled, "the registry stopped sending data");
+            return pull(
+                PullErrorReason::Stalled,
+                "the registry stopped sending data, or is too slow",
+            );
         }
         _ => PullErrorReason::Connect,
     };

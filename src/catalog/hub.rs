@@ -6,12 +6,13 @@ use serde::Deserialize;
 
 use super::client::{Client, parse_json};
 use super::error::{self, Result};
-use super::listing::{Hash, Listing, Part, Placement, check_file_count, hex_digits};
+use super::listing::{BoundedList, Hash, Listing, Part, Placement, check_file_count, hex_digits};
 use super::url::{Url, encode_path, encode_segment};
 use crate::domain::protocol::catalog::ItemPull;
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::ItemKind;
-use crate::limits::ITEM_LISTING_PAGES;
+use crate::domain::status::{ItemError, ItemErrorReason};
+use crate::limits::{ITEM_LISTING_BYTES, ITEM_LISTING_PAGES, ITEM_METADATA_BYTES};
 use crate::util::text::{join_limited, quoted};
 
 const SHA1_DIGITS: usize = 40;
@@ -49,12 +50,14 @@ pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
     };
     let revision = pull.spec.revision.as_deref().unwrap_or("main");
     let commit = resolve(client, &api, revision)
-        .map_err(error::failed_to(format!("resolve revision {revision}")))?;
+        .map_err(error::failed_to(format!("resolve revision {revision}")))
+        .map_err(|error| explain_repository_type(error, pull))?;
     let patterns = pull.spec.files.iter().map(|text| Pattern::new(text).map_err(error::invalid));
     let patterns = patterns.collect::<Result<Vec<_>>>()?;
     let tree = client.url(&format!("{api}/tree/{commit}?recursive=true"))?;
     let entries = read_tree(client, tree, &patterns)
-        .map_err(error::failed_to("list the repository's files"))?;
+        .map_err(error::failed_to("list the repository's files"))
+        .map_err(|error| explain_repository_type(error, pull))?;
     check_selection(&entries, &patterns)?;
     let parts = entries.into_iter().map(|entry| {
         let url = client.url(&format!("{files}/resolve/{commit}/{}", encode_path(&entry.path)))?;
@@ -63,6 +66,22 @@ pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
     });
     let parts = parts.collect::<Result<_>>()?;
     Ok(Listing { is_floating: commit != revision, revision: commit, parts })
+}
+
+/// Adds the type of repository that was looked for to an error that may mean that there is none.
+/// The Hub answers anonymous requests for a missing repository with 401.
+fn explain_repository_type(error: ItemError, pull: &ItemPull) -> ItemError {
+    let ItemErrorReason::Pull(PullErrorReason::NotFound | PullErrorReason::Auth) = error.reason
+    else {
+        return error;
+    };
+    let (wanted, other, other_kind) = match pull.key.kind {
+        ItemKind::Model => ("model", "dataset", "Knowledge"),
+        ItemKind::Knowledge => ("dataset", "model", "Model"),
+    };
+    let repo = &pull.spec.repo;
+    let hint = format!("looked for a {wanted} named {repo}; for a {other}, use kind: {other_kind}");
+    error::new(error.reason, format_args!("{error} ({hint})"))
 }
 
 fn resolve(client: &mut Client, api: &str, revision: &str) -> Result<String> {
@@ -78,15 +97,23 @@ fn resolve(client: &mut Client, api: &str, revision: &str) -> Result<String> {
 /// or all files if there is no pattern.
 fn read_tree(client: &mut Client, mut url: Url, patterns: &[Pattern]) -> Result<Vec<TreeEntry>> {
     let mut selected = Vec::new();
+    let (mut received_bytes, mut selected_bytes) = (0, 0);
     for _ in 0..ITEM_LISTING_PAGES {
         let response = client.get(&url, &[])?;
         let next = response.header("link").and_then(next_page).map(|link| response.url.join(link));
-        let page: Vec<TreeEntry> = parse_json(&response.into_bytes()?)?;
-        selected.extend(page.into_iter().filter(|entry| {
+        let body = response.into_bytes()?;
+        received_bytes += body.len();
+        let mut page = parse_json::<BoundedList<TreeEntry>>(&body)?.into_vec()?;
+        page.retain(|entry| {
             entry.kind == "file"
                 && (patterns.is_empty() || patterns.iter().any(|pattern| entry.matches(pattern)))
-        }));
-        check_file_count(selected.len())?;
+        });
+        selected_bytes += page.iter().map(TreeEntry::text_bytes).sum::<usize>();
+        if received_bytes > ITEM_LISTING_BYTES || selected_bytes as u64 > ITEM_METADATA_BYTES {
+            return Err(error::invalid("the file list is too large"));
+        }
+        check_file_count(selected.len() + page.len())?;
+        selected.extend(page);
         let Some(next) = next else { return Ok(selected) };
         url = next?;
     }
@@ -120,6 +147,10 @@ fn check_selection(entries: &[TreeEntry], patterns: &[Pattern]) -> Result<()> {
 }
 
 impl TreeEntry {
+    fn text_bytes(&self) -> usize {
+        self.path.len() + self.oid.len() + self.lfs.as_ref().map_or(0, |large| large.oid.len())
+    }
+
     fn matches(&self, pattern: &Pattern) -> bool {
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
         self.path == pattern.as_str() || pattern.matches_with(&self.path, options)

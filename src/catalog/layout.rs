@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::{CONTENTS, Catalog, DOWNLOADS, FILES, MOUNTS, TRASH, tree};
+use super::{CONTENTS, Catalog, DOWNLOADS, FILES, MOUNTS, REPAIR_ID, TRASH, tree};
 use crate::domain::protocol::catalog::{CatalogLayout, LayoutOutcome, MountContents};
 use crate::os::projected_dir;
 
@@ -14,6 +14,7 @@ impl Catalog {
     /// that should exist. Writes nothing if they already match. A mount directory that cannot be
     /// updated keeps its files. Must not be called on two threads at once.
     pub fn apply_layout(&self, layout: &CatalogLayout) -> LayoutOutcome {
+        let _guard = self.contents_lock.lock();
         // Delete unused files first, because updating the mount directories may need the space.
         if let Err(error) = self.delete_unlisted(layout) {
             log::warn!("failed to delete unused files in {}: {error}", self.dir.display());
@@ -40,7 +41,11 @@ impl Catalog {
     fn update_mount(&self, dir: &Path, contents: &MountContents) -> io::Result<()> {
         self.create_directory()?;
         let MountContents { items, is_writable } = contents;
-        let lines: Vec<_> = items.iter().map(|(name, digest)| format!("{name} {digest}")).collect();
+        let lines = items.iter().map(|(name, digest)| {
+            let repair_id = fs::read_to_string(self.content_path(digest).join(REPAIR_ID));
+            format!("{name} {digest}{}", repair_id.unwrap_or_default())
+        });
+        let lines: Vec<_> = lines.collect();
         let version = format!("{is_writable}\n{}", lines.join("\n"));
         let names = items.keys().map(|name| name.as_str()).collect();
         // Writable mounts get copies: through hard links, a container could change the files that
@@ -53,7 +58,16 @@ impl Catalog {
                 add_all(&self.content_path(digest).join(FILES), &target).map_err(io::Error::other)
             })
         };
-        projected_dir::update(dir, version.as_bytes(), &names, &mut fill).map(drop)
+        // A container may have changed a writable mount on purpose. If a download cannot be read,
+        // the mount's files are the only ones left.
+        let is_intact = |root: &Path| {
+            *is_writable
+                || items.iter().all(|(name, digest)| {
+                    let files = self.content_path(digest).join(FILES);
+                    tree::is_linked(&files, &root.join(name.as_str())).unwrap_or(true)
+                })
+        };
+        projected_dir::update(dir, version.as_bytes(), &names, &is_intact, &mut fill).map(drop)
     }
 
     fn delete_unlisted(&self, layout: &CatalogLayout) -> io::Result<()> {

@@ -1,7 +1,11 @@
 //! The list of files in one revision of a model or knowledge base, in a form that is the same for
 //! OCI registries and Hugging Face.
 
+use std::collections::BTreeSet;
+use std::fmt;
+
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
+use serde::de::{Deserialize, Deserializer, IgnoredAny, SeqAccess, Visitor};
 
 use super::error::{self, Result};
 use super::url::Url;
@@ -53,7 +57,19 @@ impl Listing {
         check_file_count(self.parts.len())?;
         let paths = self.parts.iter().filter_map(Part::path);
         paths.clone().try_for_each(relative_path::check).map_err(error::unsafe_path)?;
+        self.count_entries()?;
         relative_path::check_all(paths).map_err(error::invalid)
+    }
+
+    /// Returns the number of files outside of archives, plus their parent directories. Fails if
+    /// there are too many.
+    pub fn count_entries(&self) -> Result<usize> {
+        let mut entries = BTreeSet::new();
+        for path in self.parts.iter().filter_map(Part::path) {
+            entries.extend(path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]));
+            check_file_count(entries.len())?;
+        }
+        Ok(entries.len())
     }
 
     /// Returns a digest of the files' hashes and paths. The same files give the same digest,
@@ -106,9 +122,45 @@ impl Part {
     }
 }
 
+/// A JSON array from a registry. Elements beyond the limit on files are not kept, because tiny
+/// elements take many times their size in memory.
+pub(super) struct BoundedList<T>(Vec<T>);
+
+impl<T> BoundedList<T> {
+    /// Returns the elements, or fails if there were too many.
+    pub fn into_vec(self) -> Result<Vec<T>> {
+        check_file_count(self.0.len()).map(|()| self.0)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for BoundedList<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Self, D::Error> {
+        deserializer.deserialize_seq(Self(Vec::new()))
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for BoundedList<T> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut array: A) -> std::result::Result<Self, A::Error> {
+        while self.0.len() <= ITEM_FILES {
+            let Some(element) = array.next_element()? else { return Ok(self) };
+            self.0.push(element);
+        }
+        while array.next_element::<IgnoredAny>()?.is_some() {}
+        Ok(self)
+    }
+}
+
 pub(super) fn check_file_count(count: usize) -> Result<()> {
     if count > ITEM_FILES {
-        return Err(error::invalid(format_args!("there are more than {ITEM_FILES} files")));
+        return Err(error::invalid(format_args!(
+            "there are more than {ITEM_FILES} files and directories"
+        )));
     }
     Ok(())
 }

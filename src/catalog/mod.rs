@@ -7,9 +7,10 @@
 //! ```text
 //! downloads/KIND-NAME/   an unfinished download, which is renamed into contents/ when complete
 //!   partial/HASH         a file that is not verified yet
-//! contents/DIGEST/       a completed download, which never changes
+//! contents/DIGEST/       a completed download, which changes only when a pull repairs it
 //!   parts/HASH           each verified file or unpacked archive, for reuse by later downloads
 //!   files/               the files as a container sees them, hard-linked from parts/
+//!   repair-id            a random number that changes with each repair, if there was one
 //! mounts/UID-KIND/       a directory that a container mounts; see os::projected_dir
 //! trash/                 directories that are being deleted
 //! ```
@@ -22,9 +23,11 @@ mod layout;
 mod listing;
 mod oci;
 mod pull;
+mod rate;
 mod transfer;
 mod tree;
 mod url;
+mod verify;
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
@@ -48,6 +51,7 @@ const MOUNTS: &str = "mounts";
 const TRASH: &str = "trash";
 const PARTS: &str = "parts";
 const FILES: &str = "files";
+const REPAIR_ID: &str = "repair-id";
 
 /// Stores the files of the node's models and knowledge bases. Several of them can be downloaded at
 /// the same time, even while [`Self::apply_layout`] runs.
@@ -57,13 +61,21 @@ pub struct Catalog {
     stall_timeout: Duration,
     /// The directories of the downloads in progress, which must not be deleted.
     active_downloads: Mutex<BTreeSet<PathBuf>>,
+    /// Keeps a repair from replacing a completed download while mount directories are built from
+    /// it.
+    contents_lock: Mutex<()>,
 }
 
 impl Catalog {
     /// Returns a store for models and knowledge bases in `dir`, which is created when first needed.
     pub fn new(dir: PathBuf) -> Self {
         let stall_timeout = Duration::from_millis(PULL_STALL_MS);
-        Self { dir, stall_timeout, active_downloads: Mutex::default() }
+        Self {
+            dir,
+            stall_timeout,
+            active_downloads: Mutex::default(),
+            contents_lock: Mutex::default(),
+        }
     }
 
     /// Sets how long a registry may send nothing before a download fails.

@@ -1,12 +1,10 @@
 //! Lists the layers of an artifact in an OCI registry, and decides which file each layer becomes.
 
-use std::collections::BTreeMap;
-
 use serde::Deserialize;
 
 use super::client::{Client, parse_json};
 use super::error::{self, Result};
-use super::listing::{Hash, Listing, Part, Placement, hex_digits, sha256_digest};
+use super::listing::{BoundedList, Hash, Listing, Part, Placement, hex_digits, sha256_digest};
 use crate::domain::protocol::catalog::ItemPull;
 use crate::domain::spec::ItemKind;
 use crate::domain::spec::image_ref::DOCKER_HUB;
@@ -23,18 +21,14 @@ const EMPTY_LAYER: &str = "application/vnd.oci.empty.v1+json";
 const GGUF_LAYER: &str = "application/vnd.docker.ai.gguf.v3";
 /// The media type that `oras push` gives to every file by default, whether or not it is an archive.
 const ORAS_DEFAULT_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
-/// The annotation with which `oras push` marks a directory that it has packed.
-const ORAS_UNPACK: &str = "io.deis.oras.content.unpack";
-/// The OCI annotations that hold a layer's file name. ModelPack and ModelKit use the first one.
-const NAME_ANNOTATIONS: [&str; 2] = ["org.cncf.model.filepath", "org.opencontainers.image.title"];
 const UNSUPPORTED_ENCODINGS: [&str; 6] = ["zstd", "xz", "bzip2", "bz2", "lz4", "encrypted"];
 const MAX_NESTED_INDEXES: usize = 3;
 
 /// An OCI manifest, which has `layers`, or an OCI index, which has `manifests`.
 #[derive(Deserialize)]
 struct Manifest {
-    layers: Option<Vec<Descriptor>>,
-    manifests: Option<Vec<Descriptor>>,
+    layers: Option<BoundedList<Descriptor>>,
+    manifests: Option<BoundedList<Descriptor>>,
 }
 
 #[derive(Deserialize, Default)]
@@ -44,8 +38,21 @@ struct Descriptor {
     media_type: String,
     digest: String,
     size: u64,
-    annotations: Option<BTreeMap<String, String>>,
+    annotations: Option<Annotations>,
     platform: Option<Platform>,
+}
+
+/// The OCI annotations of a layer that decide where it is stored. The others are not kept.
+#[derive(Deserialize)]
+struct Annotations {
+    /// The file name in ModelPack and ModelKit artifacts.
+    #[serde(rename = "org.cncf.model.filepath")]
+    filepath: Option<String>,
+    #[serde(rename = "org.opencontainers.image.title")]
+    title: Option<String>,
+    /// `true` for a directory that `oras push` has packed.
+    #[serde(rename = "io.deis.oras.content.unpack")]
+    unpack: Option<String>,
 }
 
 #[derive(Deserialize, Default)]
@@ -65,11 +72,11 @@ pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
     let reference = pull.spec.revision.as_deref().unwrap_or("latest");
     let (revision, mut manifest) = read_manifest(client, &repo, reference)?;
     for _ in 0..MAX_NESTED_INDEXES {
-        let Some(choices) = &manifest.manifests else { break };
-        let digest = format!("sha256:{}", select_manifest(choices)?.sha256()?);
+        let Some(choices) = manifest.manifests.take() else { break };
+        let digest = format!("sha256:{}", select_manifest(&choices.into_vec()?)?.sha256()?);
         manifest = read_manifest(client, &repo, &digest)?.1;
     }
-    let mut layers = manifest.layers.unwrap_or_default();
+    let mut layers = manifest.layers.map_or(Ok(Vec::new()), BoundedList::into_vec)?;
     layers.retain(|layer| layer.media_type != EMPTY_LAYER);
     let placements = place_layers(&layers, pull.key.kind)?;
     let parts = layers.iter().zip(placements).map(|(layer, placement)| {
@@ -144,12 +151,9 @@ impl Descriptor {
         hex_digits(self.digest.strip_prefix("sha256:").unwrap_or(&self.digest), 64)
     }
 
-    fn annotation(&self, name: &str) -> Option<&str> {
-        self.annotations.as_ref()?.get(name).map(String::as_str).filter(|text| !text.is_empty())
-    }
-
     fn file_name(&self) -> Option<&str> {
-        let name = NAME_ANNOTATIONS.iter().find_map(|name| self.annotation(name))?;
+        let Annotations { filepath, title, .. } = self.annotations.as_ref()?;
+        let name = filepath.iter().chain(title).find(|name| !name.is_empty())?;
         Some(name.trim_start_matches("./"))
     }
 
@@ -164,7 +168,8 @@ impl Descriptor {
         }
         let is_oras_file = self.media_type == ORAS_DEFAULT_LAYER
             && self.file_name().is_some_and(|name| !name.ends_with(".tar"));
-        Ok(self.annotation(ORAS_UNPACK) == Some("true") || (has_word("tar") && !is_oras_file))
+        let unpack = self.annotations.as_ref().and_then(|all| all.unpack.as_deref());
+        Ok(unpack == Some("true") || (has_word("tar") && !is_oras_file))
     }
 }
 
@@ -172,12 +177,12 @@ impl Descriptor {
 mod tests {
     use super::*;
 
-    const FILEPATH: &str = NAME_ANNOTATIONS[0];
-    const TITLE: &str = NAME_ANNOTATIONS[1];
+    const FILEPATH: &str = "org.cncf.model.filepath";
+    const TITLE: &str = "org.opencontainers.image.title";
+    const ORAS_UNPACK: &str = "io.deis.oras.content.unpack";
 
     fn layer(media_type: &str, annotations: &[(&str, &str)]) -> Descriptor {
-        let annotations = annotations.iter().map(|(name, text)| ((*name).into(), (*text).into()));
-        let annotations = Some(annotations.collect());
+        let annotations = serde_json::from_value(annotations.iter().copied().collect()).unwrap();
         Descriptor { media_type: media_type.into(), annotations, ..Descriptor::default() }
     }
 

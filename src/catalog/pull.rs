@@ -2,15 +2,16 @@
 //! verified. Each step ends with a rename, so a download continues from where a crash interrupted
 //! it.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use super::client::Client;
 use super::error::{self, Result};
-use super::listing::{Part, Placement};
+use super::listing::{Listing, Part, Placement};
 use super::transfer::Transfer;
-use super::{CONTENTS, Catalog, FILES, PARTS, archive, hub, oci, tree};
+use super::{CONTENTS, Catalog, FILES, PARTS, REPAIR_ID, archive, hub, oci, tree, verify};
 use crate::domain::protocol::catalog::ItemPull;
 use crate::domain::spec::RegistryKind;
 use crate::domain::status::ItemContent;
@@ -18,7 +19,7 @@ use crate::domain::status::workload::PullProgress;
 use crate::limits::PULL_PROGRESS_MS;
 use crate::os::atomic_file::sync_directory;
 use crate::os::cancel::Cancel;
-use crate::os::{clock, projected_dir};
+use crate::os::{clock, projected_dir, random};
 
 const PARTIAL: &str = "partial";
 /// The directory in which an archive is unpacked, before it is renamed into `parts`.
@@ -32,8 +33,9 @@ struct Download<'a> {
 }
 
 impl Catalog {
-    /// Downloads a model or knowledge base, reusing the files that are already on disk. The files
-    /// are durable when this function returns. After a failure, the next call resumes the download.
+    /// Downloads a model or knowledge base. Files that are already on disk are verified, and reused
+    /// unless they are damaged. The files are durable when this function returns. After a failure,
+    /// the next call resumes the download.
     ///
     /// `progress` is called at most twice a second. The same model or knowledge base must not be
     /// pulled on two threads at once.
@@ -67,9 +69,19 @@ impl Download<'_> {
         listing.check()?;
         let digest = listing.content_digest();
         let content = self.catalog.content_path(&digest);
-        if !content.exists() {
-            self.fetch_parts(&mut client, &listing.parts, progress)?;
+        let is_stored = content.exists();
+        if !is_stored || !verify::is_content_intact(&content, &listing.parts, self.cancel)? {
+            self.fetch_parts(&mut client, &listing, progress)?;
+            if is_stored {
+                log::warn!("the files of {} were damaged; replacing them", pull.key);
+                // A new ID makes `apply_layout` rebuild the mount directories with these files.
+                write!(File::create_new(self.dir.join(REPAIR_ID))?, "{}", random::number()?)?;
+            }
             self.assemble(&listing.parts)?;
+            let _guard = is_stored.then(|| self.catalog.contents_lock.lock());
+            if is_stored {
+                self.catalog.retain(&self.catalog.dir.join(CONTENTS), |path| path != content)?;
+            }
             // Another download of the same files may have finished in the meantime.
             if let Err(error) = fs::rename(&self.dir, &content)
                 && !content.exists()
@@ -86,14 +98,15 @@ impl Download<'_> {
         })
     }
 
-    /// Downloads the files and archives in `parts` that are not on disk yet, into `parts/`.
+    /// Downloads the files and archives in `listing` that are not on disk yet, into `parts/`.
     fn fetch_parts(
         &self,
         client: &mut Client,
-        parts: &[Part],
+        listing: &Listing,
         progress: &mut dyn FnMut(PullProgress),
     ) -> Result<()> {
-        let parts: BTreeMap<String, &Part> = parts.iter().map(|part| (part.name(), part)).collect();
+        let parts: BTreeMap<String, &Part> =
+            listing.parts.iter().map(|part| (part.name(), part)).collect();
         let missing = self.prepare(&parts)?;
         let total_bytes = sum(parts.values().map(|part| part.size));
         let mut done_bytes = total_bytes.saturating_sub(sum(missing.iter().map(|part| part.size)));
@@ -105,7 +118,7 @@ impl Download<'_> {
             part.size.saturating_sub(partial.map_or(0, |partial| partial.len()))
         });
         tree::require_space(&self.dir, sum(remaining.chain(unpacking_bytes)))?;
-        let mut entry_count = 0;
+        let mut budget = self.unpack_budget(listing, &parts)?;
         for part in missing {
             let path = &self.path(PARTIAL, part);
             let progress = &mut |length| {
@@ -115,8 +128,11 @@ impl Download<'_> {
             transfer.run().map_err(error::failed_to(format!("download {}", part.describe())))?;
             done_bytes += part.size;
             if part.placement == Placement::Archive {
-                let unpack =
-                    |root: &Path| archive::unpack(path, root, &mut entry_count, self.cancel);
+                let unpack = |root: &Path| {
+                    fs::create_dir(root.join(FILES))?;
+                    archive::unpack(path, &root.join(FILES), &mut budget, self.cancel)?;
+                    verify::write_checksum(root, self.cancel)
+                };
                 self.store_directory(part, unpack)
                     .map_err(error::failed_to(format!("unpack {}", part.describe())))?;
                 fs::remove_file(path)?;
@@ -128,8 +144,28 @@ impl Download<'_> {
         Ok(())
     }
 
-    /// Deletes unneeded leftovers of an earlier download attempt, and hard-links the files that
-    /// completed downloads already have. Returns the files that must still be downloaded.
+    /// Returns the limits for unpacking the archives in `parts`. The archives that are unpacked
+    /// already count too, so that a second attempt does not get a new allowance.
+    fn unpack_budget(
+        &self,
+        listing: &Listing,
+        parts: &BTreeMap<String, &Part>,
+    ) -> Result<archive::Budget> {
+        let archives = parts.values().filter(|part| part.placement == Placement::Archive);
+        let archive_bytes = sum(archives.clone().map(|part| part.size));
+        let mut budget = archive::Budget::new(archive_bytes, listing.count_entries()?);
+        let unpacked = archives.map(|part| self.path(PARTS, part).join(FILES));
+        for root in unpacked.filter(|root| root.exists()) {
+            tree::walk(&root, Path::new(""), &mut |_, metadata| {
+                budget.spend(1, if metadata.is_file() { metadata.len() } else { 0 })
+            })?;
+        }
+        Ok(budget)
+    }
+
+    /// Deletes unneeded or damaged leftovers of an earlier download attempt, and hard-links the
+    /// undamaged files that completed downloads already have. Returns the files that must still be
+    /// downloaded.
     fn prepare<'p>(&self, parts: &BTreeMap<String, &'p Part>) -> Result<Vec<&'p Part>> {
         self.catalog.create_directory()?;
         let is_needed = |path: &Path| {
@@ -142,9 +178,18 @@ impl Download<'_> {
         }
         let contents = tree::children(&self.catalog.dir.join(CONTENTS))?;
         let mut missing = Vec::new();
-        for (name, part) in parts.iter().filter(|(_, part)| !self.path(PARTS, part).exists()) {
+        for (name, part) in parts {
+            let stored = self.path(PARTS, part);
+            if verify::is_part_intact(&stored, part, self.cancel)? {
+                continue;
+            }
+            projected_dir::remove(&stored)?;
             let mut candidates = contents.iter().map(|content| content.join(PARTS).join(name));
-            match candidates.find(|candidate| candidate.exists()) {
+            let intact = candidates.find_map(|candidate| {
+                let is_intact = verify::is_part_intact(&candidate, part, self.cancel);
+                is_intact.map(|is_intact| is_intact.then_some(candidate)).transpose()
+            });
+            match intact.transpose()? {
                 Some(found) if part.placement == Placement::Archive => {
                     self.store_directory(part, |root| {
                         tree::link_all(&found, root)?;
@@ -153,7 +198,7 @@ impl Download<'_> {
                         Ok(found.metadata().map(drop)?)
                     })?;
                 }
-                Some(found) => fs::hard_link(found, self.path(PARTS, part))?,
+                Some(found) => fs::hard_link(found, stored)?,
                 None => missing.push(*part),
             }
         }
@@ -177,11 +222,15 @@ impl Download<'_> {
     fn assemble(&self, parts: &[Part]) -> Result<()> {
         let root = self.dir.join(FILES);
         fs::create_dir(&root)?;
+        let mut added_archives = BTreeSet::new();
         for part in parts {
             let stored = self.path(PARTS, part);
             match part.path() {
                 Some(path) => tree::add_entry(&root, path.as_ref(), |to| fs::hard_link(stored, to)),
-                None => tree::link_all(&stored, &root),
+                None if added_archives.insert(part.name()) => {
+                    tree::link_all(&stored.join(FILES), &root)
+                }
+                None => Ok(()),
             }?;
         }
         projected_dir::remove(&self.dir.join(PARTIAL))?;

@@ -4,13 +4,12 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 
-use ureq::Body;
 use ureq::http::StatusCode;
 
-use super::client::Client;
+use super::client::{BodyStream, Client};
 use super::error::{self, Result};
 use super::listing::Part;
-use super::tree;
+use super::{tree, verify};
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::status::{ItemError, ItemErrorReason};
 use crate::limits::ITEM_SYNC_BYTES;
@@ -54,10 +53,7 @@ impl Transfer<'_> {
         file.set_len(offset)?;
         (self.progress)(offset);
         // Hash the bytes on disk first, because an open request could time out during the hashing.
-        for_each_chunk(&mut File::open(self.path)?, self.cancel, ItemError::from, &mut |chunk| {
-            hasher.update(chunk);
-            Ok(())
-        })?;
+        verify::hash_file(self.path, &mut hasher, self.cancel)?;
         if offset == size {
             return Ok(self.part.matches(hasher));
         }
@@ -67,7 +63,7 @@ impl Transfer<'_> {
             hasher = self.part.hasher();
         }
         let mut synced_length = length;
-        let mut body = body.into_reader().take(size - length);
+        let mut body = body.take(size - length);
         let read_error = |cause: io::Error| error::network(cause.into());
         for_each_chunk(&mut body, self.cancel, read_error, &mut |chunk| {
             file.write_all(chunk)?;
@@ -95,7 +91,7 @@ impl Transfer<'_> {
     /// Requests the file from `offset` on. Returns the response body and the offset at which it
     /// starts, which is 0 if the server ignores ranges. Returns `None` if the server sends another
     /// range, or a file of another size.
-    fn request(&mut self, offset: u64) -> Result<Option<(Body, u64)>> {
+    fn request(&mut self, offset: u64) -> Result<Option<(BodyStream, u64)>> {
         let range = format!("bytes={offset}-");
         let headers = [("range", range.as_str())];
         let response = self.client.get(&self.part.url, if offset > 0 { &headers } else { &[] })?;
@@ -107,9 +103,14 @@ impl Transfer<'_> {
             }
             StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE => None,
             _ => {
+                let has_size = response.content_length().map(|length| length == self.part.size);
+                // The requested file may itself be a web page.
+                let has_html_name = self.part.path().is_some_and(|path| path.contains(".htm"));
+                if response.is_web_page() && !has_size.unwrap_or(has_html_name) {
+                    return Err(error::web_page(response.url.authority()));
+                }
                 let body = response.into_body()?;
-                let has_size = body.content_length().is_none_or(|length| length == self.part.size);
-                has_size.then_some((body, 0))
+                has_size.unwrap_or(true).then_some((body, 0))
             }
         })
     }

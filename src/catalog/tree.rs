@@ -3,7 +3,7 @@
 
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::error::{self, Result};
@@ -70,6 +70,25 @@ fn add_all(source: &Path, root: &Path, add_file: fn(&Path, &Path) -> io::Result<
     })
 }
 
+/// Returns true if `root` still has all entries that [`link_all`] added to it from `source`. Reads
+/// no file content.
+pub(super) fn is_linked(source: &Path, root: &Path) -> Result<bool> {
+    let mut has_all = true;
+    walk(source, Path::new(""), &mut |relative, metadata| {
+        has_all &= is_link_of(&root.join(relative), metadata);
+        Ok(())
+    })?;
+    Ok(has_all)
+}
+
+/// Returns true if `path` has the type of `original` and, if that is a file, is a hard link to it.
+pub(super) fn is_link_of(path: &Path, original: &Metadata) -> bool {
+    path.symlink_metadata().is_ok_and(|found| {
+        found.file_type() == original.file_type()
+            && (!found.is_file() || found.ino() == original.ino())
+    })
+}
+
 /// Returns the sum of the sizes of all files below `root`.
 pub(super) fn total_bytes(root: &Path) -> Result<u64> {
     let mut total: u64 = 0;
@@ -80,7 +99,8 @@ pub(super) fn total_bytes(root: &Path) -> Result<u64> {
     Ok(total)
 }
 
-fn walk(
+/// Calls `visit` with the path, relative to `root`, of each entry below `directory`.
+pub(super) fn walk(
     root: &Path,
     directory: &Path,
     visit: &mut dyn FnMut(&Path, &Metadata) -> Result<()>,

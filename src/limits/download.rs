@@ -8,12 +8,19 @@ pub const ITEM_REDIRECTS: usize = 10;
 pub const ITEM_METADATA_BYTES: u64 = 8 << 20;
 /// Maximum number of pages in the file list of a Hugging Face repository.
 pub const ITEM_LISTING_PAGES: usize = 1_000;
-/// Maximum number of files in one model or knowledge base, and of entries in its archives.
+/// Maximum combined size of the pages in the file list of a Hugging Face repository. Only the
+/// selected files are kept in memory, and [`ITEM_METADATA_BYTES`] applies to those.
+pub const ITEM_LISTING_BYTES: usize = 256 << 20;
+/// Maximum number of files and directories in one model or knowledge base.
 pub const ITEM_FILES: usize = 20_000;
-/// How many times its own size an archive may expand to, beyond [`ITEM_UNPACK_MIN_BYTES`].
+/// How many times their combined size the archives of one model or knowledge base may expand to,
+/// beyond [`ITEM_UNPACK_MIN_BYTES`].
 pub const ITEM_UNPACK_RATIO: u64 = 100;
-/// The size that any archive may expand to, however small it is.
+/// The combined size that the archives of one model or knowledge base may always expand to.
 pub const ITEM_UNPACK_MIN_BYTES: u64 = 256 << 20;
+/// A response from a registry counts as stalled if receiving this much of it takes longer than the
+/// stall timeout of one minute. That is about 550 bytes per second.
+pub const ITEM_MIN_PROGRESS_BYTES: usize = 32 << 10;
 /// Disk space that downloads of models and knowledge bases leave free, for the agent's store and
 /// for containers.
 pub const ITEM_DISK_RESERVE_BYTES: u64 = 64 << 20;

@@ -23,14 +23,18 @@ use nix::fcntl::OFlag;
 use sha2::{Digest, Sha256};
 
 use super::atomic_file::sync_directory;
+use super::random;
 use crate::util::relative_path;
 use crate::util::text::hex;
 
 const DATA_LINK: &str = "..data";
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
-/// Bounds the stack that [`remove`] uses, because a container can nest directories without limit.
+/// Bounds the stack and the file descriptors that [`remove`] uses, because a container can nest
+/// directories without limit.
 const MAX_REMOVAL_DEPTH: usize = 100;
+/// Bounds the time that [`remove`] takes while a container keeps nesting directories.
+const MAX_REMOVAL_PASSES: usize = 10_000;
 
 /// Makes `dir` show exactly `files`, which maps relative paths to contents. See [`update`].
 pub fn write_files(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> io::Result<bool> {
@@ -42,7 +46,7 @@ pub fn write_files(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> io::Result<
         version.update(content);
     }
     let names = files.keys().filter_map(|path| path.split('/').next()).collect();
-    update(dir, &version.finalize(), &names, &mut |root| {
+    update(dir, &version.finalize(), &names, &|_| true, &mut |root| {
         files.iter().try_for_each(|(path, content)| {
             let path = root.join(path);
             fs::create_dir_all(path.parent().unwrap_or(root))?;
@@ -55,18 +59,21 @@ pub fn write_files(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> io::Result<
 /// empty directory, `names` are the entries that it creates at the top level, and `version` is any
 /// value that changes when the files do. Files get mode 0644 and directories 0755.
 ///
-/// Returns false, without calling `fill`, if `dir` already has this version. The files are durable
-/// when this function returns. If it is interrupted, `dir` has either the old or the new files, and
-/// the next call completes the update. Only one thread may update a given directory at a time.
+/// Returns false, without calling `fill`, if `dir` already has this version and `is_intact` accepts
+/// the directory with its files. The files are durable when this function returns. If a change of
+/// version is interrupted, `dir` has either the old or the new files, and the next call completes
+/// the update. Only one thread may update a given directory at a time.
 pub fn update(
     dir: &Path,
     version: &[u8],
     names: &BTreeSet<&str>,
+    is_intact: &dyn Fn(&Path) -> bool,
     fill: &mut dyn FnMut(&Path) -> io::Result<()>,
 ) -> io::Result<bool> {
     let version = format!("..{}", hex(&Sha256::digest(version)[..16]));
     let is_new = !links_to(&dir.join(DATA_LINK), Path::new(&version))
-        || !is_real_directory(&dir.join(&version));
+        || !is_real_directory(&dir.join(&version))
+        || !is_intact(&dir.join(&version));
     let staging = staging_path(dir)?;
     if is_new {
         create_directory(dir)?;
@@ -77,7 +84,7 @@ pub fn update(
             let _ = remove(&staging);
             return Err(error);
         }
-        remove(&dir.join(&version))?;
+        set_aside(&dir.join(&version))?;
         fs::rename(&staging, dir.join(&version))?;
         sync_directory(dir)?;
         replace_link(&dir.join(DATA_LINK), Path::new(&version), &staging)?;
@@ -127,27 +134,56 @@ pub fn seal(path: &Path) -> io::Result<()> {
 /// Removes a file, a link or a directory tree, if it exists. Follows no link, even if a container
 /// changes the tree at the same time.
 pub fn remove(path: &Path) -> io::Result<()> {
-    remove_nested(path, MAX_REMOVAL_DEPTH)
-}
-
-fn remove_nested(path: &Path, depth_left: usize) -> io::Result<()> {
-    match path.symlink_metadata() {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Ok(metadata) if !metadata.is_dir() => return fs::remove_file(path),
-        other => other?,
-    };
-    let too_deep = || io::Error::other("directories are nested too deeply to be removed");
-    let depth_left = depth_left.checked_sub(1).ok_or_else(too_deep)?;
-    let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
-    let directory = OpenOptions::new().read(true).custom_flags(flags.bits()).open(path)?;
-    // This path keeps referring to the open directory if `path` is replaced with a link.
-    for entry in fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd()))? {
-        remove_nested(&entry?.path(), depth_left)?;
+    let Some(top) = open_or_unlink(path)? else { return Ok(()) };
+    for _ in 0..MAX_REMOVAL_PASSES {
+        if !remove_children(&top, &top, MAX_REMOVAL_DEPTH)? {
+            break;
+        }
     }
     fs::remove_dir(path)
 }
 
-/// Removes other versions, and the links to files that are not in `names`.
+/// Empties `directory`. Entries that are nested too deeply are moved up into `top` instead of being
+/// removed. Returns true if there were any, so that another pass over `top` is needed.
+fn remove_children(directory: &File, top: &File, depth_left: usize) -> io::Result<bool> {
+    // This path keeps referring to an open directory that a container replaces with a link.
+    let path_of = |open: &File| PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd()));
+    let mut has_moved = false;
+    for entry in fs::read_dir(path_of(directory))? {
+        let path = entry?.path();
+        if depth_left == 0 {
+            fs::rename(path, path_of(top).join(random::number()?.to_string()))?;
+            has_moved = true;
+        } else if let Some(child) = open_or_unlink(&path)? {
+            has_moved |= remove_children(&child, top, depth_left - 1)?;
+            fs::remove_dir(path)?;
+        }
+    }
+    Ok(has_moved)
+}
+
+/// Opens `path` if it is a directory, and removes it if it is anything else.
+fn open_or_unlink(path: &Path) -> io::Result<Option<File>> {
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Ok(metadata) if !metadata.is_dir() => return fs::remove_file(path).map(|()| None),
+        other => other?,
+    };
+    let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
+    OpenOptions::new().read(true).custom_flags(flags.bits()).open(path).map(Some)
+}
+
+/// Renames `path`, if it exists, to a name that [`remove_outdated`] deletes. Unlike a removal, this
+/// is atomic and works whatever a container has put below `path`.
+fn set_aside(path: &Path) -> io::Result<()> {
+    match fs::rename(path, path.with_file_name(format!("..old-{}", random::number()?))) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Removes other versions, and the links to files that are not in `names`. A failed removal does
+/// not fail the update, and the next update tries again.
 fn remove_outdated(dir: &Path, version: &str, names: &BTreeSet<&str>) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let Ok(name) = entry?.file_name().into_string() else { continue };
@@ -156,8 +192,8 @@ fn remove_outdated(dir: &Path, version: &str, names: &BTreeSet<&str>) -> io::Res
         } else {
             !names.contains(&*name) && links_to(&dir.join(&name), &Path::new(DATA_LINK).join(&name))
         };
-        if is_outdated {
-            remove(&dir.join(name))?;
+        if is_outdated && let Err(error) = remove(&dir.join(name)) {
+            log::warn!("failed to delete old files in {}: {error}", dir.display());
         }
     }
     Ok(())
@@ -184,7 +220,7 @@ fn replace_link(link: &Path, target: &Path, staging: &Path) -> io::Result<()> {
     remove(staging)?;
     symlink(target, staging)?;
     if is_real_directory(link) {
-        remove(link)?;
+        set_aside(link)?;
     }
     fs::rename(staging, link)
 }
@@ -235,7 +271,7 @@ mod tests {
         write(&dir, &[("a", "1")]).unwrap();
         assert_eq!(write(&dir, &[("../evil", "")]).unwrap_err().kind(), ErrorKind::InvalidInput);
         let mut fail = |_: &Path| Err(ErrorKind::StorageFull.into());
-        assert!(update(&dir, b"2", &BTreeSet::new(), &mut fail).is_err());
+        assert!(update(&dir, b"2", &BTreeSet::new(), &|_| true, &mut fail).is_err());
         assert_eq!((read(dir.join("a")), count_entries(root.path())), ("1".into(), 1));
     }
 
@@ -275,10 +311,12 @@ mod tests {
     }
 
     #[test]
-    fn removal_depth_is_bounded() {
+    fn update_removes_old_files_at_any_depth() {
         let root = tempfile::tempdir().unwrap();
-        fs::create_dir_all(root.path().join("d/".repeat(MAX_REMOVAL_DEPTH + 1))).unwrap();
-        assert!(remove(&root.path().join("d")).is_err());
-        remove(&root.path().join("d/d")).unwrap();
+        let dir = root.path().join("m");
+        write(&dir, &[("d/f", "1")]).unwrap();
+        fs::create_dir_all(dir.join("d/".repeat(2 * MAX_REMOVAL_DEPTH + 5))).unwrap();
+        write(&dir, &[("d/f", "2")]).unwrap();
+        assert_eq!((read(dir.join("d/f")), count_entries(&dir)), ("2".into(), 3));
     }
 }

@@ -57,6 +57,7 @@ fn values_that_could_change_a_url_or_leave_a_directory_are_rejected() {
 fn mounts_survive_being_stored() {
     let manifest = accepted(&workload(
         "  models: {bindPath: /models, items: [{name: b}, {name: a}]}\n  \
+         workingDir: /models/\n  \
          knowledge: {bindPath: /models-kb, permissions: rw, items: [{name: a}]}\n",
     ));
     let summary = |kind| {
@@ -102,6 +103,11 @@ fn invalid_mounts_are_rejected() {
         (
             &format!("{models}  volumes: ['v:/data']"),
             &format!("{overlap} /data, which is the path of a volume"),
+        ),
+        (
+            &format!("{models}  workingDir: /data/m/a"),
+            "8: spec.workingDir: must not be below /data/m, because an update of spec.models \
+             replaces the directories there; use /data/m itself",
         ),
         (
             &format!("{models}  tmpfs: [/data//m/a]"),

@@ -72,7 +72,8 @@ fn item_names(field: &Field) -> Option<BTreeSet<DnsLabel>> {
 }
 
 /// Reports an error if the `bindPath` of `spec.models` or `spec.knowledge` equals, contains or lies
-/// inside the container path of another mount. Returns `None` if an error was reported.
+/// inside the container path of another mount, or if `workingDir` lies inside it. Returns `None` if
+/// an error was reported.
 pub fn check_overlaps(members: &Members, spec: &Spec) -> Option<()> {
     let volumes = spec.mounts.iter().map(|mount| ("a volume", &mount.target));
     let tmpfs = spec.security_context.tmpfs.iter().map(|tmpfs| ("a tmpfs mount", &tmpfs.target));
@@ -85,6 +86,15 @@ pub fn check_overlaps(members: &Members, spec: &Spec) -> Option<()> {
         if let Some((owner, target)) = targets.iter().find(|(_, target)| overlaps(target)) {
             let message = format!("{bind_path} overlaps {target}, which is the path of {owner}");
             members.get(kind.plural())?.report_at("bindPath", message);
+            is_valid = false;
+        }
+        let is_inside = |dir: &Path| dir.starts_with(bind_path) && dir != Path::new(bind_path);
+        if spec.working_dir.as_deref().map(Path::new).is_some_and(is_inside) {
+            members.get("workingDir")?.reject::<()>(format_args!(
+                "must not be below {bind_path}, because an update of spec.{} replaces the \
+                 directories there; use {bind_path} itself",
+                kind.plural()
+            ));
             is_valid = false;
         }
         targets.push((kind.plural(), bind_path));

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::thread;
 use std::time::Duration;
 
-use bargee::domain::runtime::PullErrorReason::{DiskFull, NotFound, Stalled};
+use bargee::domain::runtime::PullErrorReason::{Connect, DiskFull, NotFound, Stalled};
 use bargee::domain::spec::ItemKind;
 use bargee::domain::status::ItemErrorReason::{
     DigestMismatch, InvalidContent, Other, Pull, UnsafePath,
@@ -96,8 +96,10 @@ fn hostile_manifest_is_refused_before_any_download() {
         let annotations = json!({"org.cncf.model.filepath": name});
         json!({"digest": digest, "size": size, "annotations": annotations})
     };
+    let deep = |index| layer(&format!("{index}/{}f", "d/".repeat(30)), &digest, 0);
     let fixture = Fixture::oci(&[]);
     for (layers, expected) in [
+        ((0..700).map(deep).collect(), InvalidContent),
         (vec![], InvalidContent),
         (vec![layer("../evil", &digest, 0)], UnsafePath),
         (vec![layer("/evil", &digest, 0)], UnsafePath),
@@ -207,7 +209,10 @@ fn hub_downloads_the_files_that_match() {
 fn hub_serves_knowledge_from_datasets() {
     let mut fixture = Fixture::hub(&[("model", b"1")]);
     fixture.request.key.kind = ItemKind::Knowledge;
-    assert_eq!(fixture.failure(), Pull(NotFound));
+    let error =
+        fixture.catalog.pull(&fixture.request, &mut |_| {}, &Cancel::default()).unwrap_err();
+    assert_eq!(error.reason, Pull(NotFound));
+    assert!(error.message.contains("looked for a dataset named acme/m"), "{error}");
     let commit = fixture.registry.publish_repository("datasets/acme/m", &[("data", b"2")]);
     assert_eq!(fixture.pull_files(), ["data=2"]);
     let branch = fixture.pull();
@@ -230,4 +235,31 @@ fn hub_files_are_checked() {
     let fixture = Fixture::hub(&[("a", b"1")]);
     fixture.registry.intercept(|get| get.is_download().then(|| Response::new(200, "2")));
     assert_eq!(fixture.failure(), DigestMismatch);
+}
+
+#[test]
+fn captive_portal_is_a_transient_failure_that_keeps_the_partial_file() {
+    let page = Response::new(200, "<html>Log in</html>").header("Content-Type", "text/html");
+    let mut fixture = interrupted("0123");
+    let for_blobs = page.clone();
+    fixture.registry.intercept(move |get| get.is_download().then(|| for_blobs.clone()));
+    assert_eq!(fixture.failure(), Pull(Connect));
+    assert_eq!(fs::read(fixture.path(&partial_path())).unwrap(), b"0123");
+
+    let digest = sha256(b"pinned");
+    fixture.registry.set(&format!("/v2/{REPO}/manifests/{digest}"), page);
+    fixture.request.spec.revision = Some(digest);
+    assert_eq!(fixture.failure(), Pull(Connect));
+}
+
+#[test]
+fn endless_hub_listing_is_cut_off_by_its_size() {
+    let mut fixture = Fixture::hub(&[]);
+    fixture.request.spec.revision = Some("0".repeat(40));
+    let page = format!(r#"[{{"type":"file","oid":"","path":"{}"}}]"#, "p".repeat(3 << 20));
+    let page = Response::new(200, page).header("Link", "<?more>; rel=\"next\"");
+    fixture.registry.intercept(move |_| Some(page.clone()));
+    let error =
+        fixture.catalog.pull(&fixture.request, &mut |_| {}, &Cancel::default()).unwrap_err();
+    assert!(error.message.ends_with("the file list is too large"), "{error}");
 }

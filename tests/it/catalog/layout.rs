@@ -2,12 +2,14 @@
 //! deletes unused downloads of models and knowledge bases.
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use bargee::domain::ids::ContentDigest;
 use bargee::domain::protocol::catalog::{CatalogLayout, LayoutOutcome};
 
-use super::{Fixture, empty_layout, layout, mount_key};
+use super::{Fixture, REPO, empty_layout, layout, mount_key};
 use crate::support::agent::write_file;
 use crate::support::model_registry::{Layer, sha256};
 
@@ -38,6 +40,7 @@ fn writable_mount_is_a_copy_that_keeps_its_changes() {
     let digest = fixture.pull().digest;
     fixture.catalog.apply_layout(&layout(&digest, true));
     write_file(&fixture.mounted("f"), b"edited");
+    fixture.pull();
     fixture.catalog.apply_layout(&layout(&digest, true));
     assert_eq!(fixture.mounted_files(), ["f=edited"]);
     assert_eq!(fixture.pull_files(), ["f=1"]);
@@ -89,4 +92,55 @@ fn discarded_download_is_deleted_while_others_must_be_kept() {
     fixture.catalog.apply_layout(&CatalogLayout { discarded, ..Default::default() });
     assert_eq!(fs::read_dir(fixture.path("contents")).unwrap().count(), 1);
     assert!(fixture.path("contents/other").exists());
+}
+
+fn stored_file(fixture: &Fixture, name: &str) -> PathBuf {
+    let pattern = fixture.path("contents/*/files").join(name);
+    glob::glob(&pattern.to_string_lossy()).unwrap().next().unwrap().unwrap()
+}
+
+/// Changes the file in place, and so under all of its hard links.
+fn overwrite(path: &Path) {
+    fs::File::options().write(true).open(path).unwrap().write_all(b"X").unwrap();
+}
+
+#[test]
+fn pull_repairs_damaged_files_and_their_mounts() {
+    let delete: fn(&Path) = |path| fs::remove_file(path).unwrap();
+    for (name, is_writable) in [("a", false), ("b", true)] {
+        let fixture = Fixture::oci(&[Layer::archive(&[("a", "1")]), Layer::file("b", "2")]);
+        let layout = layout(&fixture.pull().digest, is_writable);
+        for damage in [overwrite, delete] {
+            fixture.catalog.apply_layout(&empty_mounts(&layout));
+            damage(&stored_file(&fixture, name));
+            fixture.catalog.apply_layout(&layout);
+            assert_ne!(fixture.mounted_files(), ["a=1", "b=2"]);
+            fixture.pull();
+            fixture.catalog.apply_layout(&layout);
+            assert_eq!(fixture.mounted_files(), ["a=1", "b=2"]);
+        }
+        assert_eq!(fixture.registry.download_offsets().len(), 3);
+    }
+}
+
+fn empty_mounts(layout: &CatalogLayout) -> CatalogLayout {
+    CatalogLayout { contents: layout.contents.clone(), ..empty_layout() }
+}
+
+#[test]
+fn new_revision_does_not_inherit_damage() {
+    let fixture = artifact();
+    fixture.pull();
+    overwrite(&stored_file(&fixture, "f"));
+    let layers = [Layer::file("f", "1"), Layer::file("g", "2")];
+    fixture.registry.publish_artifact(REPO, "latest", &layers);
+    assert_eq!(fixture.pull_files(), ["f=1", "g=2"]);
+}
+
+#[test]
+fn file_deleted_from_a_read_only_mount_is_restored() {
+    let fixture = artifact();
+    fixture.pull_files();
+    fs::remove_file(fixture.mounted("f")).unwrap();
+    assert_eq!(fixture.pull_files(), ["f=1"]);
 }
