@@ -23,6 +23,7 @@ use crate::store::rows::meta::Meta;
 
 mod checksum;
 mod database;
+mod erase;
 pub(crate) mod error;
 pub(crate) mod events;
 mod identity;
@@ -142,9 +143,13 @@ impl Store {
     /// A failed commit wrote nothing, unless the error is [`StoreError::Unknown`].
     pub fn commit(&mut self, group: &[Commit], now_ms: u64) -> Vec<Result<(), StoreError>> {
         self.reserve_seqs(group);
+        let had_secrets = self.iofog_sources_in_use();
         let results = self.commit_group(group);
         if self.is_snapshot_stale && group.iter().any(|commit| commit.changes_desired_state) {
             self.write_snapshot(self.last_seq);
+        }
+        if !had_secrets.is_subset(&self.iofog_sources_in_use()) {
+            self.erase_deleted_data();
         }
         if !group.is_empty() && self.reserve.recreate_if_due(now_ms) {
             let file = self.reserve.path().display();

@@ -75,3 +75,30 @@ fn next_commit_undoes_registry_change_with_unknown_outcome() {
     drop(opened);
     assert_eq!(test_dir.open().registries, registries("before"));
 }
+
+#[test]
+fn secrets_are_erased_with_the_last_workload_from_the_iofog_controller() {
+    let (test_dir, secret) = (TestDir::new(), "hunter2".repeat(2_000));
+    let mut store = test_dir.open().store;
+    let mut all = Registries::clone(&registries(&secret));
+    all.values_mut().for_each(|registry| registry.source = Source::Managed);
+    let (manifest, source) = (sample_manifest("web", &secret), Source::Managed);
+    let record = WorkloadRecord { manifest, source, ..minimal_record(1) };
+    let local = minimal_record(2);
+    commit_ok(
+        &mut store,
+        true,
+        vec![insert(&record), insert(&local), Write::Registries(all.into())],
+    );
+    crate::store::database::checkpoint(store.connection.as_ref().unwrap()).unwrap();
+    let record = WorkloadRecord { desired: Desired::Deleted, ..record };
+    commit_ok(&mut store, true, vec![update(&record), Write::Registries(Arc::default())]);
+    commit_ok(&mut store, false, vec![Write::Delete(record.uid)]);
+    for name in test_dir.file_names().iter().filter(|name| !name.starts_with("reserve")) {
+        let bytes = fs::read(test_dir.file(name)).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("hunter2"), "{name}");
+    }
+    drop(store);
+    let opened = test_dir.open();
+    assert_eq!((opened.records, opened.notices), (vec![local], Vec::new()));
+}
