@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::backend::StatusReader;
 use super::backend::role::Role;
-use super::error::{ApiError, ApiResult};
+use super::error::{ApiError, ApiResult, Code};
 use super::wire;
 use crate::domain::ids::{Source, WorkloadKey};
 use crate::domain::record::Desired;
@@ -53,13 +53,39 @@ pub fn find_visible(
     name: &str,
     role: Role,
 ) -> ApiResult<Arc<WorkloadStatus>> {
-    select(&visible_workloads(backend, role), name).cloned()
+    match role {
+        Role::Proxy => select(&visible_workloads(backend, role), name).cloned(),
+        _ => find(backend, name),
+    }
 }
 
 /// Finds the agent's workload that `name` refers to, by name, `application/name`, UID or UID
 /// prefix. See [`select`].
 pub fn find(backend: &dyn StatusReader, name: &str) -> ApiResult<Arc<WorkloadStatus>> {
-    select(&backend.workloads(), name).cloned()
+    select(&backend.workloads(), name).cloned().map_err(|error| match error.code {
+        Code::NotFound => explain_rejection(backend, name).unwrap_or(error),
+        _ => error,
+    })
+}
+
+/// Returns an error with the reason if `name` refers to a microservice from the ioFog Controller
+/// that the agent has rejected.
+fn explain_rejection(backend: &dyn StatusReader, name: &str) -> Option<ApiError> {
+    let status = backend.status();
+    let (uid, rejection) = status.managed.rejections.iter().find(|(uid, rejection)| {
+        let full_name = rejection.display_name.as_str();
+        [Some(uid.as_str()), Some(full_name), full_name.rsplit('/').next()].contains(&Some(name))
+    })?;
+    let details = wire::RejectedMicroservice {
+        id: uid.as_str().to_owned(),
+        name: rejection.display_name.clone(),
+        message: rejection.message.clone(),
+    };
+    let message = format!(
+        "workload '{name}' not found: the agent rejected the ioFog Controller's microservice: {}",
+        details.message
+    );
+    Some(ApiError::not_found(message).with_details(&details))
 }
 
 /// Finds the workload that `name` refers to: a UID, `application/name`, `application.name`, a

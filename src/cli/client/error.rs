@@ -5,7 +5,7 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 
-use crate::api::wire::{ErrorDetail, NameMatch, RecoveryProgress};
+use crate::api::wire::{ErrorDetail, NameMatch, RecoveryProgress, RejectedMicroservice};
 use crate::cli::error::{CliError, Exit};
 use crate::os::http::remote::RemoteUrl;
 use crate::os::tls;
@@ -103,6 +103,9 @@ impl From<ApiError> for CliError {
         let is_ambiguous = detail.read::<Vec<NameMatch>>().is_some();
         let hint = match status {
             401 => Some("pass a valid token with --token-file or BARGEE_TOKEN"),
+            404 if detail.read::<RejectedMicroservice>().is_some() => {
+                Some("run `bargee status` to list all rejected microservices")
+            }
             404 => Some("run `bargee ps -a` to list all workloads"),
             409 if is_ambiguous => Some("use APPLICATION/NAME or the UID"),
             429 => Some("the agent is busy; try again in a moment"),
