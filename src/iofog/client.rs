@@ -205,6 +205,13 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn explains_a_server_without_tls() {
+        let cause = rustls::Error::from(rustls::InvalidMessage::InvalidContentType);
+        let message = describe_failure(&std::io::Error::other(cause).into()).message;
+        assert!(message.contains("does not use TLS") && !message.contains("io: "), "{message}");
+    }
+
+    #[test]
     fn does_not_follow_a_redirect() {
         let (url, _server) =
             serve(vec![(200, "X-Timestamp: 1", "{}"), (302, "Location: http://127.0.0.1:1/", "")]);

@@ -22,7 +22,7 @@ pub enum ProvisionError {
     Request(#[from] ControllerError),
     /// The Controller cannot accept this node, for example because one of the node's microservices
     /// has no image for its CPU architecture.
-    #[error("the ioFog Controller refused to provision this node: {0}")]
+    #[error("the ioFog Controller refused to provision this device: {0}")]
     Refused(String),
 }
 

@@ -106,7 +106,7 @@ impl ControllerLink {
         let current_url = self.state.lock().identity.as_ref().map(|identity| identity.url.clone());
         if let Some(other) = current_url.filter(|current| current != url) {
             return Err(BackendError::Rejected(Rejection::Conflict(format!(
-                "this node is already provisioned with the ioFog Controller at {other}; \
+                "this device is already provisioned with the ioFog Controller at {other}; \
                  run `bargee deprovision` first, which removes that Controller's workloads"
             ))));
         }
@@ -168,7 +168,7 @@ impl ControllerLink {
             managed.connection.is_none()
         });
         if !had_connection && uids.is_empty() {
-            return Ok("this node is not provisioned with an ioFog Controller".to_owned());
+            return Ok("this device is not provisioned with an ioFog Controller".to_owned());
         }
         let mut message =
             "deprovisioned; removing the ioFog Controller's workloads and keeping their volumes"
@@ -181,7 +181,7 @@ impl ControllerLink {
     }
 
     fn lock_for_request(&self) -> Result<MutexGuard<'_, ()>, Rejection> {
-        let text = "the node is being provisioned or deprovisioned; retry when that has finished";
+        let text = "this device is being provisioned or deprovisioned; retry when that is done";
         self.request_lock.try_lock().ok_or_else(|| Rejection::Busy(text.to_owned()))
     }
 

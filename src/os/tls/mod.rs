@@ -97,19 +97,22 @@ pub fn server_config(cert_file: &Path, key_file: &Path) -> Result<Arc<ServerConf
     Ok(Arc::new(config))
 }
 
-/// Formats a connection error, and adds the likely cause if a certificate was rejected. Works on
+/// Formats a connection error, and adds the likely cause if the TLS handshake failed. Works on
 /// the error's text, because each client library wraps the errors of rustls in its own way.
 pub fn explain(error: &impl Display) -> String {
-    const ADVICE: [(&str, &str); 4] = [
+    const ADVICE: [(&str, &str); 5] = [
+        ("InvalidContentType", "the server does not use TLS on this port"),
         ("certificate not valid yet", "this device's clock may be wrong"),
         ("certificate expired", "renew the certificate, or check this device's clock"),
         ("UnknownIssuer", "the certificate's CA is neither in the trust store nor in the CA file"),
         ("CaUsedAsEndEntity", "the server's certificate must not be a CA certificate"),
     ];
     let text = error.to_string();
+    // ureq starts the text of each I/O error with this prefix.
+    let text = text.strip_prefix("io: ").unwrap_or(&text);
     match ADVICE.iter().find(|(symptom, _)| text.contains(symptom)) {
         Some((_, advice)) => format!("{text}; {advice}"),
-        None => text,
+        None => text.to_owned(),
     }
 }
 
