@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::{ControllerLink, LinkState};
 use crate::domain::ids::Source;
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::WorkloadStatus;
-use crate::domain::status::workload::RolloutPhase;
 
 /// Deletes the volume mount and configuration directories that the ioFog Controller no longer lists
 /// in `defined` and that none of its workloads may have mounted. Returns true if some of them
@@ -36,9 +36,12 @@ pub fn delete_unused(
 
 /// Returns true if one of the workload's containers may have mounted `dir` or a file in it.
 fn may_mount(workload: &WorkloadStatus, dir: &Path) -> bool {
-    // Until an update is complete, the old container may run again, and its mounts are not known.
-    let may_have_old_container =
-        workload.generation > 1 && workload.rollout.phase != RolloutPhase::Complete;
-    may_have_old_container
-        || workload.manifest.spec.host_paths().any(|(path, _)| Path::new(path).starts_with(dir))
+    // Until an update is complete, the old container may run again.
+    let mut manifests = workload.rollout.rollback_manifests.iter().chain([&workload.manifest]);
+    manifests.any(|manifest| mounts(manifest, dir))
+}
+
+/// Returns true if `manifest` mounts the host directory `dir` or a file in it.
+pub fn mounts(manifest: &WorkloadManifest, dir: &Path) -> bool {
+    manifest.spec.host_paths().any(|(path, _)| Path::new(path).starts_with(dir))
 }

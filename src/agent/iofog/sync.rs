@@ -16,7 +16,7 @@ use crate::domain::iofog::{
 use crate::domain::status::{ControllerError, ControllerState};
 use crate::domain::time::BootInstant;
 use crate::iofog::{Client, Identity};
-use crate::manifest;
+use crate::manifest::iofog::{CONFIG_DIR, Conversion, convert};
 
 struct SyncThread<'a> {
     link: &'a ControllerLink,
@@ -35,6 +35,9 @@ struct SyncThread<'a> {
     warnings: Vec<String>,
     /// The invalid models and knowledge bases in the ioFog Controller's latest definitions.
     invalid_items: Vec<InvalidItem>,
+    /// The ioFog Controller's latest definitions, if some of their files could not be written. They
+    /// are applied again before each status report.
+    unwritten: Option<Box<ControllerDefinitions>>,
 }
 
 /// How far the ioFog Controller's latest definitions have been applied.
@@ -71,6 +74,7 @@ pub fn run(link: &ControllerLink, identity: &Identity, stop: &Receiver<()>) {
         directories: BTreeSet::new(),
         warnings: Vec::new(),
         invalid_items: Vec::new(),
+        unwritten: None,
     };
     thread.run();
 }
@@ -130,7 +134,7 @@ impl SyncThread<'_> {
     /// thread has been stopped.
     fn execute(&mut self, effect: SyncEffect) -> Option<Option<SyncEvent>> {
         let link = self.link;
-        let mut state = link.lock_unless_stopped(self.stop)?;
+        let state = link.lock_unless_stopped(self.stop)?;
         match effect {
             SyncEffect::Send(request) => {
                 drop(state);
@@ -142,15 +146,15 @@ impl SyncThread<'_> {
             }
             SyncEffect::CollectStatus => {
                 drop(state);
+                if let Some(definitions) = self.unwritten.take() {
+                    self.apply(definitions)?;
+                }
                 self.clock_error = self.client.learn_clock().err();
                 return Some(Some(SyncEvent::Status(Box::new(self.collect_status()))));
             }
             SyncEffect::Apply(definitions) => {
-                if let Err(error) = self.apply(&mut state, &definitions) {
-                    log::warn!("failed to apply the ioFog Controller's changes: {error}");
-                    self.progress = Progress::Idle;
-                    return Some(Some(SyncEvent::StoreFailed));
-                }
+                drop(state);
+                self.apply(definitions)?;
             }
             SyncEffect::Save(saved) => {
                 link.files.store_state(&saved).unwrap_or_else(|error| log::warn!("{error}"));
@@ -165,30 +169,46 @@ impl SyncThread<'_> {
     }
 
     /// Writes the files that the microservices mount, and then sends the reconciler a snapshot of
-    /// the ioFog Controller's definitions.
-    fn apply(
-        &mut self,
-        state: &mut LinkState,
-        definitions: &ControllerDefinitions,
-    ) -> Result<(), String> {
-        let ControllerLink { context, files, .. } = self.link;
+    /// the ioFog Controller's definitions. A microservice whose files cannot be written is
+    /// rejected. Returns `None` if the thread has been stopped.
+    fn apply(&mut self, mut definitions: Box<ControllerDefinitions>) -> Option<()> {
+        let link = self.link;
+        let ControllerLink { context, files, .. } = link;
         let engine = context.status_cache.status().engine_kind;
-        let conversion = manifest::iofog::convert(definitions, files.dir(), engine);
-        let warnings = [&definitions.warnings[..], &conversion.warnings[..]].concat();
+        let Conversion { mut snapshot, mut directories, mut warnings, invalid_items } =
+            convert(&definitions, files.dir(), engine);
+        for (uid, microservice) in &snapshot.workloads {
+            if microservice.manifest.is_err() && context.status_cache.workload(uid).is_none() {
+                directories.remove(&files.dir().join(CONFIG_DIR).join(uid.as_str()));
+            }
+        }
+        let mut has_failed = false;
+        for (dir, contents) in &directories {
+            // Lock for one directory at a time, so that deprovisioning need not wait for all.
+            let _state = link.lock_unless_stopped(self.stop)?;
+            let Err(error) = files.write_mounted(dir, contents) else { continue };
+            let message = format!("{error}; the agent keeps retrying");
+            for microservice in snapshot.workloads.values_mut() {
+                if microservice.manifest.as_ref().is_ok_and(|one| cleanup::mounts(one, dir)) {
+                    microservice.manifest = Err(message.clone());
+                }
+            }
+            warnings.push(message);
+            has_failed = true;
+        }
+        warnings.extend_from_slice(&definitions.warnings);
         for warning in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
             log::warn!("{warning}");
         }
         self.warnings = warnings;
-        self.invalid_items = conversion.invalid_items;
-        for (dir, contents) in &conversion.directories {
-            files.write_mounted(dir, contents)?;
-        }
-        self.directories = conversion.directories.into_keys().collect();
-        // Delete unused directories first. Otherwise a new workload could start with the files of a
-        // volume mount that the ioFog Controller has detached from this node.
-        cleanup::delete_unused(self.link, state, &self.directories);
-        self.progress = Progress::Storing(self.link.send_snapshot(state, conversion.snapshot));
-        Ok(())
+        self.invalid_items = invalid_items;
+        self.directories = directories.into_keys().collect();
+        // The reconciler remembers rebuild requests, so a retry must not repeat them.
+        definitions.microservices.values_mut().for_each(|one| one.rebuild = false);
+        self.unwritten = has_failed.then_some(definitions);
+        let mut state = link.lock_unless_stopped(self.stop)?;
+        self.progress = Progress::Storing(link.send_snapshot(&mut state, snapshot));
+        Some(())
     }
 
     fn collect_status(&mut self) -> NodeSnapshot {

@@ -44,8 +44,6 @@ pub enum PollOutcome {
     Succeeded,
     /// A request to the ioFog Controller failed, or its microservice list kept changing.
     Failed(ControllerError),
-    /// Every request succeeded, but the node failed to store the ioFog Controller's definitions.
-    NotStored,
 }
 
 /// The next step of a poll.
@@ -239,34 +237,25 @@ impl Poller {
         }
     }
 
-    /// Records that the node failed to store the ioFog Controller's latest definitions, so that the
-    /// next poll reads and applies them again.
-    pub fn on_store_failed(&mut self) {
-        self.applied = None;
-        self.unsent_rebuilds.append(&mut self.unstored_rebuilds);
-        self.require_full_read();
-    }
-
     /// Advances a poll that is waiting for the node to store the ioFog Controller's definitions,
-    /// once storing has succeeded, failed or timed out. Returns the outcome if the poll ends.
+    /// once storing has succeeded or timed out. Returns the outcome if the poll ends.
     pub fn check_stored(
         &mut self,
         now: BootInstant,
         effects: &mut Vec<SyncEffect>,
     ) -> Option<PollOutcome> {
-        let is_stored = self.applied.as_ref().map(|applied| applied.is_stored);
-        self.phase = match (mem::take(&mut self.phase), is_stored) {
-            (Phase::Storing(..), None) => return Some(PollOutcome::NotStored),
-            (Phase::Storing(changes, _), Some(true)) if changes.is_any_set() => {
+        let is_stored = self.applied.as_ref().is_some_and(|applied| applied.is_stored);
+        self.phase = match mem::take(&mut self.phase) {
+            Phase::Storing(changes, _) if is_stored && changes.is_any_set() => {
                 // Pruning twice is harmless, so prune now: if the response to the acknowledgment
                 // is lost, the flag is never seen again.
                 effects.extend(changes.is_set("prune").then_some(SyncEffect::Prune));
                 Phase::Acknowledging(changes)
             }
-            (Phase::Storing(_, deadline), Some(is_stored)) if is_stored || deadline <= now => {
+            Phase::Storing(_, deadline) if is_stored || deadline <= now => {
                 return Some(PollOutcome::Succeeded);
             }
-            (phase, _) => phase,
+            phase => phase,
         };
         None
     }

@@ -24,9 +24,6 @@ pub enum SyncEvent {
     /// The definitions of the latest [`SyncEffect::Apply`] are durable, and the node's published
     /// status reflects them.
     Stored,
-    /// The definitions of the latest [`SyncEffect::Apply`] did not reach the reconciler, for
-    /// example because a file could not be written. They are read and applied again later.
-    StoreFailed,
 }
 
 /// An output of [`ControllerSync::step`](super::ControllerSync::step). Execute effects in order.
@@ -36,8 +33,8 @@ pub enum SyncEffect {
     Send(ControllerRequest),
     /// Gather the data for a status report, and answer with [`SyncEvent::Status`].
     CollectStatus,
-    /// Make these definitions the node's desired state. Answer with [`SyncEvent::Stored`] or
-    /// [`SyncEvent::StoreFailed`], and keep executing other effects in the meantime.
+    /// Make these definitions the node's desired state. Answer with [`SyncEvent::Stored`], and
+    /// keep executing other effects in the meantime.
     Apply(Box<ControllerDefinitions>),
     /// Write the synchronization state to disk, for the next agent process. Only emitted when the
     /// state changes.

@@ -69,7 +69,6 @@ impl ControllerSync {
             SyncEvent::Tick => {}
             SyncEvent::Response(response) => self.on_response(now, response, &mut effects),
             SyncEvent::Stored => self.poller.on_stored(),
-            SyncEvent::StoreFailed => self.poller.on_store_failed(),
             SyncEvent::Status(snapshot) => {
                 if matches!(self.in_flight, Some(InFlight::StatusCollection)) {
                     let report = self.reporter.build(&snapshot, self.poller.applied());
@@ -147,10 +146,6 @@ impl ControllerSync {
         match outcome {
             PollOutcome::Succeeded => self.on_success(now, Exchange::Poll),
             PollOutcome::Failed(error) => self.on_failure(now, Exchange::Poll, error),
-            PollOutcome::NotStored => {
-                self.polls.fail(now);
-                self.polls.error = None;
-            }
         }
     }
 

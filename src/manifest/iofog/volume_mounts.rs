@@ -49,8 +49,8 @@ impl VolumeMounts {
     }
 
     /// Returns the host path for `reference`, which is a volume mount's `name`, or `name/key` for
-    /// one of its files. The path need not exist yet, because a workload waits for it to appear.
-    /// Fails if a file at or below the path was left out as invalid.
+    /// one of its files. The key need not exist yet, because a workload waits for it to appear.
+    /// Fails if the volume mount is not defined, or if a file at or below the path is invalid.
     pub fn host_path(&self, reference: &str) -> Result<PathBuf, String> {
         let reference = reference.trim_end_matches('/');
         let (name, key) = reference.split_once('/').unzip();
@@ -58,7 +58,11 @@ impl VolumeMounts {
         check_name(name)?;
         key.map(relative_path::check).transpose()?;
         let is_mounted = |other: &str| key.is_none_or(|key| Path::new(other).starts_with(key));
-        match self.invalid_keys.get(name).into_iter().flatten().find(|(key, _)| is_mounted(key)) {
+        // The files of an unlinked volume mount stay on disk while an older container uses them.
+        let invalid_keys = self.invalid_keys.get(name).ok_or_else(|| {
+            format!("volume mount {} is not linked to this agent in the Controller", quoted(name))
+        })?;
+        match invalid_keys.iter().find(|(key, _)| is_mounted(key)) {
             Some((_, message)) => Err(message.clone()),
             None => Ok(self.directory.join(reference)),
         }

@@ -140,7 +140,7 @@ spec:
     }
     json["config"] = json!("");
     let mut changed = definitions(&json);
-    changed.volume_mounts.clear();
+    changed.volume_mounts[0].data.clear();
     let snapshot = convert(&changed, Path::new("/d"), None).snapshot;
     assert_eq!(snapshot.workloads[&Uid::new("u1")].manifest.as_deref(), Ok(&accepted(native)));
 }
@@ -247,6 +247,7 @@ fn invalid_microservice_names_the_field_and_no_secret() {
         (volume("volume", "/etc"), source, "must be a volume name"),
         (volume("volumeMount", "../etc"), source, "must be a volume mount name"),
         (volume("volumeMount", "creds/../.."), source, "'..'"),
+        (volume("volumeMount", "later"), source, "is not linked"),
         (volume("volumeMount", "odd"), source, "\"../evil\""),
         (volume("volumeMount", "odd/text"), source, "is not base64"),
     ] {
@@ -281,8 +282,8 @@ fn only_valid_keys_become_files() {
 }
 
 #[test]
-fn missing_volume_mount_or_key_is_a_host_path_to_wait_for() {
-    for reference in ["later", "creds/later", "creds/d"] {
+fn missing_volume_mount_key_is_a_host_path_to_wait_for() {
+    for reference in ["creds/later", "creds/d"] {
         let spec = converted(&volume("volumeMount", reference)).unwrap().spec;
         assert_eq!(spec.host_paths().last().unwrap().0, format!("/d/mounts/{reference}"));
         assert!(spec.mounts.iter().all(|mount| mount.read_only));

@@ -3,7 +3,6 @@
 
 use std::fs;
 
-use bargee::api::wire::Reason;
 use serde_json::{Value, json};
 
 use super::controller::{
@@ -100,15 +99,58 @@ fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
     assert!(!device.data("iofog/mounts/evil").exists());
     assert!(!device.data(&format!("iofog/mounts/{settings}/evil")).exists());
 
-    // Without the volume mount, the microservice waits instead of starting with its valid files.
+    // Without the volume mount, the microservice still fails instead of starting with its valid files.
     let link = format!("/volumeMounts/{settings}/link");
     controller.call("DELETE", &link, json!({"fogUuids": [controller.agent]}));
-    until("the workload", || (device.workloads().len() == 3).then_some(()));
-    device.until("evil", |evil| evil.reason == Reason::HostPathUnavailable);
+    let is_unlinked = || connection(&device)["rejected"].to_string().contains("is not linked");
+    until("the new reason", || is_unlinked().then_some(()));
 
     // The rejected microservice is accepted once the local workload with the same name is removed.
     assert_eq!(device.cli(&["rm", "taken"]).code, 0);
     controller.until_reported("taken", "RUNNING");
+}
+
+#[test]
+fn unwritable_directory_fails_only_its_microservice_and_is_retried() {
+    let (controller, device) = (Controller::start(), Device::with_timing(TIMING));
+    controller.provision(&device);
+    let obstacle = device.data("iofog/mounts");
+    fs::File::create(&obstacle).unwrap();
+    let secret = controller.add_volume_mount("secrets", json!({"password": "s3cret"}));
+    let volumes = [mapping("volumeMount", &secret, "/creds", "ro")];
+    controller.deploy(&[
+        json!({"name": "good"}),
+        json!({"name": "web", "volumeMappings": volumes}),
+        json!({"name": "gpu", "cdiDevices": ["vendor.example/gpu=0"]}),
+    ]);
+    let status = controller.until_reported("web", "FAILED");
+    assert!(status["errorMessage"].as_str().unwrap().contains("iofog/mounts"), "{status}");
+    until_only_running(&device, &["good"]);
+    assert!(!device.data(&format!("iofog/config/{}", controller.uuid("gpu"))).exists());
+    fs::remove_file(obstacle).unwrap();
+    until_only_running(&device, &["good", "web"]);
+}
+
+#[test]
+fn unfinished_update_keeps_only_the_secrets_of_its_old_container() {
+    let (controller, device) = (Controller::start(), Device::with_timing(TIMING));
+    let [used, unused] =
+        ["secrets", "configmaps"].map(|kind| controller.add_volume_mount(kind, json!({"a": "b"})));
+    let mounting = |source: &str| [mapping("volumeMount", source, "/creds", "ro")];
+    controller.deploy(&[json!({"name": "web", "volumeMappings": mounting(&used)})]);
+    controller.provision(&device);
+    until_only_running(&device, &["web"]);
+    // The update never finishes, because the new container's host path does not exist.
+    controller.update("web", json!({"volumeMappings": [mapping("bind", "/missing", "/x", "ro")]}));
+    device.until("web", |web| web.generation == 2);
+    for name in [&used, &unused] {
+        let agents = json!({"fogUuids": [controller.agent]});
+        controller.call("DELETE", &format!("/volumeMounts/{name}/link"), agents);
+    }
+    let exists = |name: &str| device.data(&format!("iofog/mounts/{name}")).exists();
+    until("the unused files to be deleted", || (!exists(&unused)).then_some(()));
+    controller.until_polled();
+    assert!(exists(&used));
 }
 
 #[test]

@@ -226,11 +226,6 @@ impl Simulation {
         // A microservice that was removed needs no rebuild.
         let listed = &definitions.microservices;
         self.owed_rebuilds.retain(|uuid| listed.contains_key(&Uid::new(uuid.as_str())));
-        if self.is_fault() {
-            // Cancel pending commits, which the agent would mistake for the success of this write.
-            self.agenda.retain(|_, next| !matches!(next, Happening::Commit));
-            return self.deliver(0, SyncEvent::StoreFailed);
-        }
         self.uncommitted.push(definitions);
         let delay_ms = if self.is_fault() { 60_000 } else { self.random.below(500) };
         self.schedule(delay_ms, Happening::Commit);

@@ -96,16 +96,17 @@ fn rebuild_that_precedes_the_rest_of_an_update_is_applied_with_it() {
 }
 
 #[test]
-fn rebuild_survives_invalid_list_restart_and_store_failure_and_is_applied_once() {
+fn rebuild_survives_invalid_list_and_restarts_and_is_applied_once() {
     let mut world = World::synced();
     world.once(CHANGES, changes(&["microserviceList"]));
     world.once(LIST, ok(json!({ "microservices": [{ "uuid": "a", "rebuild": true }, null] })));
     world.run(17);
     world.restart_agent();
     world.always(CHANGES, changes(&["microserviceList"]));
-    world.store_result = Some(SyncEvent::StoreFailed);
+    world.store_result = None;
     world.run(2);
     assert_eq!((world.applied(), world.count(ACKNOWLEDGE)), (vec![("v1", true)], 0));
+    world.restart_agent();
     world.store_result = Some(SyncEvent::Stored);
     world.run(60);
     assert_eq!(world.applied(), [("v1", true)]);

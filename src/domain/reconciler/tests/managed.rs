@@ -228,6 +228,19 @@ fn rebuild_survives_a_failed_commit_and_a_newer_snapshot() {
 }
 
 #[test]
+fn removal_is_committed_before_other_changes_and_loses_no_rebuild() {
+    let (mut world, mut controller) = node_with(&[with_port("old", 80), plain("web")]);
+    controller.remove("old").put("new", with_port("new", 80)).rebuild("web").send(&mut world);
+    world.advance(60_000);
+    let commits = world.logs.iter().filter(|line| line.contains("ioFog Controller: "));
+    let contents: Vec<_> =
+        commits.map(|line| (line.contains("old"), line.contains("new"))).collect();
+    assert_eq!(contents[1..], [(true, false), (false, true)], "{:?}", world.logs);
+    assert!(controller.is_applied(&world) && world.state("new") == State::RunningOk);
+    assert_eq!(world.stored_record("web").requests.rebuild.requested, 1);
+}
+
+#[test]
 fn rebuild_is_ignored_without_a_container_and_after_a_local_stop() {
     let (mut world, mut controller) = node_with(&[plain("stopped")]);
     world.request_action("stopped", WorkloadAction::Stop);

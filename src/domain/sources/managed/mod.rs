@@ -120,12 +120,21 @@ impl ManagedSource {
         let snapshot = self.snapshot.as_deref()?;
         let plan::Plan { mut changes, rejections, awaits_removal } =
             plan::workloads(cx, resources, snapshot, &self.rebuilds);
-        changes.extend(plan::registries(registries, snapshot));
-        let items = catalog.plan_source(Source::Managed, &snapshot.items);
-        changes.extend(items.map(PendingChange::Catalog));
+        // Removals are committed first and on their own. On a full disk only they get the reserved
+        // space, and a workload that does not fit must not make them fail.
+        let is_postponed =
+            changes.iter().any(plan::is_removal) && !changes.iter().all(plan::is_removal);
+        if is_postponed {
+            changes.retain(plan::is_removal);
+        } else {
+            changes.extend(plan::registries(registries, snapshot));
+            let items = catalog.plan_source(Source::Managed, &snapshot.items);
+            changes.extend(items.map(PendingChange::Catalog));
+        }
         // A rejected microservice keeps its container, so its rebuild waits until it is admitted.
+        let must_wait = |uid: &Uid| is_postponed || rejections.contains_key(uid);
         (self.rebuilds, self.planned_rebuilds) =
-            mem::take(&mut self.rebuilds).into_iter().partition(|uid| rejections.contains_key(uid));
+            mem::take(&mut self.rebuilds).into_iter().partition(must_wait);
         if !changes.is_empty() {
             // The rejections are not reported yet, because these changes may resolve some of them.
             let summary = format!("ioFog Controller: {}", summarize_changes(cx, &changes));

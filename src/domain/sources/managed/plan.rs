@@ -14,7 +14,7 @@ use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
 use crate::domain::sources::admit::{Admissible, admit};
 use crate::domain::spec::{Registries, Registry, WorkloadManifest};
-use crate::domain::state::Cx;
+use crate::domain::state::{Cx, OldManifests};
 use crate::domain::status::ManagedRejection;
 use crate::domain::workload::Workload;
 use crate::limits;
@@ -99,6 +99,11 @@ fn removal(uid: &Uid) -> PendingChange {
     PendingChange::Action(uid.clone(), WorkloadAction::RemoveNow)
 }
 
+/// Returns true if `change` removes a workload.
+pub(super) fn is_removal(change: &PendingChange) -> bool {
+    matches!(change, PendingChange::Action(_, action) if action.is_removal())
+}
+
 /// Reserves the name `key` for a microservice whose workload is `existing`, or fails if the name is
 /// taken. `new_names` holds the names that this plan has given to other microservices.
 fn claim_name<'a>(
@@ -142,11 +147,8 @@ fn propose(
     let (record, is_renamed) = (workload.record(), *workload.key() != manifest.key);
     let mut changes = Vec::new();
     if is_renamed || classify_change(workload, manifest).1 != Change::Unchanged {
-        changes.push(PendingChange::UpdateSpec(
-            uid.clone(),
-            manifest.clone(),
-            cx.env.old_manifests,
-        ));
+        // The old manifest shows which secrets the old container needs until the update is done.
+        changes.push(PendingChange::UpdateSpec(uid.clone(), manifest.clone(), OldManifests::Kept));
     }
     // A rebuild would start a workload that the device's user has stopped.
     if rebuild && !is_renamed && record.current.is_some() && record.desired == Desired::Running {
