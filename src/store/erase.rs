@@ -26,7 +26,7 @@ impl Store {
         self.write_snapshot(self.last_seq);
         let Some(connection) = &self.connection else { return };
         let vacuumed = connection.execute_batch("VACUUM");
-        // Truncate the write-ahead log even if `VACUUM` failed, because it may have filled the disk.
+        // Truncate the write-ahead log even if `VACUUM` failed, which may have filled the disk.
         if let Err(error) = vacuumed.and(database::checkpoint(connection)) {
             let file = self.files.database.display();
             self.notices.push(format!("failed to erase deleted secrets from {file}: {error}"));

@@ -99,7 +99,7 @@ fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
     assert!(!device.data("iofog/mounts/evil").exists());
     assert!(!device.data(&format!("iofog/mounts/{settings}/evil")).exists());
 
-    // Without the volume mount, the microservice still fails instead of starting with its valid files.
+    // Without the volume mount, the microservice fails instead of starting with its valid files.
     let link = format!("/volumeMounts/{settings}/link");
     controller.call("DELETE", &link, json!({"fogUuids": [controller.agent]}));
     let is_unlinked = || connection(&device)["rejected"].to_string().contains("is not linked");
