@@ -10,7 +10,7 @@ use crate::api::convert::workload::{ResponseContext, matches_filter, workload};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::route::Filter;
-use crate::api::select::{find, select};
+use crate::api::select::{find, find_visible};
 use crate::api::wire;
 use crate::domain::ids::TaskId;
 use crate::domain::protocol::{Request, WorkloadAction};
@@ -24,7 +24,7 @@ pub fn list(backend: &dyn StatusReader, filter: &Filter, role: Role) -> Reply {
 
 pub fn show(backend: &dyn StatusReader, name: &str, role: Role) -> ApiResult<Reply> {
     let all = backend.workloads();
-    Ok(Reply::ok(&to_wire(backend, &all, &[select(&all, name)?], role)[0]))
+    Ok(Reply::ok(&to_wire(backend, &all, &[&find_visible(backend, name, role)?], role)[0]))
 }
 
 /// Converts the `shown` workloads to their JSON form. Their dependencies are looked up in `all`.
