@@ -159,7 +159,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for BoundedList<T> {
 pub(super) fn check_file_count(count: usize) -> Result<()> {
     if count > ITEM_FILES {
         return Err(error::invalid(format_args!(
-            "there are more than {ITEM_FILES} files and directories"
+            "the download exceeds the limit of {ITEM_FILES} files and directories"
         )));
     }
     Ok(())

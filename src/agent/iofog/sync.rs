@@ -112,8 +112,8 @@ impl SyncThread<'_> {
         }
     }
 
-    /// Returns `Stored` once the reconciler has stored the ioFog Controller's latest definitions,
-    /// and afterward deletes the directories that are no longer needed.
+    /// Returns `Stored` once the reconciler has stored the ioFog Controller's latest microservices.
+    /// Later calls delete the config and volume mount directories that no workload uses anymore.
     fn check_progress(&mut self, state: &LinkState) -> Option<SyncEvent> {
         let applied = self.link.context.status_cache.status().managed.applied_sequence;
         match self.progress {

@@ -18,7 +18,7 @@ use crate::limits;
 /// The effect of an API client's apply on the node's models and knowledge bases.
 #[derive(Debug)]
 pub(crate) struct ApplyPlan {
-    /// The effect on each applied model or knowledge base.
+    /// Whether each applied model or knowledge base is created, updated or unchanged.
     pub applied: Vec<AppliedItem>,
     /// All models and knowledge bases after the apply, or `None` if they stay the same.
     pub all: Option<Arc<StoredCatalog>>,

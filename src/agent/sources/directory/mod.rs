@@ -84,8 +84,8 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
     let (mut reader, mut last_sent) = (Reader::new(Path::new(&*location.path), parse), None);
     let mut last_registries = Vec::new();
     loop {
-        // An edgelet manifest is invalid until the Registry resource that supplies its image's host
-        // exists.
+        // A manifest in the format of ioFog's edgelet agent can take its image's host name from a
+        // Registry resource, so invalid files are read again when the registries change.
         let registries: Vec<_> =
             context.status_cache.status().registries.iter().map(|one| one.name.clone()).collect();
         if registries != last_registries {

@@ -157,7 +157,8 @@ fn propose(
     changes
 }
 
-/// Replaces an admitted update that changes a workload's name with the workload's removal.
+/// Turns an update into a removal if the ioFog Controller renamed the workload. Names cannot change
+/// in place, so the workload is created under its new name once the removal has finished.
 fn remove_if_renamed(cx: &Cx, change: PendingChange) -> PendingChange {
     match &change {
         PendingChange::UpdateSpec(uid, manifest, _)

@@ -23,7 +23,8 @@ pub struct CatalogDisk {
     /// The downloads in progress, which end only when the test says so.
     pub pulls: BTreeMap<PullId, ItemPull>,
     pub canceled: BTreeSet<PullId>,
-    /// The directory layout that is waiting for [`World::apply_layout`].
+    /// The model directories that the reconciler last asked for, until the test creates them with
+    /// [`World::apply_layout`].
     pub layout: Option<Arc<CatalogLayout>>,
     /// The number of directory layouts that the reconciler has sent.
     pub layout_count: usize,
