@@ -43,7 +43,7 @@ fn run_command() -> Outcome {
         stdin_is_terminal: io::stdin().is_terminal(),
         stdout_width: stdout_size.map(|(columns, _)| columns),
         stderr_is_terminal: io::stderr().is_terminal(),
-        env: environment().collect(),
+        env: all_variables().collect(),
         clock: &SystemClock,
         load_config: &load_config,
         check_config: &check_config,
@@ -51,12 +51,16 @@ fn run_command() -> Outcome {
     cli::run(env::args_os().skip(1).collect(), &mut io)
 }
 
-/// Returns the `BARGEE_` environment variables. Invalid UTF-8 is converted lossily, and is rejected
-/// later by the settings where it matters.
-fn environment() -> impl Iterator<Item = (String, String)> {
+/// Returns all environment variables. Invalid UTF-8 is converted lossily, and is rejected later by
+/// the settings where it matters.
+fn all_variables() -> impl Iterator<Item = (String, String)> {
     let text = |text: OsString| text.to_string_lossy().into_owned();
-    let all = env::vars_os().map(move |(name, value)| (text(name), text(value)));
-    all.filter(|(name, _)| name.starts_with("BARGEE_"))
+    env::vars_os().map(move |(name, value)| (text(name), text(value)))
+}
+
+/// Returns the `BARGEE_` environment variables.
+fn environment() -> impl Iterator<Item = (String, String)> {
+    all_variables().filter(|(name, _)| name.starts_with("BARGEE_"))
 }
 
 fn load_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {

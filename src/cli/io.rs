@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::error::{CliError, Result};
+use super::style::{Color, Style};
 use super::text::sanitize;
 use crate::limits;
 use crate::os::clock;
@@ -23,7 +24,7 @@ pub struct Io<'a> {
     pub stdout_width: Option<u16>,
     /// Whether stderr is a terminal, so that progress bars can be drawn.
     pub stderr_is_terminal: bool,
-    /// The `BARGEE_*` environment variables.
+    /// The environment variables of the process.
     pub env: Vec<(String, String)>,
     /// The clock for all of the CLI's timeouts and polling.
     pub clock: &'a dyn Clock,
@@ -41,6 +42,27 @@ impl Io<'_> {
     pub(crate) fn env_var(&self, name: &str) -> Option<&str> {
         let (_, value) = self.env.iter().find(|(key, value)| key == name && !value.is_empty())?;
         Some(value)
+    }
+
+    /// Returns true if the terminal understands escape sequences for colors and cursor movement.
+    pub(crate) fn has_ansi_terminal(&self) -> bool {
+        self.env_var("TERM").is_some_and(|term| term != "dumb")
+    }
+
+    pub(crate) fn stdout_style(&self) -> Style {
+        self.style(self.stdout_width.is_some())
+    }
+
+    pub(crate) fn stderr_style(&self) -> Style {
+        self.style(self.stderr_is_terminal)
+    }
+
+    /// Uses colors only on a terminal, and only if `NO_COLOR` is not set (see no-color.org).
+    fn style(&self, is_terminal: bool) -> Style {
+        match is_terminal && self.has_ansi_terminal() && self.env_var("NO_COLOR").is_none() {
+            true => Style::Colored,
+            false => Style::Plain,
+        }
     }
 
     /// Writes `text` to stdout as is, without replacing control characters.
@@ -61,7 +83,8 @@ impl Io<'_> {
     }
 
     pub(crate) fn warn(&mut self, line: &str) {
-        self.note(&format!("warning: {line}"));
+        let prefix = self.stderr_style().paint(Color::Yellow, "warning:");
+        let _ = writeln!(self.stderr, "{prefix} {}", sanitize(line));
     }
 
     /// Asks a yes-or-no question. The default is no.

@@ -5,8 +5,8 @@
 //! in-process.
 //!
 //! Each module imports only from those to its left:
-//! `text` < `error` < `io` < `output`, `client`, `manifest_files` < `global` < `context` < `scope`
-//! < `wait` < `commands` < `args`.
+//! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files` < `global` < `context`
+//! < `scope` < `wait` < `commands` < `args`.
 
 mod args;
 mod client;
@@ -18,6 +18,7 @@ mod io;
 mod manifest_files;
 mod output;
 mod scope;
+mod style;
 mod text;
 mod wait;
 
@@ -26,6 +27,7 @@ use std::ffi::OsString;
 pub use self::commands::agent::AgentFlags;
 pub use self::error::{CliError, Exit};
 pub use self::io::{Clock, Io, LoadedConfig, Setting, SystemClock};
+pub use self::style::Style;
 
 use self::args::{Cli, ClientCommand, Command};
 use self::context::Context;
