@@ -87,7 +87,9 @@ pub fn timed_out_probe_counts_as_failure(engine: &EngineUnderTest) {
     let mut new = with_health_check("slowcheck", "sleep 1000");
     let spec = &mut std::sync::Arc::make_mut(&mut new.manifest).spec;
     let Some(HealthCheck::On(check)) = &mut spec.health_check else { panic!("{spec:?}") };
-    (check.timeout, check.retries) = (Millis(200), 1);
+    // The timeout must be longer than Docker 20.10 needs to start a probe on a busy machine. With
+    // 200ms, it once stopped answering inspect requests for the container.
+    (check.timeout, check.retries) = (Millis::seconds(2), 1);
     let watcher = EventWatcher::new(engine);
     let id = run(engine, &new);
     watcher.wait_for(&id, Changed);
