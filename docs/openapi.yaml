@@ -319,6 +319,7 @@ paths:
               minProperties: 1
               properties:
                 cpus: {description: "A value as in `spec.resources`, or null to remove it."}
+                cpuShares: {description: "A value as in `spec.resources`, or null to remove it."}
                 memory: {description: "A value as in `spec.resources`, or null to remove it."}
                 memoryReservation:
                   description: A value as in `spec.resources`, or null to remove it.
@@ -1817,6 +1818,7 @@ paths:
               minProperties: 1
               properties:
                 cpus: {description: "A value as in `spec.resources`, or null to remove it."}
+                cpuShares: {description: "A value as in `spec.resources`, or null to remove it."}
                 memory: {description: "A value as in `spec.resources`, or null to remove it."}
                 memoryReservation:
                   description: A value as in `spec.resources`, or null to remove it.
@@ -2833,7 +2835,7 @@ components:
         condition:
           type: string
           description: The condition that the dependency must meet.
-          enum: [running, healthy, succeeded, failed]
+          enum: [running, healthy, succeeded, failed, started]
         met: {type: boolean, description: "True if the dependency meets the condition."}
         awaited:
           type: boolean

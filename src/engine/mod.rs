@@ -248,6 +248,7 @@ impl Engine {
                 error.exit_code = exec::start_failure_exit_code(&error.message);
             }
             error.is_host_fault = start_errors::is_host_fault(&error.message);
+            error.message.push_str(start_errors::advice(&error.message));
             error
         })
     }

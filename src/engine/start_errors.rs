@@ -20,6 +20,14 @@ pub(super) fn is_host_fault(message: &str) -> bool {
     HOST_FAULTS.iter().any(|part| message.contains(part))
 }
 
+/// Returns advice to append to an engine's `message` about a failed start, or an empty string.
+pub(super) fn advice(message: &str) -> &'static str {
+    if message.contains("select device driver \"cdi\"") {
+        return "; CDI is disabled in Docker: set features.cdi to true in /etc/docker/daemon.json";
+    }
+    ""
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,11 +20,13 @@ pub const PULL: &[(&str, PullPolicy)] = &[
 pub const REGISTRY_KIND: &[(&str, RegistryKind)] =
     &[("oci", RegistryKind::Oci), ("hf", RegistryKind::HuggingFace)];
 
-/// The allowed values of `spec.restart.policy`.
+/// The allowed values of `spec.restart.policy`. The last two are Docker's names.
 pub const RESTART_POLICY: &[(&str, RestartPolicy)] = &[
     ("always", RestartPolicy::Always),
     ("on-failure", RestartPolicy::OnFailure),
     ("never", RestartPolicy::Never),
+    ("unless-stopped", RestartPolicy::Always),
+    ("no", RestartPolicy::Never),
 ];
 
 /// The allowed values of `spec.restart.stuck`, which says whether to keep restarting a container in

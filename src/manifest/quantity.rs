@@ -33,10 +33,13 @@ pub fn number(range: RangeInclusive<u32>) -> impl Decoder<u32> {
     move |field| field.parse("a number", |text| number_in(range, text))
 }
 
-/// Decodes a CPU amount such as `0.5` into thousandths of a CPU.
+/// Decodes a CPU amount such as `0.5` or `500m` into thousandths of a CPU.
 pub fn cpus(field: &Field) -> Option<u32> {
-    let expected = "a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001";
+    let expected = "a number of CPUs such as 2, 0.5 or 500m, at least 0.01, in steps of 0.001";
     field.parse_opt(expected, |text| {
+        if let Some(milli) = text.strip_suffix('m') {
+            return digits(milli).filter(|milli| *milli >= 10);
+        }
         let (cores, fraction) = text.split_once('.').unwrap_or((text, "0"));
         let significant = fraction.trim_end_matches('0');
         let is_valid = !cores.is_empty() && !fraction.is_empty() && significant.len() <= 3;

@@ -25,12 +25,17 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "command",
         "workingDir",
         "user",
+        "tty",
+        "stdin",
+        "runtime",
         "groupAdd",
         "env",
         "ports",
         "volumes",
         "tmpfs",
         "devices",
+        "cdiDevices",
+        "deviceCgroupRules",
         "network",
         "hostname",
         "extraHosts",
@@ -46,6 +51,7 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "ipc",
         "shmSize",
         "init",
+        "oomScoreAdj",
         "resources",
         "restart",
         "rerun",
@@ -74,7 +80,16 @@ pub const DEVICE: Schema =
 /// The keys allowed under `spec.resources` in a workload manifest.
 pub const RESOURCES: Schema = Schema {
     path: "spec.resources",
-    keys: &["cpus", "memory", "memoryReservation", "memorySwap", "cpuset", "cpuBind", "pids"],
+    keys: &[
+        "cpus",
+        "cpuShares",
+        "memory",
+        "memoryReservation",
+        "memorySwap",
+        "cpuset",
+        "cpuBind",
+        "pids",
+    ],
 };
 
 /// The keys of a `spec.ulimits` value that is given as a mapping.
@@ -82,7 +97,7 @@ pub const ULIMIT: Schema = Schema { path: "spec.ulimits.NAME", keys: &["soft", "
 
 /// The keys allowed under `spec.restart` in a workload manifest.
 pub const RESTART: Schema =
-    Schema { path: "spec.restart", keys: &["policy", "delay", "maxDelay", "stuck"] };
+    Schema { path: "spec.restart", keys: &["policy", "maxRetries", "delay", "maxDelay", "stuck"] };
 
 /// The keys allowed under `spec.update` in a workload manifest.
 pub const UPDATE: Schema = Schema { path: "spec.update", keys: &["strategy"] };
@@ -93,7 +108,15 @@ pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] 
 /// The keys allowed under `spec.healthCheck` in a workload manifest.
 pub const HEALTH_CHECK: Schema = Schema {
     path: "spec.healthCheck",
-    keys: &["test", "interval", "timeout", "startPeriod", "retries", "onUnhealthy"],
+    keys: &[
+        "test",
+        "interval",
+        "timeout",
+        "startPeriod",
+        "startInterval",
+        "retries",
+        "onUnhealthy",
+    ],
 };
 
 /// The keys of a `spec.dependsOn` value that is given as a mapping.
@@ -101,7 +124,8 @@ pub const DEPENDENCY: Schema =
     Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"] };
 
 /// The keys allowed under `spec.log` in a workload manifest.
-pub const LOG: Schema = Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles"] };
+pub const LOG: Schema =
+    Schema { path: "spec.log", keys: &["driver", "maxSize", "maxFiles", "options"] };
 
 /// The keys allowed under `spec.models` and under `spec.knowledge` in a workload manifest.
 pub const CATALOG_MOUNT: Schema =

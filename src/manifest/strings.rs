@@ -7,6 +7,8 @@ use crate::limits::MANIFEST_NAME_BYTES;
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
 
+const ARGUMENTS: &str = "a list of strings such as [sh, -c, \"sleep 10\"]";
+
 /// Parses an image reference. Only common mistakes are rejected here, each with its own message.
 /// New manifests are also checked against the full grammar, but stored ones are not.
 pub fn image(field: &Field) -> Option<String> {
@@ -75,9 +77,17 @@ pub fn platform(field: &Field) -> Option<String> {
     })
 }
 
-/// Parses `spec.entrypoint`: the program and its first arguments.
+/// Parses `spec.runtime`, the engine's name for an OCI runtime.
+pub fn runtime(field: &Field) -> Option<String> {
+    field.parse_opt("the name of a runtime such as runsc", |text| {
+        is_object_name(text).then(|| text.to_owned())
+    })
+}
+
+/// Parses `spec.entrypoint`: the program and its first arguments. An empty list clears the
+/// image's entrypoint.
 pub fn entrypoint(field: &Field) -> Option<Vec<String>> {
-    let parts = arguments(field)?;
+    let parts = list(field, ARGUMENTS)?;
     if parts.first().is_some_and(String::is_empty) {
         return field
             .reject("the command begins with an empty string; the first part is the program");
@@ -88,7 +98,7 @@ pub fn entrypoint(field: &Field) -> Option<Vec<String>> {
 /// Parses a manifest field that holds a list of command arguments. A single string is rejected,
 /// because splitting it would require shell quoting rules.
 pub fn arguments(field: &Field) -> Option<Vec<String>> {
-    let parts = list(field, "a list of strings such as [sh, -c, \"sleep 10\"]")?;
+    let parts = list(field, ARGUMENTS)?;
     if parts.is_empty() {
         return field.reject("the argument list is empty; omit it to use the image's default");
     }

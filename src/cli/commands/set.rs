@@ -48,10 +48,14 @@ pub(crate) struct Args {
 #[group(required = true, multiple = true)]
 #[serde(rename_all = "camelCase")]
 struct Resources {
-    /// CPU limit in cores, such as 0.5
+    /// CPU limit in cores, such as 0.5 or 500m
     #[arg(long, value_name = "N", value_parser = parse_limit)]
     #[serde(skip_serializing_if = "Option::is_none")]
     cpus: Option<Value>,
+    /// CPU weight relative to other workloads, such as 512
+    #[arg(long, value_name = "N", value_parser = parse_limit)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_shares: Option<Value>,
     /// Memory limit, such as 64Mi
     #[arg(long, value_name = "SIZE", value_parser = parse_limit)]
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -292,5 +292,6 @@ fn set_stopped_locally(record: &mut WorkloadRecord, is_stopped: bool) {
 
 fn reset_backoff(record: &mut WorkloadRecord) {
     record.backoff = Backoff::default();
+    record.runs.failed_runs = 0;
     record.runs.clear_crash_loop();
 }

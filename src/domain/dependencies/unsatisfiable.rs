@@ -2,7 +2,7 @@
 //! action.
 
 use crate::domain::record::Desired;
-use crate::domain::spec::{Condition, CrashLoopPolicy, HealthCheck, RestartPolicy};
+use crate::domain::spec::{Condition, CrashLoopPolicy, HealthCheck, RestartPolicy, Test};
 use crate::domain::status::{RuntimeState, State, WorkloadStatus};
 
 impl Condition {
@@ -58,10 +58,10 @@ impl Condition {
 
 fn has_no_check(status: &WorkloadStatus) -> bool {
     match &status.manifest.spec.health_check {
-        Some(HealthCheck::On(_)) => false,
+        Some(HealthCheck::On(check)) if check.test != Test::Image => false,
         Some(HealthCheck::Off) => true,
         // Whether the image defines a health check is only known once the container runs.
-        None => status.state == State::RunningOk && status.health.is_none(),
+        _ => status.state == State::RunningOk && status.health.is_none(),
     }
 }
 
@@ -110,7 +110,7 @@ pub(crate) mod tests {
     use crate::domain::reconcile::status_builder;
     use crate::domain::record::WorkloadRecord;
     use crate::domain::runtime::Health;
-    use crate::domain::spec::{Check, Spec, Test, WorkloadManifest};
+    use crate::domain::spec::{Check, Spec, WorkloadManifest};
     use crate::domain::time::{BootInstant, Now};
     use crate::domain::timing::{Context, Timing};
     use crate::domain::workload::Workload;

@@ -215,6 +215,9 @@ pub struct RunHistory {
     pub next_start: NextStart,
     /// Number of automatic restarts after an exit, reported as `restartCount`.
     pub restart_count: u64,
+    /// Number of failed runs since the workload last succeeded, was changed or was started by a
+    /// user. Only counted if the manifest sets `restart.maxRetries`.
+    pub failed_runs: u32,
     /// The times of the most recent automatic restarts, used to detect a crash loop.
     pub restart_history: RestartHistory,
     /// True if the workload restarted too often in a short time, reported as `STUCK_IN_RESTART`.

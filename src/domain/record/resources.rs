@@ -44,6 +44,7 @@ impl ResourceUpdate {
         let (known, sent) = (&applied.limits, applied.unconfirmed.clone().unwrap_or_default());
         let from = Resources {
             cpus_milli: cpus_milli.or(sent.cpus_milli),
+            cpu_shares: known.cpu_shares.or(sent.cpu_shares),
             memory_bytes: memory_bytes.or(sent.memory_bytes),
             memory_reservation_bytes: memory_reservation_bytes.or(sent.memory_reservation_bytes),
             memory_swap_bytes: known.memory_swap_bytes.or(sent.memory_swap_bytes),
@@ -52,6 +53,13 @@ impl ResourceUpdate {
             pids: known.pids.or(sent.pids),
         };
         Self { from, to }
+    }
+
+    /// Returns the CPU shares to send to the engine, if they are set before or after this change.
+    /// Engines cannot unset CPU shares, so removing them restores the kernel's default.
+    pub(crate) fn cpu_shares(&self) -> Option<u32> {
+        const DEFAULT_CPU_SHARES: u32 = 1_024;
+        self.to.cpu_shares.or(self.from.cpu_shares.map(|_| DEFAULT_CPU_SHARES))
     }
 
     /// Returns true if the resource limit selected by `field` is set before or after this change of

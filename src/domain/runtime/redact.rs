@@ -83,7 +83,8 @@ pub fn secret_fragments<'a>(secrets: &[&'a str]) -> Vec<&'a str> {
 
 /// Returns the last lines of `output`, bounded in lines and bytes, with all `secrets` redacted.
 pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
-    let mut text = String::from_utf8_lossy(output).into_owned();
+    // A container with a terminal ends its lines with CRLF.
+    let mut text = String::from_utf8_lossy(output).replace("\r\n", "\n");
     for secret in redact::secret_fragments(secrets) {
         text = text.replace(secret, "***");
     }

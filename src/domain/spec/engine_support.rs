@@ -6,6 +6,7 @@
 //! send the default value to the engine.
 
 use self::Support::{Emulated, Native, Unsupported};
+use super::health_check::{HealthCheck, Test};
 use super::security::SecurityOpt;
 use super::workload::{MountSource, Network, Spec};
 use crate::domain::ids::EngineKind;
@@ -146,6 +147,10 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.command"),
     native("spec.workingDir"),
     native("spec.user"),
+    native("spec.tty"),
+    native("spec.stdin"),
+    // Podman's Docker-compatible API ignores the runtime on create.
+    checked("spec.runtime", NOT_ON_PODMAN, |s| s.runtime.is_some()),
     native("spec.groupAdd"),
     // The CRI only accepts numeric group IDs, and resolving a group name would require reading the
     // image's files.
@@ -184,6 +189,10 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.devices[].source"),
     native("spec.devices[].target"),
     native("spec.devices[].permissions"),
+    // The engine clients reject CDI devices and device cgroup rules when they create a container on
+    // an engine version that would ignore them.
+    native("spec.cdiDevices"),
+    native("spec.deviceCgroupRules"),
     native("spec.network"),
     // CRI pods always join the single network that the device's CNI configuration provides.
     for_values(("spec.network", "an external network"), NOT_ON_CONTAINERD, |s| {
@@ -215,8 +224,10 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.ipc"),
     native("spec.shmSize"),
     checked("spec.init", NOT_ON_CONTAINERD, |s| s.security_context.init),
+    native("spec.oomScoreAdj"),
     native("spec.resources"),
     native("spec.resources.cpus"),
+    native("spec.resources.cpuShares"),
     native("spec.resources.memory"),
     native("spec.resources.memoryReservation"),
     native("spec.resources.memorySwap"),
@@ -225,6 +236,7 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.resources.pids"),
     emulated("spec.restart"),
     emulated("spec.restart.policy"),
+    emulated("spec.restart.maxRetries"),
     emulated("spec.restart.delay"),
     emulated("spec.restart.maxDelay"),
     emulated("spec.restart.stuck"),
@@ -237,10 +249,17 @@ pub const TABLE: &[FieldSupport] = &[
     // The agent runs health checks itself on Podman, which relies on systemd timers for them, and
     // on containerd, because the CRI has no health checks.
     unchecked("spec.healthCheck", AGENT_UNLESS_DOCKER),
+    // The agent does not read an image's `HEALTHCHECK`, so only Docker can run that command.
+    for_values(
+        ("spec.healthCheck", "a check without test"),
+        ONLY_DOCKER,
+        |s| matches!(&s.health_check, Some(HealthCheck::On(check)) if check.test == Test::Image),
+    ),
     unchecked("spec.healthCheck.test", AGENT_UNLESS_DOCKER),
     unchecked("spec.healthCheck.interval", AGENT_UNLESS_DOCKER),
     unchecked("spec.healthCheck.timeout", AGENT_UNLESS_DOCKER),
     unchecked("spec.healthCheck.startPeriod", AGENT_UNLESS_DOCKER),
+    unchecked("spec.healthCheck.startInterval", AGENT_UNLESS_DOCKER),
     unchecked("spec.healthCheck.retries", AGENT_UNLESS_DOCKER),
     emulated("spec.healthCheck.onUnhealthy"),
     emulated("spec.dependsOn"),
@@ -267,6 +286,12 @@ pub const TABLE: &[FieldSupport] = &[
     checked("spec.log.maxFiles", [Native, Unsupported, Emulated], |s| {
         s.log.max_files != crate::limits::LOG_FILES_KEPT
     }),
+    checked("spec.log.options", NOT_ON_CONTAINERD, |s| {
+        s.log.options.keys().any(|name| PODMAN_LOG_OPTIONS.contains(&name.as_str()))
+    }),
+    for_values(("spec.log.options", "a Docker-only log option"), ONLY_DOCKER, |s| {
+        s.log.options.keys().any(|name| !PODMAN_LOG_OPTIONS.contains(&name.as_str()))
+    }),
     // A workload's models reach the engine as one ordinary bind mount, and so do its knowledge
     // bases.
     emulated("spec.models"),
@@ -276,6 +301,9 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.models.items[].name"),
     emulated("spec.knowledge"),
 ];
+
+/// The log options that Podman applies. It silently ignores those of Docker's log drivers.
+const PODMAN_LOG_OPTIONS: &[&str] = &["tag", "path"];
 
 /// Log drivers that only Docker supports.
 const DOCKER_ONLY_LOG_DRIVERS: &[&str] =

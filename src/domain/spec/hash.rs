@@ -27,6 +27,9 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     hasher.list("command", spec.command.as_deref());
     hasher.option("workingDir", spec.working_dir.as_deref());
     hasher.option("user", spec.user.as_deref());
+    hasher.flag("tty", spec.tty);
+    hasher.flag("stdin", spec.stdin);
+    hasher.option("runtime", spec.runtime.as_deref());
     for (name, value) in &spec.env {
         hasher.field("env", &[name, value]);
     }
@@ -58,6 +61,9 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     );
     let (size, files) = (spec.log.max_size_bytes.to_string(), spec.log.max_files.to_string());
     hasher.field("log", &[&spec.log.driver, &size, &files]);
+    for (name, value) in &spec.log.options {
+        hasher.field("logOption", &[name, value]);
+    }
     if let Some(check) = &spec.health_check {
         hasher.health_check(check);
     }
@@ -148,6 +154,7 @@ impl Hasher {
         self.flag("hostIpc", security.host_ipc);
         self.number("shmSize", security.shm_bytes);
         self.flag("init", security.init);
+        self.number("oomScoreAdj", Some(security.oom_score_adj).filter(|score| *score != 0));
         self.hosts_and_devices(security);
     }
 
@@ -168,6 +175,10 @@ impl Hasher {
         for device in &security.devices {
             self.field("device", &[&device.path, &device.target, &device.permissions]);
         }
+        self.texts("cdiDevices", &security.cdi_devices);
+        for rule in &security.device_cgroup_rules {
+            self.field("deviceCgroupRule", &[&rule.to_string()]);
+        }
     }
 
     fn list(&mut self, name: &str, values: Option<&[String]>) {
@@ -184,6 +195,7 @@ impl Hasher {
         let mut parts = vec![&*interval, &*timeout, &*start_period, &*retries];
         parts.extend(check.test.to_list());
         self.field("healthCheck", &parts);
+        self.number("startInterval", check.start_interval.map(|interval| interval.0));
     }
 
     fn finish(self) -> SpecHash {

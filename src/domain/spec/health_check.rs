@@ -23,6 +23,8 @@ pub struct Check {
     pub timeout: Millis,
     /// Failed health probes do not count during this period after the container starts.
     pub start_period: Millis,
+    /// Replaces `interval` during the start period, until a health probe has passed.
+    pub start_interval: Option<Millis>,
     /// Number of consecutive failed probes after which the container is unhealthy.
     pub retries: u32,
     /// The agent's response when the container becomes unhealthy.
@@ -36,17 +38,20 @@ pub enum Test {
     Exec(Vec<String>),
     /// A health check command line for the container's shell.
     Shell(String),
+    /// The command of the image's `HEALTHCHECK`. Only Docker runs it, never the agent.
+    Image,
 }
 
 impl Test {
     /// Returns the health check command in the list form that manifests and engines use: `CMD` or
-    /// `CMD-SHELL`, then the arguments.
+    /// `CMD-SHELL`, then the arguments. The list is empty for the image's command.
     pub fn to_list(&self) -> Vec<&str> {
         match self {
             Self::Exec(args) => {
                 std::iter::once("CMD").chain(args.iter().map(String::as_str)).collect()
             }
             Self::Shell(line) => vec!["CMD-SHELL", line],
+            Self::Image => Vec::new(),
         }
     }
 
@@ -55,6 +60,7 @@ impl Test {
         match self {
             Self::Exec(args) => args.clone(),
             Self::Shell(line) => ["/bin/sh", "-c", line].map(str::to_owned).to_vec(),
+            Self::Image => Vec::new(),
         }
     }
 }
@@ -76,6 +82,7 @@ impl Check {
             interval: Millis(limits::HEALTH_INTERVAL_MS),
             timeout: Millis(limits::HEALTH_TIMEOUT_MS),
             start_period: Millis(0),
+            start_interval: None,
             retries: limits::HEALTH_RETRIES,
             on_unhealthy: OnUnhealthy::Restart,
         }

@@ -17,7 +17,7 @@ pub use engine_support::{FieldSupport, Support};
 pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};
 pub use registry::{CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret};
 pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
-pub use security::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use workload::{
     CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Network, Port, Protocol,
     PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, UpdateStrategy,

@@ -33,6 +33,8 @@ pub struct SecurityContext {
     pub shm_bytes: Option<u64>,
     /// If true, a minimal init process runs as PID 1 in the container.
     pub init: bool,
+    /// Makes the kernel's OOM killer prefer (up to 1000) or spare (down to -1000) the container.
+    pub oom_score_adj: i16,
     /// The container's host name. `None` lets the engine choose.
     pub hostname: Option<String>,
     /// Additional entries for the container's `/etc/hosts`.
@@ -43,6 +45,10 @@ pub struct SecurityContext {
     pub tmpfs: Vec<Tmpfs>,
     /// Host devices to pass to the container. They must exist before it starts.
     pub devices: Vec<Device>,
+    /// Container Device Interface (CDI) names of devices to pass, such as `nvidia.com/gpu=all`.
+    pub cdi_devices: Vec<String>,
+    /// Further devices that the container may access, selected by their device numbers.
+    pub device_cgroup_rules: Vec<DeviceCgroupRule>,
 }
 
 /// One entry of `securityOpt`, as in `docker run --security-opt`.
@@ -101,4 +107,26 @@ pub struct Device {
     pub target: String,
     /// The device permissions: any of `r` (read), `w` (write) and `m` (mknod), in that order.
     pub permissions: String,
+}
+
+/// A rule that lets a container access devices, as in `docker run --device-cgroup-rule`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DeviceCgroupRule {
+    /// The device type: `c` (character), `b` (block) or `a` (all).
+    pub kind: char,
+    /// The major device number. `None` matches any.
+    pub major: Option<u32>,
+    /// The minor device number. `None` matches any.
+    pub minor: Option<u32>,
+    /// The device permissions: any of `r` (read), `w` (write) and `m` (mknod).
+    pub permissions: String,
+}
+
+impl fmt::Display for DeviceCgroupRule {
+    /// Formats the rule in the syntax of manifests and the Docker API, as in `c 189:* rwm`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [major, minor] = [self.major, self.minor]
+            .map(|number| number.map_or_else(|| "*".to_owned(), |number| number.to_string()));
+        write!(f, "{} {major}:{minor} {}", self.kind, self.permissions)
+    }
 }

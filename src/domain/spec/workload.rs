@@ -59,7 +59,7 @@ pub struct Spec {
     pub pull: PullPolicy,
     /// The image platform, such as `linux/arm64`. `None` uses the device's platform.
     pub platform: Option<String>,
-    /// The container's entrypoint. `None` uses the image's entrypoint.
+    /// The container's entrypoint. `None` uses the image's entrypoint, and an empty list clears it.
     pub entrypoint: Option<Vec<String>>,
     /// The container's command. `None` uses the image's command.
     pub command: Option<Vec<String>>,
@@ -67,6 +67,12 @@ pub struct Spec {
     pub working_dir: Option<String>,
     /// The user that the container runs as. `None` uses the image's user.
     pub user: Option<String>,
+    /// If true, the container's main process gets a pseudo-terminal.
+    pub tty: bool,
+    /// If true, the standard input of the container's main process stays open.
+    pub stdin: bool,
+    /// The engine's name for the OCI runtime that runs the container. `None` uses the default.
+    pub runtime: Option<String>,
     /// Environment variables, in addition to the `BARGEE_` variables that the agent injects.
     pub env: BTreeMap<String, String>,
     /// Environment variables whose values are read from host files when a container is created.
@@ -252,6 +258,8 @@ pub enum Network {
 pub struct RestartSpec {
     /// Which container exits are followed by a restart.
     pub policy: RestartPolicy,
+    /// How often a failed container is restarted before the workload fails. `None` is unlimited.
+    pub max_retries: Option<u32>,
     /// Initial delay of the restart backoff.
     pub delay: Millis,
     /// Maximum delay of the restart backoff.
@@ -317,6 +325,8 @@ pub struct StopSpec {
 pub struct Resources {
     /// CPU limit in thousandths of a CPU.
     pub cpus_milli: Option<u32>,
+    /// The container's weight when containers compete for CPU time.
+    pub cpu_shares: Option<u32>,
     /// Memory limit in bytes.
     pub memory_bytes: Option<u64>,
     /// Memory in bytes that the container keeps when the device is low on memory.
@@ -341,12 +351,15 @@ pub struct LogSpec {
     pub max_size_bytes: u64,
     /// Number of rotated log files to keep for the container.
     pub max_files: u32,
+    /// Further options for the log driver, passed to the engine unchanged.
+    pub options: BTreeMap<String, String>,
 }
 
 impl Default for RestartSpec {
     fn default() -> Self {
         Self {
             policy: RestartPolicy::Always,
+            max_retries: None,
             delay: Millis(limits::RESTART_DELAY_MS),
             max_delay: Millis(limits::RESTART_MAX_DELAY_MS),
             crash_loop_policy: CrashLoopPolicy::Retry,
@@ -363,7 +376,7 @@ impl Default for StopSpec {
 impl Default for LogSpec {
     fn default() -> Self {
         let (max_size_bytes, max_files) = (limits::LOG_FILE_BYTES, limits::LOG_FILES_KEPT);
-        Self { driver: String::new(), max_size_bytes, max_files }
+        Self { driver: String::new(), max_size_bytes, max_files, options: BTreeMap::new() }
     }
 }
 
@@ -379,6 +392,9 @@ impl Spec {
             command: None,
             working_dir: None,
             user: None,
+            tty: false,
+            stdin: false,
+            runtime: None,
             env: BTreeMap::new(),
             env_files: BTreeMap::new(),
             ports: Vec::new(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::annotations::{self, Annotations};
 use super::convert::{CgroupDriver, Image};
 use super::wire::cri::{
-    ContainerConfig, ContainerMetadata, ImageSpec, KeyValue, LinuxContainerConfig,
+    CdiDevice, ContainerConfig, ContainerMetadata, ImageSpec, KeyValue, LinuxContainerConfig,
     LinuxPodSandboxConfig, Mount, PodSandboxConfig, PodSandboxMetadata, PortMapping,
 };
 use super::{resources, runtime_spec, security};
@@ -19,6 +19,9 @@ pub(super) const LOG_FILE: &str = "log";
 const NAMESPACE: &str = "bargee";
 /// The systemd slice that holds containers under the systemd cgroup driver. Docker uses it too.
 const SYSTEMD_SLICE: &str = "system.slice";
+/// The annotation that lists a container's CDI devices. containerd before 1.7.2 reads only
+/// annotations with this prefix, and not the CRI's field for CDI devices.
+const CDI_ANNOTATION: &str = "cdi.k8s.io/bargee_devices";
 
 /// Values besides the manifest that are needed to build a container's CRI configuration.
 #[derive(Debug)]
@@ -91,29 +94,48 @@ fn sandbox_config(
 fn container_config(
     request: &NewContainer,
     inputs: &CreateInputs<'_>,
-    annotations: BTreeMap<String, String>,
+    mut annotations: BTreeMap<String, String>,
 ) -> ContainerConfig {
     let spec = &request.manifest.spec;
+    let cdi_devices = &spec.security_context.cdi_devices;
+    if !cdi_devices.is_empty() {
+        annotations.insert(CDI_ANNOTATION.to_owned(), cdi_devices.join(","));
+    }
+    let mut resources = resources::for_create(&spec.resources);
+    resources.oom_score_adj = spec.security_context.oom_score_adj.into();
+    let (command, args) = command_and_args(spec, inputs.image);
     let env = request.env.iter();
     ContainerConfig {
         metadata: Some(ContainerMetadata { name: request.name.to_string() }),
         // Refer to the image by ID, because the tag could move to another image and the image ID in
         // the annotations must stay correct.
         image: Some(ImageSpec { image: inputs.image.id.clone() }),
-        command: spec.entrypoint.clone().unwrap_or_default(),
-        args: spec.command.clone().unwrap_or_default(),
+        command,
+        args,
+        stdin: spec.stdin,
+        tty: spec.tty,
         working_dir: spec.working_dir.clone().unwrap_or_default(),
         envs: env.map(|(key, value)| KeyValue { key: key.clone(), value: value.clone() }).collect(),
         mounts: mounts(spec, inputs),
         devices: security::devices(&spec.security_context),
+        cdi_devices: cdi_devices.iter().map(|name| CdiDevice { name: name.clone() }).collect(),
         labels: request.labels.clone(),
         annotations,
         log_path: if spec.log.driver == "none" { String::new() } else { LOG_FILE.into() },
         linux: Some(LinuxContainerConfig {
-            resources: Some(resources::for_create(&spec.resources)),
+            resources: Some(resources),
             security_context: Some(security::container_security_context(spec, inputs.has_seccomp)),
         }),
     }
+}
+
+/// Returns the CRI's `command` and `args`, which replace the image's entrypoint and command.
+fn command_and_args(spec: &Spec, image: &Image) -> (Vec<String>, Vec<String>) {
+    // The CRI cannot tell an empty entrypoint from an unset one, so run the command in its place.
+    if spec.entrypoint.as_ref().is_some_and(Vec::is_empty) {
+        return (spec.command.as_ref().unwrap_or(&image.command).clone(), Vec::new());
+    }
+    (spec.entrypoint.clone().unwrap_or_default(), spec.command.clone().unwrap_or_default())
 }
 
 fn mounts(spec: &Spec, inputs: &CreateInputs<'_>) -> Vec<Mount> {
@@ -185,6 +207,7 @@ mod tests {
             created_ms: 0,
             stop_signal: Some("SIGQUIT".into()),
             volumes: Vec::new(),
+            command: Vec::new(),
         };
         let ports = spec.ports.clone();
         let inputs = CreateInputs {
@@ -235,6 +258,15 @@ mod tests {
         assert_eq!(container.labels["owner"], "me");
         assert_eq!((sandbox.hostname.as_str(), &sandbox.labels), ("web", &container.labels));
         assert_eq!(sandbox.annotations, container.annotations);
+    }
+
+    #[test]
+    fn cdi_devices_are_sent_as_a_field_and_as_an_annotation() {
+        let mut spec = Spec::new("nginx");
+        spec.security_context.cdi_devices = vec!["a/b=0".into(), "a/b=1".into()];
+        let (_, container) = build(spec, true);
+        assert_eq!(container.cdi_devices[1], CdiDevice { name: "a/b=1".into() });
+        assert_eq!(container.annotations["cdi.k8s.io/bargee_devices"], "a/b=0,a/b=1");
     }
 
     #[test]

@@ -173,6 +173,8 @@ pub(super) struct Image {
     pub stop_signal: Option<String>,
     /// The paths that the image declares with `VOLUME`.
     pub volumes: Vec<String>,
+    /// The image's `CMD`.
+    pub command: Vec<String>,
 }
 
 /// containerd-specific fields from the verbose part of a CRI image status.
@@ -194,6 +196,7 @@ struct ImageSpec {
 struct ImageConfig {
     stop_signal: String,
     volumes: Option<BTreeMap<String, IgnoredAny>>,
+    cmd: Option<Vec<String>>,
 }
 
 /// Converts a CRI image status response. Returns `None` if the image is not present.
@@ -204,7 +207,8 @@ pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
     let cri::Image { id, size, .. } = response.image?;
     let created_ms = rfc3339::unix_ns(&info.image_spec.created).unwrap_or(0) / 1_000_000;
     let volumes = info.image_spec.config.volumes.unwrap_or_default().into_keys().collect();
-    Some(Image { id, size, created_ms, stop_signal, volumes })
+    let command = info.image_spec.config.cmd.unwrap_or_default();
+    Some(Image { id, size, created_ms, stop_signal, volumes, command })
 }
 
 /// containerd's configuration, from the verbose part of the CRI status. Fields that containerd does
@@ -221,6 +225,8 @@ pub(super) struct Settings {
     pub registry: Option<RegistrySettings>,
     /// The cgroup driver setting of the deprecated v1 shim. containerd 2 does not report it.
     systemd_cgroup: bool,
+    #[serde(rename = "enableCDI")]
+    enable_cdi: Option<bool>,
 }
 
 /// How the OCI runtime creates the cgroups of containers.
@@ -233,12 +239,18 @@ pub(super) enum CgroupDriver {
 }
 
 impl Settings {
-    /// Returns the cgroup driver of containerd's default runtime, which runs all of bargee's
-    /// containers. The CRI's `RuntimeConfig` call reports it too, but containerd 1.x lacks that
-    /// call.
-    pub fn cgroup_driver(&self) -> CgroupDriver {
+    /// Returns true if containerd applies a container's CDI devices instead of ignoring them.
+    pub fn has_cdi(&self) -> bool {
+        // containerd 1.6 has neither CDI nor the setting. containerd 2, which reports no sandbox
+        // image, has deprecated the setting and applies CDI devices by default.
+        self.enable_cdi.unwrap_or(self.sandbox_image.is_empty())
+    }
+
+    /// Returns the cgroup driver of the named runtime, or of containerd's default runtime. The
+    /// CRI's `RuntimeConfig` call reports it too, but containerd 1.x lacks that call.
+    pub fn cgroup_driver(&self, runtime: Option<&str>) -> CgroupDriver {
         let RuntimeSettings { runtimes, default_runtime_name, .. } = &self.containerd;
-        let options = runtimes[default_runtime_name]["options"].as_object();
+        let options = runtimes[runtime.unwrap_or(default_runtime_name)]["options"].as_object();
         // Ignore case, because containerd reports runtime options as the user spelled them in its
         // configuration.
         let is_enabled = options.into_iter().flatten().any(|(name, value)| {
@@ -467,7 +479,8 @@ mod tests {
     fn cgroup_driver_is_that_of_the_default_runtime() {
         use CgroupDriver::{Cgroupfs, Systemd};
         let driver = |config: serde_json::Value| {
-            settings(&BTreeMap::from([("config".to_owned(), config.to_string())])).cgroup_driver()
+            settings(&BTreeMap::from([("config".to_owned(), config.to_string())]))
+                .cgroup_driver(None)
         };
         let runtimes = serde_json::json!({
             "runc": {"options": {"BinaryName": "", "SystemdCgroup": true}},

@@ -20,7 +20,7 @@ use crate::domain::runtime::EngineErrorKind::{
 };
 use crate::domain::runtime::EngineResult;
 use crate::domain::runtime::container::label;
-use crate::domain::spec::image_ref;
+use crate::domain::spec::{Spec, image_ref};
 use crate::engine::host::paths;
 use crate::limits::SILENT_PULL_TIMEOUT_MS;
 
@@ -52,7 +52,11 @@ impl Containerd {
         let anonymous_volumes = self.existing_anonymous_volumes(&rpc, new, &image.volumes)?;
         // Ask for the cgroup driver on every create, because containerd can be restarted with a
         // different one while the agent runs.
-        let cgroup_driver = self.client.settings()?.cgroup_driver();
+        let settings = self.client.settings()?;
+        let cgroup_driver = settings.cgroup_driver(spec.runtime.as_deref());
+        if let Some(message) = unsupported_setting(spec, &image, &settings) {
+            return Err(rpc.error(InvalidSpec, message));
+        }
         let inputs = prepare_inputs(&self.dirs, new, &image, cgroup_driver).map_err(|error| {
             let message = format!("failed to create a log or volume directory: {error}");
             rpc.error(Transient, message)
@@ -60,6 +64,8 @@ impl Containerd {
         let (sandbox, mut container) = config::build_configs(new, inputs);
         container.mounts.extend(anonymous_volumes);
         match_declared_paths(&mut container.mounts, &image.volumes);
+        let runtime_handler = spec.runtime.clone().unwrap_or_default();
+        let sandbox = cri::RunPodSandboxRequest { config: Some(sandbox), runtime_handler };
         let created = self.create_gate.run(
             self.client.timeouts.read,
             || create_sandbox_and_container(&self.client, &rpc, sandbox.clone(), container.clone()),
@@ -105,6 +111,20 @@ impl Containerd {
     }
 }
 
+/// Returns an error message if containerd would silently ignore a setting of `spec`.
+fn unsupported_setting(
+    spec: &Spec,
+    image: &convert::Image,
+    settings: &convert::Settings,
+) -> Option<&'static str> {
+    if !spec.security_context.cdi_devices.is_empty() && !settings.has_cdi() {
+        return Some("cdiDevices requires containerd 1.7 or later with enable_cdi = true");
+    }
+    let has_command = spec.command.is_some() || !image.command.is_empty();
+    (spec.entrypoint.as_ref().is_some_and(Vec::is_empty) && !has_command)
+        .then_some("the entrypoint is empty and the image has no command; set command")
+}
+
 fn prepare_inputs<'a>(
     dirs: &StateDirs,
     new: &NewContainer,
@@ -126,17 +146,16 @@ fn prepare_inputs<'a>(
 fn create_sandbox_and_container(
     client: &Client,
     rpc: &Rpc,
-    config: cri::PodSandboxConfig,
+    sandbox: cri::RunPodSandboxRequest,
     container: cri::ContainerConfig,
 ) -> EngineResult<ContainerId> {
-    let request = cri::RunPodSandboxRequest { config: Some(config.clone()) };
-    let response = client.call::<Id>(rpc, &request)?;
+    let response = client.call::<Id>(rpc, &sandbox)?;
     let id = response.map_err(|status| rpc.status_error(create_error_kind(&status), status))?.id;
     let create = Rpc { method: CREATE_CONTAINER, ..*rpc };
     let request = cri::CreateContainerRequest {
         pod_sandbox_id: id.clone(),
         config: Some(container),
-        sandbox_config: Some(config),
+        sandbox_config: sandbox.config,
     };
     // Use a long timeout. Creating the first container from a loaded image unpacks the image, and
     // an interrupted unpack starts over.
@@ -163,6 +182,8 @@ fn create_error_kind(status: &Status) -> EngineErrorKind {
         // The CRI has no status code for a name conflict, so match the message
         // (containerd/pkg/registrar).
         Code::Unknown if status.message.contains("is reserved for") => NameConflict,
+        // The manifest names a runtime that is not in containerd's configuration.
+        Code::Unknown if status.message.contains("no runtime for") => InvalidSpec,
         _ => Transient,
     }
 }

@@ -29,6 +29,8 @@ pub(super) fn for_create(resources: &Resources) -> LinuxContainerResources {
     LinuxContainerResources {
         cpu_period: if quota.is_some() { PERIOD_US } else { 0 },
         cpu_quota: quota.unwrap_or_default(),
+        cpu_shares: resources.cpu_shares.unwrap_or_default().into(),
+        oom_score_adj: 0,
         memory_limit_in_bytes: bytes(resources.memory_bytes),
         cpuset_cpus: resources.cpuset.clone().unwrap_or_default(),
         memory_swap_limit_in_bytes: bytes(resources.memory_swap_bytes),
@@ -39,6 +41,7 @@ pub(super) fn for_create(resources: &Resources) -> LinuxContainerResources {
 /// empty string mean unchanged, so removing a limit needs an explicit value.
 fn for_update(limits: &ResourceUpdate) -> LinuxContainerResources {
     let mut resources = for_create(&limits.to);
+    resources.cpu_shares = limits.cpu_shares().unwrap_or_default().into();
     if limits.touches(|item| item.cpus_milli) && limits.to.cpus_milli.is_none() {
         (resources.cpu_period, resources.cpu_quota) = (PERIOD_US, -1);
     }

@@ -15,7 +15,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidResponse, Transient};
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::{EngineError, EngineResult, Environment};
-use crate::domain::spec::{Network, Spec, Tmpfs};
+use crate::domain::spec::{DeviceCgroupRule, Network, Spec, Tmpfs};
 
 pub(super) const GET: &str = "/containerd.services.containers.v1.Containers/Get";
 const UPDATE: &str = "/containerd.services.containers.v1.Containers/Update";
@@ -52,6 +52,10 @@ pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
     if let Some(bytes) = spec.resources.memory_reservation_bytes {
         resources.insert("memory".into(), json!({"reservation": bytes}));
     }
+    if !security.device_cgroup_rules.is_empty() {
+        let rules = security.device_cgroup_rules.iter().map(device_rule);
+        resources.insert("devices".into(), rules.collect());
+    }
     if !resources.is_empty() {
         linux.insert("resources".into(), resources.into());
     }
@@ -68,6 +72,17 @@ pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
         patch.insert("linux".into(), linux.into());
     }
     (!patch.is_empty()).then(|| Value::from(patch).to_string())
+}
+
+fn device_rule(rule: &DeviceCgroupRule) -> Value {
+    let mut entry = json!({"allow": true, "type": rule.kind, "access": rule.permissions});
+    // The OCI spec omits a device number to match any.
+    for (name, number) in [("major", rule.major), ("minor", rule.minor)] {
+        if let Some(number) = number {
+            entry[name] = number.into();
+        }
+    }
+    entry
 }
 
 fn tmpfs(tmpfs: &Tmpfs) -> Value {
@@ -162,10 +177,13 @@ fn merge(full_spec: &mut Value, patch: Value) {
     }
 }
 
-/// Returns the key that identifies an item in an OCI spec array: the destination for mounts, and
-/// the type for everything else.
-fn merge_key(item: &Value) -> Option<&str> {
-    ["destination", "type"].iter().find_map(|name| item.get(name)?.as_str())
+/// Returns the key that identifies an item in an OCI spec array: the destination for mounts, the
+/// whole item for device cgroup rules, and the type for everything else.
+fn merge_key(item: &Value) -> Option<&Value> {
+    if item.get("allow").is_some() {
+        return Some(item);
+    }
+    ["destination", "type"].iter().find_map(|name| item.get(name))
 }
 
 #[cfg(test)]

@@ -24,6 +24,8 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         "Env": env,
         "WorkingDir": spec.working_dir,
         "User": spec.user,
+        "Tty": spec.tty.then_some(true),
+        "OpenStdin": spec.stdin.then_some(true),
         "Hostname": spec.security_context.hostname,
         "Labels": new.labels,
         "ExposedPorts": exposed_ports,
@@ -45,6 +47,7 @@ fn host_config(new: &NewContainer, spec: &Spec) -> Value {
     // Disable the engine's restart policy, because bargee restarts containers itself.
     config["RestartPolicy"] = json!({"Name": "no"});
     config["LogConfig"] = log_config(&spec.log);
+    config["Runtime"] = json!(spec.runtime);
     for (name, value) in security::host_config_fields(&spec.security_context) {
         config[name] = value;
     }
@@ -113,5 +116,6 @@ fn log_config(log: &LogSpec) -> Value {
         // `max-file` allows none.
         config.insert("compress", "false".to_owned());
     }
+    config.extend(log.options.iter().map(|(name, value)| (name.as_str(), value.clone())));
     json!({"Type": driver, "Config": config})
 }

@@ -17,6 +17,7 @@ pub(super) fn request_field(check: &HealthCheck) -> Value {
         "Interval": nanoseconds(check.interval),
         "Timeout": nanoseconds(check.timeout),
         "StartPeriod": nanoseconds(check.start_period),
+        "StartInterval": check.start_interval.map(nanoseconds),
         "Retries": check.retries,
     })
 }

@@ -1,6 +1,7 @@
 //! Reads a container's log through the Docker logs API, as multiplexed stdout and stderr frames.
 
-use std::io::{self, Read};
+use std::collections::VecDeque;
+use std::io::{self, BufRead, BufReader, Read};
 use std::sync::Arc;
 
 use ureq::{Agent, BodyReader};
@@ -12,6 +13,11 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{EngineErrorKind, EngineResult};
 use crate::engine::cancel_set::{CancelSet, Cancelable};
 use crate::engine::{LogOptions, LogRequest};
+use crate::os::http::stdcopy;
+
+/// The size of a full log message with its timestamp. Docker splits a longer line into several
+/// messages of 16 KiB, and puts a timestamp of 31 bytes before each.
+const MESSAGE_BYTES: usize = (16 << 10) + 31;
 
 /// A container log read from the Docker API. A followed log is requested on the first read, because
 /// Docker sends no response until there is output.
@@ -67,5 +73,49 @@ impl Read for Log {
             Some(frames) => frames.read(buffer),
             None => self.open().map_err(io::Error::other)?.read(buffer),
         }
+    }
+}
+
+/// Encodes the log of a container that has a terminal as stdout frames, one for each log message.
+/// Docker and Podman send such a log as plain text.
+pub(super) struct TerminalLog<R> {
+    text: BufReader<R>,
+    /// The start of the next log message, which is kept if a read fails.
+    message: Vec<u8>,
+    frame: VecDeque<u8>,
+}
+
+impl<R: Read> TerminalLog<R> {
+    pub fn new(text: R) -> Self {
+        Self { text: BufReader::new(text), message: Vec::new(), frame: VecDeque::new() }
+    }
+}
+
+impl<R: Read> Read for TerminalLog<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.frame.is_empty() {
+            let room = MESSAGE_BYTES.saturating_sub(self.message.len());
+            (&mut self.text).take(room as u64).read_until(b'\n', &mut self.message)?;
+            if !self.message.is_empty() {
+                self.frame = stdcopy::frame(stdcopy::OUT, &self.message).into();
+                self.message.clear();
+            }
+        }
+        self.frame.read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn terminal_log_has_one_frame_per_message() {
+        let full = "x".repeat(MESSAGE_BYTES);
+        let messages = ["one\r\n", full.as_str(), "rest\r\n", "unterminated"];
+        let mut frames = Vec::new();
+        TerminalLog::new(messages.concat().as_bytes()).read_to_end(&mut frames).unwrap();
+        let expected = messages.map(|message| stdcopy::frame(stdcopy::OUT, message.as_bytes()));
+        assert_eq!(frames, expected.concat());
     }
 }

@@ -6,6 +6,7 @@ mod convert;
 mod create;
 mod events;
 mod exec;
+mod features;
 mod health;
 mod inventory;
 mod json_file;
@@ -38,7 +39,7 @@ pub(super) use podman::Flavor;
 use self::anonymous_volumes::LegacyVolumes;
 use self::events::Events;
 use self::lines::Lines;
-use self::logs::Log;
+use self::logs::{Log, TerminalLog};
 use self::networks::Networks;
 use self::transport::{ApiRequest, Reply, TimeoutClass, Transport};
 use super::cancel_set::{CancelSet, EventSlot};
@@ -207,6 +208,7 @@ impl Docker {
     }
 
     pub(super) fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
+        let min_version = self.check_features(new)?;
         let ensure_network = || match &new.network {
             Some(AppNetwork { name, labels: Some(labels), .. }) => {
                 self.networks.ensure(&self.transport, name, labels)
@@ -231,10 +233,12 @@ impl Docker {
         if is_podman {
             let ports = ports::without_wildcards(&new.manifest.spec.ports);
             body["HostConfig"]["PortBindings"] = serde_json::json!(create::port_bindings(&ports));
+            podman::encode_empty_entrypoint(&mut body);
             podman::resolve_device_paths(&mut body)?;
             podman::move_special_mounts_to_binds(&mut body)?;
         }
         let request = ApiRequest::post("create container", name, target).json(body);
+        let request = ApiRequest { min_version, ..request };
         let mut reply = self.transport.call(&request)?;
         if is_podman && podman::is_network_not_found(&reply.body) {
             self.networks.clear_cache();
@@ -346,9 +350,9 @@ impl Docker {
         let log_error =
             |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
         let is_podman = self.is_podman();
+        let not_found = || log_error(ContainerNotFound, "no such container".into());
+        let container = self.transport.inspect(id.as_str())?.ok_or_else(not_found)?;
         if request.options.follow || is_podman && request.with_timestamps {
-            let not_found = || log_error(ContainerNotFound, "no such container".into());
-            let container = self.transport.inspect(id.as_str())?.ok_or_else(not_found)?;
             let (transport, id) = (Arc::clone(&self.transport), id.clone());
             let exit_check = Box::new(move || has_exited(&transport, &id));
             if !is_podman {
@@ -368,6 +372,9 @@ impl Docker {
         let mut log = Log::new(Arc::clone(&self.transport), id.clone(), request, &self.cancel_set);
         if !request.options.follow {
             log.open()?;
+        }
+        if container.config.is_some_and(|config| config.tty) {
+            return Ok(Box::new(TerminalLog::new(log)));
         }
         Ok(Box::new(log))
     }

@@ -30,6 +30,7 @@ const NO_LIMIT: [u64; 2] = [1 << 62, i64::MAX as u64 & !0xfff];
 pub(super) struct Limits<'a> {
     cpu_period: Option<u64>,
     cpu_quota: Option<i64>,
+    cpu_shares: Option<u32>,
     memory: Option<u64>,
     memory_reservation: Option<i64>,
     memory_swap: Option<u64>,
@@ -44,6 +45,7 @@ impl<'a> Limits<'a> {
         Self {
             cpu_period: quota.map(|_| PERIOD_US),
             cpu_quota: quota,
+            cpu_shares: resources.cpu_shares,
             memory: resources.memory_bytes,
             memory_reservation: resources.memory_reservation_bytes.map(u64::cast_signed),
             memory_swap: resources.memory_swap_bytes,
@@ -79,6 +81,7 @@ impl<'a> Limits<'a> {
         Self {
             cpu_period: quota.map(|_| PERIOD_US),
             cpu_quota: quota,
+            cpu_shares: limits.cpu_shares(),
             memory: memory.map(|[memory, _]| memory),
             memory_reservation: updates_reservation.then_some(reservation),
             memory_swap: memory.map(|[_, swap]| swap),
@@ -109,7 +112,12 @@ fn podman_limits(limits: &Limits) -> Value {
         limits.pids_limit.map(|pids| if pids < 0 { podman::DEFAULT_PIDS_LIMIT } else { pids });
     json!({
         "memory": {"limit": memory, "swap": memory_swap, "reservation": memory_reservation},
-        "cpu": {"period": limits.cpu_period, "quota": limits.cpu_quota, "cpus": limits.cpuset_cpus},
+        "cpu": {
+            "period": limits.cpu_period,
+            "quota": limits.cpu_quota,
+            "shares": limits.cpu_shares,
+            "cpus": limits.cpuset_cpus,
+        },
         // Podman 5 stores an empty `pids` object as "no limit".
         "pids": pids.map(|pids| json!({"limit": pids})),
     })

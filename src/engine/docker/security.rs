@@ -15,6 +15,7 @@ pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static st
     });
     let extra_hosts = security.extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
     let tmpfs = security.tmpfs.iter().map(|mount| (mount.target.as_str(), tmpfs_options(mount)));
+    let cdi_request = json!([{"Driver": "cdi", "DeviceIDs": security.cdi_devices}]);
     let mut fields = vec![
         ("GroupAdd", json!(security.groups)),
         ("Privileged", json!(security.privileged)),
@@ -28,12 +29,18 @@ pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static st
         ("IpcMode", json!(security.host_ipc.then_some("host"))),
         ("ShmSize", json!(security.shm_bytes)),
         ("Init", json!(security.init)),
+        ("OomScoreAdj", json!(security.oom_score_adj)),
         ("ExtraHosts", extra_hosts.collect()),
         ("Dns", security.dns.iter().map(ToString::to_string).collect()),
         ("Tmpfs", tmpfs.collect()),
         ("Devices", security.devices.iter().map(wire_device).collect()),
+        ("DeviceRequests", json!((!security.cdi_devices.is_empty()).then_some(cdi_request))),
+        (
+            "DeviceCgroupRules",
+            security.device_cgroup_rules.iter().map(ToString::to_string).collect(),
+        ),
     ];
-    let unset = [json!(null), json!(false), json!([]), json!({})];
+    let unset = [json!(null), json!(false), json!(0), json!([]), json!({})];
     fields.retain(|(_, value)| !unset.contains(value));
     fields
 }

@@ -70,13 +70,24 @@ pub(super) struct ApiRequest<'a> {
     /// The encoded registry credentials for the `X-Registry-Auth` header.
     pub registry_auth: Option<Secret>,
     pub timeout_class: TimeoutClass,
+    /// The API version that [`Transport::call`] uses if the negotiated one is older.
+    pub min_version: Option<ApiVersion>,
 }
 
 impl<'a> ApiRequest<'a> {
     /// Creates a GET request with the read timeout.
     pub fn get(call: &'static str, object: &'a str, target: impl Into<String>) -> Self {
         let (method, target, timeout_class) = (Method::GET, target.into(), TimeoutClass::Read);
-        Self { call, object, method, target, body: None, registry_auth: None, timeout_class }
+        Self {
+            call,
+            object,
+            method,
+            target,
+            body: None,
+            registry_auth: None,
+            timeout_class,
+            min_version: None,
+        }
     }
 
     /// Creates a POST request with an empty body and the write timeout.
@@ -242,6 +253,20 @@ impl Transport {
         Ok((ApiVersion::negotiate(newest, oldest), reported.version))
     }
 
+    /// Returns the newest API version that Docker supports, or Podman's release.
+    pub fn server_version(&self) -> EngineResult<ApiVersion> {
+        let request = ApiRequest::get("ping engine", "", "/_ping");
+        let response = self.send(&self.agent, &request, "")?;
+        let headers = response.headers();
+        let docker = headers.get("Api-Version").and_then(|value| value.to_str().ok());
+        let version = match podman::version(headers) {
+            Some(release) => ApiVersion::parse_release(release),
+            None => docker.and_then(ApiVersion::parse),
+        };
+        read_reply(&request, response)?.check(&request, &[200], &[])?;
+        version.ok_or_else(|| request.error(InvalidResponse, "the engine reported no version"))
+    }
+
     /// Fails if the socket is served by Podman although Docker is configured, or the other way
     /// around.
     fn check_flavor(&self, request: &ApiRequest, actual: Flavor) -> EngineResult<()> {
@@ -291,7 +316,9 @@ impl Transport {
     /// Sends a request to the engine and reads the whole response. An HTTP error status is returned
     /// as a normal reply; only connection and read failures are errors.
     pub fn call(&self, request: &ApiRequest) -> EngineResult<Reply> {
-        read_reply(request, self.send(&self.agent, request, &format!("/v{}", self.version()?))?)
+        let negotiated = self.version()?;
+        let version = request.min_version.map_or(negotiated, |needed| needed.max(negotiated));
+        read_reply(request, self.send(&self.agent, request, &format!("/v{version}"))?)
     }
 
     /// Sends a request and parses the response, which must have status 200.

@@ -5,7 +5,7 @@ use std::fmt;
 /// The newest Docker API version that bargee has been tested with.
 pub(super) const NEWEST_TESTED: ApiVersion = ApiVersion { major: 1, minor: 41 };
 
-/// A version of the Docker API.
+/// A version of the Docker API, or of Podman's own API, which has the number of Podman's release.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct ApiVersion {
     major: u16,
@@ -13,6 +13,16 @@ pub(super) struct ApiVersion {
 }
 
 impl ApiVersion {
+    pub const fn new(major: u16, minor: u16) -> Self {
+        Self { major, minor }
+    }
+
+    /// Parses the first two numbers of a Podman release such as `4.3.1`.
+    pub fn parse_release(text: &str) -> Option<Self> {
+        let mut numbers = text.split('.').map(|number| number.parse::<u16>().ok());
+        Some(Self::new(numbers.next()??, numbers.next()??))
+    }
+
     /// Parses a Docker API version such as `1.41`.
     pub fn parse(text: &str) -> Option<Self> {
         let (major, minor) = text.split_once('.')?;

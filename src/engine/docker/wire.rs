@@ -135,6 +135,8 @@ pub(super) struct Config {
     pub stop_signal: Option<String>,
     #[serde(default, deserialize_with = "lenient")]
     pub env: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "lenient")]
+    pub tty: bool,
 }
 
 /// The fields that bargee reads from the `HostConfig` section of Docker's inspect response.

@@ -84,6 +84,7 @@ pub fn build(key: &WorkloadKey, settings: Settings) -> Spec {
         interval: PROBE_INTERVAL,
         timeout: PROBE_INTERVAL,
         start_period: START_PERIOD,
+        start_interval: None,
         retries: PROBE_RETRIES,
         on_unhealthy: OnUnhealthy::Report,
     }));

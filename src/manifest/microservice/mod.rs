@@ -23,6 +23,8 @@ const RENAMED: &[(&str, &str)] = &[
     ("entrypoint", "entrypoint"),
     ("workingDir", "workingDir"),
     ("platform", "platform"),
+    ("runtime", "runtime"),
+    ("cdiDevices", "cdiDevices"),
     ("isPrivileged", "privileged"),
     ("readOnlyRootFilesystem", "readOnly"),
     ("capAdd", "capAdd"),
@@ -31,12 +33,6 @@ const RENAMED: &[(&str, &str)] = &[
     ("ipcMode", "ipc"),
     ("sysctls", "sysctls"),
     ("ulimits", "ulimits"),
-];
-
-/// The microservice fields that a workload has no equivalent for, each with its error message.
-const UNSUPPORTED: &[(&str, &str)] = &[
-    ("runtime", "is not supported; remove it to use the container engine's default runtime"),
-    ("cdiDevices", "is not supported; list the device files in devices instead"),
 ];
 
 /// The format that a microservice is written in.
@@ -64,11 +60,6 @@ impl Format {
 
 /// Translates a microservice's container settings, except for its image, ports and volumes.
 pub fn container(members: &Members, format: Format) -> Vec<Pair<'static>> {
-    for (key, message) in UNSUPPORTED {
-        if let Some(field) = given(members, key) {
-            field.report(message);
-        }
-    }
     let read = |key, translate: fn(&Field, Format) -> Option<Node>| {
         translate(&given(members, key)?, format)
     };

@@ -88,7 +88,7 @@ fn errors_name_the_line_and_field_of_the_edgelet_manifest() {
     for (line, error) in [
         ("restart: always", "restart: is unknown"),
         ("runtime: runsc", "runtime: is not supported"),
-        ("cdiDevices: [a/b=0]", "cdiDevices: is not supported"),
+        ("cdiDevices: [gpu0]", "cdiDevices[0]: must be a CDI device"),
         ("platform: linux/arm64", "platform: is not supported on"),
         ("pidMode: 'container:a'", "pidMode: must be host"),
         ("runAsGroup: '20'", "runAsGroup: requires runAsUser"),
@@ -101,7 +101,7 @@ fn errors_name_the_line_and_field_of_the_edgelet_manifest() {
         ("ports: [{internal: 80, external: 70000}]", "ports[0].external: must be"),
         ("tmpfs: [{containerPath: '/a:exec'}]", "tmpfs[0].containerPath: must be"),
         ("extraHosts: ['a:10.0.0.1', 'a:10.0.0.1', 'a:::1']", "extraHosts[2]: the host \"a\""),
-        ("healthCheck: {interval: 5}", "healthCheck.test: is missing"),
+        ("healthCheck: {interval: 5}", "healthCheck: a check without test"),
         (
             "volumes: [{hostDestination: data, containerDestination: /a}]",
             "volumes[0].hostDestination: must be an absolute path",

@@ -147,16 +147,15 @@ fn unknown_key_error_lists_allowed_keys() {
         (
             "  restart: {polcy: never}\n",
             "7: spec.restart.polcy: is unknown; did you mean policy? Allowed keys: policy, \
-             delay, maxDelay, stuck",
+             maxRetries, delay, maxDelay, stuck",
         ),
         ("  stop:\n    x: 1\n", "8: spec.stop.x: is unknown; allowed keys: signal, grace"),
         (
             "  hostnam: a\n",
-            "7: spec.hostnam: is unknown; did you mean hostname? Allowed keys: image, registry, \
-             pull, platform, entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, \
-             tmpfs, devices, network, hostname, extraHosts, dns, privileged, readOnly, capAdd, \
-             capDrop, securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, \
-             rerun, update, stop, healthCheck, dependsOn, schedule, log, models, knowledge",
+            &format!(
+                "7: spec.hostnam: is unknown; did you mean hostname? Allowed keys: {}",
+                schema::SPEC.keys.join(", ")
+            ),
         ),
     ]);
 }
@@ -206,8 +205,8 @@ fn validates_string_fields() {
              \"sleep 10\"",
         ),
         (
-            "  entrypoint: []\n",
-            "7: spec.entrypoint: the argument list is empty; omit it to use the image's default",
+            "  command: []\n",
+            "7: spec.command: the argument list is empty; omit it to use the image's default",
         ),
         (
             "  entrypoint: [\"\"]\n",
@@ -425,10 +424,13 @@ fn update_strategy_is_stored_and_needs_a_pull_policy_that_pulls() {
 fn validates_sizes_durations_and_counts() {
     let size = "must be a size such as 64Mi, 1Gi, 500k or a number of bytes, found";
     let duration = "must be a duration such as 500ms, 10s, 2m or 1h30m, found";
-    let cpus = "must be a number of CPUs such as 0.5 or 2, at least 0.01, in steps of 0.001, found";
+    let cpus = "must be a number of CPUs such as 2, 0.5 or 500m, at least 0.01, in steps of \
+                0.001, found";
     for (field, input, message) in [
-        ("memory", "64m", format!("{size} \"64m\"")),
-        ("memory", "1.5Gi", format!("{size} \"1.5Gi\"")),
+        ("memory", "64MB", format!("{size} \"64MB\"")),
+        ("memory", "1.5", format!("{size} \"1.5\"")),
+        ("memory", "1.Gi", format!("{size} \"1.Gi\"")),
+        ("cpus", "9m", format!("{cpus} \"9m\"")),
         ("memory", "-1", format!("{size} \"-1\"")),
         ("memory", "64 Mi", format!("{size} \"64 Mi\"")),
         ("memory", "0", "must be greater than zero".to_owned()),
@@ -455,8 +457,8 @@ fn validates_sizes_durations_and_counts() {
             &format!("7: spec.stop.grace: {duration} \"99999999999999999999h\""),
         ),
         (
-            "  restart: always\n",
-            "7: spec.restart: must be a mapping such as {policy: ...}, found \"always\"",
+            "  restart: {maxRetries: 3}\n",
+            "7: spec.restart.maxRetries: requires the restart policy on-failure",
         ),
         ("  restart: {delay: 0s}\n", "7: spec.restart.delay: must be at least 100ms, found \"0s\""),
         (
@@ -480,6 +482,48 @@ fn validates_sizes_durations_and_counts() {
     for (input, bytes) in [("1", 1), ("1Ki", 1024), ("3k", 3_000), ("2Gi", 2 << 30)] {
         let manifest = accepted(&workload(&format!("  resources: {{memory: {input}}}\n")));
         assert_eq!(manifest.spec.resources.memory_bytes, Some(bytes));
+    }
+}
+
+#[test]
+fn accepts_the_spellings_of_docker_and_kubernetes() {
+    for (other, native) in [
+        ("restart: on-failure", "restart: {policy: on-failure}"),
+        ("restart: no", "restart: {policy: never}"),
+        ("restart: unless-stopped", "restart: {policy: always}"),
+        ("resources: {cpus: 500m, memory: 1.5Gi}", "resources: {cpus: 0.5, memory: 1536Mi}"),
+        ("shmSize: 512m", "shmSize: 512Mi"),
+        ("shmSize: 64kb", "shmSize: 64Ki"),
+        ("shmSize: 0.1g", "shmSize: 107374182"),
+        ("shmSize: 1.25M", "shmSize: 1250000"),
+        ("securityOpt: [no-new-privileges:true]", "securityOpt: [no-new-privileges]"),
+        ("securityOpt: [no-new-privileges=false]", "securityOpt: []"),
+        ("securityOpt: [label:type:a_t]", "securityOpt: [label=type:a_t]"),
+    ] {
+        let [other, native] = [other, native].map(|line| accepted(&workload(&format!("  {line}"))));
+        assert_eq!(other, native);
+    }
+}
+
+#[test]
+fn rejects_invalid_runtime_settings() {
+    for (line, field) in [
+        ("runtime: /bin/runc", "runtime"),
+        ("oomScoreAdj: -1001", "oomScoreAdj"),
+        ("resources: {cpuShares: 1}", "resources.cpuShares"),
+        ("cdiDevices: [gpu=all]", "cdiDevices[0]"),
+        ("cdiDevices: ['a/b=0,a/b=1']", "cdiDevices[0]"),
+        ("deviceCgroupRules: ['x 1:2 r']", "deviceCgroupRules[0]"),
+        ("deviceCgroupRules: ['c 1 r']", "deviceCgroupRules[0]"),
+        ("deviceCgroupRules: ['c 1:* rx']", "deviceCgroupRules[0]"),
+        ("healthCheck: {test: a, startInterval: 1s}", "healthCheck.startInterval"),
+        ("log: {options: {max-size: 1m}}", "log.options.max-size"),
+        ("log: {driver: none, options: {tag: a}}", "log"),
+    ] {
+        let files = [("f.yaml".to_owned(), workload(&format!("  {line}")))];
+        let errors = parse(&files, None).map(drop).unwrap_err();
+        let fields: Vec<_> = errors.into_iter().map(|error| error.field).collect();
+        assert_eq!(fields, [format!("spec.{field}")], "{line}");
     }
 }
 

@@ -90,10 +90,9 @@ fn dockerfile_keywords_are_rejected_in_shell_command() {
 fn validates_health_check_fields() {
     let test = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q localhost\"] or [NONE], \
              or a shell command string";
-    let keys = "test, interval, timeout, startPeriod, retries, onUnhealthy";
+    let keys = "test, interval, timeout, startPeriod, startInterval, retries, onUnhealthy";
     let with = |field: &str| format!("  healthCheck:\n    test: [CMD, /p]\n    {field}\n");
     for (line, error) in [
-        ("{}", "spec.healthCheck.test: is missing".to_owned()),
         (
             "[CMD, a]",
             "spec.healthCheck: must be a mapping such as {test: ...}, found a list".to_owned(),

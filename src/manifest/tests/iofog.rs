@@ -88,7 +88,7 @@ fn recorded_microservices_convert_or_name_the_invalid_fields() {
     let others = "imageId portMappings[0].portExternal";
     let volume = "volumeMappings[0].hostDestination";
     assert_eq!(failures[0], format!("env[2] extraHosts[0] {others} {volume}"));
-    assert_eq!(failures[1], format!("env[2] {others} runtime {volume}"));
+    assert_eq!(failures[1], format!("env[2] {others} {volume}"));
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn recorded_system_microservices_convert() {
 fn recorded_microservice_equals_the_native_workload() {
     let all = recorded(RECORDINGS[1], "microservices");
     let mut json = all.into_iter().find(|json| json["name"] == "web").unwrap();
-    (json["uuid"], json["runtime"], json["cdiDevices"]) = (json!("u1"), json!(""), json!([]));
+    (json["uuid"], json["cdiDevices"]) = (json!("u1"), json!(["a/b=0"]));
     let native = r#"
 apiVersion: bargee/v1
 kind: Workload
@@ -127,6 +127,8 @@ spec:
   ipc: host
   user: 1000
   platform: linux/amd64
+  runtime: runc
+  cdiDevices: [a/b=0]
   capAdd: [NET_ADMIN]
   capDrop: [MKNOD]
   schedule: 10

@@ -9,10 +9,16 @@ use crate::manifest::workload::render;
 /// resources, in the order of the documentation.
 const ALL: &[&str] = &[
     "platform: linux/arm64",
+    "entrypoint: []",
+    "tty: true",
+    "stdin: true",
+    "runtime: runsc",
     "groupAdd: [dialout, 20]",
     "env: {PW: {file: /etc/shop/pw}}",
     "tmpfs: [\"/tmp:size=8Mi,mode=1777\"]",
     "devices: [/dev/ttyUSB0]",
+    "cdiDevices: [nvidia.com/gpu=0:1]",
+    "deviceCgroupRules: ['c 189:* rmw']",
     "network: none",
     "network: lan",
     "hostname: web",
@@ -29,11 +35,16 @@ const ALL: &[&str] = &[
     "ipc: host",
     "shmSize: 64Mi",
     "init: true",
+    "oomScoreAdj: -500",
+    "resources: {cpuShares: 512}",
     "resources: {memoryReservation: 48Mi}",
     "resources: {memory: 96Mi, memorySwap: 96Mi}",
     "resources: {cpuset: \"0-1\"}",
     "resources: {pids: 64}",
     "log: {driver: journald}",
+    "log: {options: {tag: web}}",
+    "healthCheck: {startPeriod: 9s}",
+    "healthCheck: {startPeriod: 9s, startInterval: 1s}",
 ];
 
 #[test]
@@ -48,7 +59,9 @@ fn each_non_default_field_gives_a_distinct_spec_hash() {
         assert_eq!(hash(&format!("  {line}\n")), hash(""), "{line}");
     }
     for line in [&""].into_iter().chain(others) {
-        let hash = hash(&format!("  {line}\n")).as_str().to_owned();
+        let manifest = accepted(&workload(&format!("  {line}\n")));
+        assert_eq!(parse_stored(&manifest.json).as_ref(), Ok(&manifest));
+        let hash = spec_hash(&manifest).as_str().to_owned();
         assert_eq!(hashes.insert(hash, line), None, "{line}");
     }
     // Setting a manifest field to its default value does not change the hash of the workload's
@@ -343,9 +356,9 @@ fn validates_tmpfs_and_devices() {
     }
     assert_each_rejected(&[
         (
-            "  tmpfs: [\"/tmp:size=8m\"]\n",
+            "  tmpfs: [\"/tmp:size=8x\"]\n",
             "7: spec.tmpfs[0]: size must be a size such as 64Mi, 1Gi, 500k or a number of bytes, \
-             found \"8m\"",
+             found \"8x\"",
         ),
         ("  tmpfs: [/a, /a/]\n", "7: spec.tmpfs[1]: /a/ is also the target of item [0]"),
         (
@@ -450,6 +463,7 @@ fn secret_digest_affects_spec_hash_but_is_not_rendered() {
 /// values, spec lines)`.
 const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.platform", "", "platform: linux/arm64"),
+    ("spec.runtime", "", "runtime: runsc"),
     ("spec.groupAdd", "a group name", "groupAdd: [20, dialout]"),
     ("spec.volumes", "a path with a comma, quote or line break", "volumes: ['/a,b:/c']"),
     ("spec.devices", "a target with a colon", "devices: [{source: '/dev/a:b'}]"),
@@ -458,11 +472,14 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.securityOpt", "an SELinux label", "securityOpt: [label=disable]"),
     ("spec.init", "", "init: true"),
     ("spec.healthCheck", "", "healthCheck: {test: [CMD, probe]}"),
+    ("spec.healthCheck", "a check without test", "healthCheck: {interval: 5s}"),
     ("spec.log.driver", "json-file", "log: {driver: json-file}"),
     ("spec.log.driver", "k8s-file", "log: {driver: k8s-file}"),
     ("spec.log.driver", "journald", "log: {driver: journald}"),
     ("spec.log.driver", "a Docker-only log driver", "log: {driver: gelf}"),
     ("spec.log.maxFiles", "", "log: {maxFiles: 5}"),
+    ("spec.log.options", "", "log: {options: {tag: web}}"),
+    ("spec.log.options", "a Docker-only log option", "log: {options: {mode: non-blocking}}"),
 ];
 
 #[test]

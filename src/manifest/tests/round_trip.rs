@@ -84,6 +84,7 @@ fn resources() -> impl Strategy<Value = Resources> {
             let swaps = memory.is_some_and(|(_, _, swaps)| swaps);
             Resources {
                 cpus_milli,
+                cpu_shares: pids.map(|pids| pids % 1_000 + 2),
                 memory_bytes: memory.map(|(limit, _, _)| limit),
                 memory_reservation_bytes: memory.map(|(limit, other, _)| limit.min(other)),
                 memory_swap_bytes: memory
@@ -206,14 +207,26 @@ fn lifecycle() -> impl Strategy<Value = ((RestartSpec, Rerun), StopSpec, LogSpec
         let rerun = if boot && is_job { Rerun::Boot } else { Rerun::Never };
         let (delay, more, grace, max_size_bytes, max_files) = numbers;
         let max_delay = Millis((delay + more).min(86_400_000));
+        let max_retries = (boot && policy == RestartPolicy::OnFailure).then_some(max_files);
         let signal = signal.map(str::to_owned);
         (
             (
-                RestartSpec { policy, delay: Millis(delay), max_delay, crash_loop_policy: stuck },
+                RestartSpec {
+                    policy,
+                    max_retries,
+                    delay: Millis(delay),
+                    max_delay,
+                    crash_loop_policy: stuck,
+                },
                 rerun,
             ),
             StopSpec { signal, grace: Millis(grace) },
-            LogSpec { driver: driver.to_owned(), max_size_bytes, max_files },
+            LogSpec {
+                driver: driver.to_owned(),
+                max_size_bytes,
+                max_files,
+                options: BTreeMap::new(),
+            },
             schedule,
         )
     })
@@ -232,6 +245,7 @@ fn health_check() -> impl Strategy<Value = Option<HealthCheck>> {
             interval: Millis(interval),
             timeout: Millis(timeout),
             start_period: Millis(start_period),
+            start_interval: (start_period > interval).then_some(Millis(timeout)),
             retries,
             on_unhealthy: if restart { OnUnhealthy::Restart } else { OnUnhealthy::Report },
         })

@@ -115,17 +115,20 @@ const SECURITY_OPT: &str =
 /// Parses `spec.securityOpt`.
 pub fn security_opts(field: &Field) -> Option<Vec<SecurityOpt>> {
     let expected = "a list of security options such as [no-new-privileges]";
-    list(field, (expected, SECURITY_OPT), security_opt)
+    Some(list(field, (expected, SECURITY_OPT), security_opt)?.into_iter().flatten().collect())
 }
 
-fn security_opt(text: &str) -> Result<SecurityOpt, String> {
+/// Parses a security option, also in Docker's older form with a colon instead of `=`. Returns
+/// `None` for an option that only states the default.
+fn security_opt(text: &str) -> Result<Option<SecurityOpt>, String> {
     let invalid = || must_be(SECURITY_OPT, text);
     let name = |name: &str| is_single_word(name).then(|| name.to_owned()).ok_or_else(invalid);
-    match text.split_once('=') {
-        None if text == "no-new-privileges" => Ok(SecurityOpt::NoNewPrivileges),
-        Some(("seccomp", "unconfined")) => Ok(SecurityOpt::SeccompUnconfined),
-        Some(("apparmor", profile)) => name(profile).map(SecurityOpt::AppArmor),
-        Some(("label", part)) => name(part).map(SecurityOpt::Label),
-        _ => Err(invalid()),
-    }
+    Ok(match text.split_once(['=', ':']).unwrap_or((text, "")) {
+        ("no-new-privileges", "" | "true") => Some(SecurityOpt::NoNewPrivileges),
+        ("no-new-privileges", "false") => None,
+        ("seccomp", "unconfined") => Some(SecurityOpt::SeccompUnconfined),
+        ("apparmor", profile) => Some(SecurityOpt::AppArmor(name(profile)?)),
+        ("label", part) => Some(SecurityOpt::Label(name(part)?)),
+        _ => return Err(invalid()),
+    })
 }

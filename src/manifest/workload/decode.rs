@@ -22,6 +22,8 @@ use crate::yaml::field::{Field, Members};
 
 /// Maximum value of `log.maxFiles`.
 const MAX_LOG_FILES: u32 = 100;
+/// The values of `resources.cpuShares` that the kernel accepts.
+const CPU_SHARES: std::ops::RangeInclusive<u32> = 2..=262_144;
 /// Maximum value of `spec.schedule`.
 const SCHEDULE_MAX: u32 = 1_000_000;
 /// The `apiVersion` of bargee's own manifests.
@@ -225,6 +227,9 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
         command: members.optional("command", strings::arguments),
         working_dir: members.optional("workingDir", strings::absolute),
         user: members.optional("user", strings::user),
+        tty: members.or("tty", false, enums::flag),
+        stdin: members.or("stdin", false, enums::flag),
+        runtime: members.optional("runtime", strings::runtime),
         mounts: members.or_default("volumes", volumes::mounts),
         catalog: catalog::mounts(&members, context),
         resources: members.or_default("resources", resources),
@@ -258,15 +263,23 @@ fn registry_name(field: &Field, context: &ParseContext) -> Option<DnsLabel> {
     label(field)
 }
 
+/// Decodes `spec.restart`: either just a policy such as `always`, or a mapping.
 fn restart(field: &Field) -> Option<RestartSpec> {
-    let members = field.members(&schema::RESTART)?;
     let default = RestartSpec::default();
+    if !field.is_mapping() {
+        return Some(RestartSpec { policy: choice(enums::RESTART_POLICY)(field)?, ..default });
+    }
+    let members = field.members(&schema::RESTART)?;
     let restart = members.if_valid(RestartSpec {
         policy: members.or("policy", default.policy, choice(enums::RESTART_POLICY)),
+        max_retries: members.optional("maxRetries", number(1..=i32::MAX.unsigned_abs())),
         delay: members.or("delay", default.delay, duration(RESTART_DELAY_MIN_MS)),
         max_delay: members.or("maxDelay", default.max_delay, duration(0)),
         crash_loop_policy: members.or("stuck", default.crash_loop_policy, choice(enums::STUCK)),
     })?;
+    if restart.max_retries.is_some() && restart.policy != RestartPolicy::OnFailure {
+        return members.get("maxRetries")?.reject("requires the restart policy on-failure");
+    }
     let RestartSpec { delay, max_delay, .. } = restart;
     if delay > max_delay {
         return field
@@ -307,6 +320,7 @@ fn resources(field: &Field) -> Option<Resources> {
     let members = field.members(&schema::RESOURCES)?;
     let resources = members.if_valid(Resources {
         cpus_milli: members.optional("cpus", quantity::cpus),
+        cpu_shares: members.optional("cpuShares", number(CPU_SHARES)),
         memory_bytes: members.optional("memory", size),
         memory_reservation_bytes: members.optional("memoryReservation", size),
         memory_swap_bytes: members.optional("memorySwap", size),
@@ -352,8 +366,12 @@ fn log(field: &Field) -> Option<LogSpec> {
     let driver = members.or("driver", default.driver, enums::log_driver);
     let max_size_bytes = members.or("maxSize", default.max_size_bytes, size);
     let max_files = members.or("maxFiles", default.max_files, number(1..=MAX_LOG_FILES));
-    let log = members.if_valid(LogSpec { driver, max_size_bytes, max_files })?;
-    let limited = LogSpec { driver: log.driver.clone(), ..LogSpec::default() } != log;
+    let options = members.or_default("options", log_options);
+    let log = members.if_valid(LogSpec { driver, max_size_bytes, max_files, options })?;
+    if log.driver == "none" && !log.options.is_empty() {
+        return field.reject("options have no effect with the driver none; remove them");
+    }
+    let limited = (max_size_bytes, max_files) != (default.max_size_bytes, default.max_files);
     if limited && !engine_support::keeps_files(&log.driver) {
         let message = format_args!(
             "maxSize and maxFiles have no effect with the driver {}, which writes no local \
@@ -363,4 +381,16 @@ fn log(field: &Field) -> Option<LogSpec> {
         return field.reject(message);
     }
     Some(log)
+}
+
+fn log_options(field: &Field) -> Option<BTreeMap<String, String>> {
+    let name_error = |name: &str| match name {
+        "max-size" => Some("is not allowed here; use log.maxSize".to_owned()),
+        "max-file" => Some("is not allowed here; use log.maxFiles".to_owned()),
+        _ if strings::is_object_name(name) => None,
+        _ => Some("is not the name of a log option, such as tag".to_owned()),
+    };
+    field.map_of("a mapping such as {tag: web}", name_error, |value| {
+        value.text("a string, number or boolean").map(str::to_owned)
+    })
 }

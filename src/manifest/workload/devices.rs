@@ -85,7 +85,7 @@ fn long_device(field: &Field) -> Option<Device> {
 }
 
 /// Parses device permissions, and returns them in the order `rwm`.
-fn parse_permissions(text: &str) -> Option<String> {
+pub fn parse_permissions(text: &str) -> Option<String> {
     let in_order: String = "rwm".chars().filter(|right| text.contains(*right)).collect();
     (!in_order.is_empty() && in_order.len() == text.len()).then_some(in_order)
 }

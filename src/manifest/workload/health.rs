@@ -21,7 +21,7 @@ const TEST: &str = "a command such as [CMD, /bin/probe], [CMD-SHELL, \"wget -q l
 /// invalid.
 pub fn health_check(field: &Field, policy: Option<RestartPolicy>) -> Option<HealthCheck> {
     let members = field.members(&schema::HEALTH_CHECK)?;
-    let test = members.required("test", test);
+    let test = members.get("test").map_or(Some(Some(Test::Image)), |field| test(&field));
     if test == Some(None) {
         return reject_other_keys(&members).then_some(HealthCheck::Off);
     }
@@ -30,11 +30,16 @@ pub fn health_check(field: &Field, policy: Option<RestartPolicy>) -> Option<Heal
         interval: members.or("interval", default.interval, duration(MIN_HEALTH_PERIOD_MS)),
         timeout: members.or("timeout", default.timeout, duration(MIN_HEALTH_PERIOD_MS)),
         start_period: members.or("startPeriod", default.start_period, duration(0)),
+        start_interval: members.optional("startInterval", duration(MIN_HEALTH_PERIOD_MS)),
         retries: members.or("retries", default.retries, number(1..=HEALTH_RETRIES_MAX)),
         on_unhealthy: on_unhealthy(&members, policy),
         test: test??,
     };
-    members.if_valid(HealthCheck::On(check))
+    let check = members.if_valid(check)?;
+    if check.start_interval.is_some() && check.start_period.0 == 0 {
+        return members.get("startInterval")?.reject("has no effect without startPeriod; set both");
+    }
+    Some(HealthCheck::On(check))
 }
 
 /// Rejects all keys other than `test` in a disabled health check. Returns true if there are none.

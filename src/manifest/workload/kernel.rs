@@ -125,3 +125,10 @@ pub fn cpuset(field: &Field) -> Option<String> {
         text.split(',').all(is_range).then(|| text.to_owned())
     })
 }
+
+/// Parses `spec.oomScoreAdj`.
+pub fn oom_score_adj(field: &Field) -> Option<i16> {
+    field.parse_opt("a number from -1000 to 1000", |text| {
+        text.parse().ok().filter(|score| (-1_000..=1_000).contains(score))
+    })
+}

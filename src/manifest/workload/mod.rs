@@ -4,6 +4,7 @@ mod capabilities;
 pub(crate) mod catalog;
 pub(crate) mod decode;
 mod depends;
+mod device_access;
 mod devices;
 pub(crate) mod env;
 mod health;

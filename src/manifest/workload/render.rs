@@ -22,9 +22,14 @@ pub struct Object(Vec<(&'static str, Box<RawValue>)>);
 impl Object {
     /// Adds a field to the JSON object, unless `value` is `None`, `false`, or an empty list or
     /// mapping.
-    pub fn with(mut self, key: &'static str, value: impl Serialize) -> Self {
+    pub fn with(self, key: &'static str, value: impl Serialize) -> Self {
+        self.with_unless(key, value, &["null", "false", "[]", "{}"])
+    }
+
+    /// Adds a field to the JSON object, unless the JSON text of `value` is one of `omitted`.
+    fn with_unless(mut self, key: &'static str, value: impl Serialize, omitted: &[&str]) -> Self {
         let json = to_raw_value(&value).expect("string keys and plain values always serialize");
-        if !matches!(json.get(), "null" | "false" | "[]" | "{}") {
+        if !omitted.contains(&json.get()) {
             self.0.push((key, json));
         }
         self
@@ -80,6 +85,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
     let Spec { restart, stop, log, .. } = spec;
     let restart = Object::default()
         .with("policy", enums::name_of(enums::RESTART_POLICY, &restart.policy))
+        .with("maxRetries", restart.max_retries)
         .with("delay", restart.delay.to_string())
         .with("maxDelay", restart.max_delay.to_string())
         .with("stuck", enums::name_of(enums::STUCK, &restart.crash_loop_policy));
@@ -91,16 +97,20 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
     let log = Object::default()
         .with("driver", &log.driver)
         .with("maxSize", format_size(log.max_size_bytes))
-        .with("maxFiles", log.max_files);
+        .with("maxFiles", log.max_files)
+        .with("options", &log.options);
     let json = Object::default()
         .with("image", &spec.image)
         .with("registry", &spec.registry)
         .with("pull", enums::name_of(enums::PULL, &spec.pull))
         .with("platform", &spec.platform)
-        .with("entrypoint", &spec.entrypoint)
+        .with_unless("entrypoint", &spec.entrypoint, &["null"])
         .with("command", &spec.command)
         .with("workingDir", &spec.working_dir)
         .with("user", &spec.user)
+        .with("tty", spec.tty)
+        .with("stdin", spec.stdin)
+        .with("runtime", &spec.runtime)
         .with("env", env_json(spec))
         .with_list("ports", &spec.ports, ports::format_port)
         .with_list("volumes", &spec.mounts, volumes::render_mount)
@@ -133,6 +143,8 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
     json.with("groupAdd", &security.groups)
         .with_list("tmpfs", &security.tmpfs, devices::format_tmpfs)
         .with_list("devices", &security.devices, devices::render_device)
+        .with("cdiDevices", &security.cdi_devices)
+        .with_list("deviceCgroupRules", &security.device_cgroup_rules, ToString::to_string)
         .with("hostname", &security.hostname)
         .with("extraHosts", &security.extra_hosts)
         .with("dns", &security.dns)
@@ -147,6 +159,7 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
         .with("ipc", security.host_ipc.then_some("host"))
         .with("shmSize", security.shm_bytes.map(format_size))
         .with("init", security.init)
+        .with_unless("oomScoreAdj", security.oom_score_adj, &["0"])
 }
 
 fn resources_json(resources: &Resources) -> Object {
@@ -154,6 +167,7 @@ fn resources_json(resources: &Resources) -> Object {
         // Converting the CPU limit from thousandths of a CPU to an `f64` loses no digits, because
         // an `f64` has 15 significant digits and a `u32` has at most 10.
         .with("cpus", resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0))
+        .with("cpuShares", resources.cpu_shares)
         .with("memory", resources.memory_bytes.map(format_size))
         .with("memoryReservation", resources.memory_reservation_bytes.map(format_size))
         .with("memorySwap", resources.memory_swap_bytes.map(format_size))
@@ -169,6 +183,7 @@ fn health_check_json(check: &HealthCheck) -> Object {
         .with("interval", check.interval.to_string())
         .with("timeout", check.timeout.to_string())
         .with("startPeriod", check.start_period.to_string())
+        .with("startInterval", check.start_interval.map(|interval| interval.to_string()))
         .with("retries", check.retries)
         .with("onUnhealthy", enums::name_of(health::ON_UNHEALTHY, &check.on_unhealthy))
 }

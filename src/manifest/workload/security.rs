@@ -3,7 +3,7 @@
 //! created.
 
 use super::volumes::normalize_path;
-use super::{capabilities, devices, hosts, kernel};
+use super::{capabilities, device_access, devices, hosts, kernel};
 use crate::domain::spec::{Network, SecurityContext, Spec};
 use crate::manifest::{enums, quantity};
 
@@ -16,6 +16,8 @@ pub fn security_context(members: &Members) -> SecurityContext {
         groups: members.or_default("groupAdd", capabilities::groups),
         tmpfs: members.or_default("tmpfs", devices::tmpfs),
         devices: members.or_default("devices", devices::devices),
+        cdi_devices: members.or_default("cdiDevices", device_access::cdi_devices),
+        device_cgroup_rules: members.or_default("deviceCgroupRules", device_access::cgroup_rules),
         hostname: members.optional("hostname", hosts::hostname),
         extra_hosts: members.or_default("extraHosts", hosts::extra_hosts),
         dns: members.or_default("dns", hosts::dns),
@@ -30,6 +32,7 @@ pub fn security_context(members: &Members) -> SecurityContext {
         host_ipc: members.or("ipc", false, enums::host_namespace),
         shm_bytes: members.optional("shmSize", quantity::size),
         init: members.or("init", false, enums::flag),
+        oom_score_adj: members.or_default("oomScoreAdj", kernel::oom_score_adj),
     }
 }
 

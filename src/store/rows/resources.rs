@@ -25,6 +25,8 @@ struct LimitsRow {
     #[serde(skip_serializing_if = "is_default")]
     cpus_milli: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
+    cpu_shares: Option<u32>,
+    #[serde(skip_serializing_if = "is_default")]
     memory: Option<u64>,
     #[serde(skip_serializing_if = "is_default")]
     memory_reservation: Option<u64>,
@@ -60,6 +62,7 @@ impl LimitsRow {
     fn from_domain(limits: &Resources) -> Self {
         Self {
             cpus_milli: limits.cpus_milli,
+            cpu_shares: limits.cpu_shares,
             memory: limits.memory_bytes,
             memory_reservation: limits.memory_reservation_bytes,
             memory_swap: limits.memory_swap_bytes,
@@ -71,6 +74,7 @@ impl LimitsRow {
     fn into_domain(self) -> Resources {
         Resources {
             cpus_milli: self.cpus_milli,
+            cpu_shares: self.cpu_shares,
             memory_bytes: self.memory,
             memory_reservation_bytes: self.memory_reservation,
             memory_swap_bytes: self.memory_swap,

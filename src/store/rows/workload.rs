@@ -133,6 +133,8 @@ struct FailuresRow {
     #[serde(default, skip_serializing_if = "is_default")]
     restart_count: u64,
     #[serde(default, skip_serializing_if = "is_default")]
+    failed_runs: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
     failure_count: u32,
     #[serde(rename = "streak", default, skip_serializing_if = "is_default")]
     backoff_exponent: u32,
@@ -325,6 +327,7 @@ impl<'a> RecordRow<'a> {
             },
             failures: FailuresRow {
                 restart_count: runs.restart_count,
+                failed_runs: runs.failed_runs,
                 failure_count: backoff.failures,
                 backoff_exponent: backoff.exponent,
                 rejections: backoff.rejections,
@@ -383,6 +386,7 @@ impl<'a> RecordRow<'a> {
                 last_exit: self.last_exit.map(ExitRow::into_domain),
                 next_start: if self.restart_due { NextStart::Restart } else { NextStart::Fresh },
                 restart_count: failures.restart_count,
+                failed_runs: failures.failed_runs,
                 restart_history: restart_history.unwrap_or_default(),
                 crash_looping: failures.crash_looping,
             },

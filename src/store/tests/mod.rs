@@ -240,6 +240,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             last_exit: Some(exit()),
             next_start: NextStart::Restart,
             restart_count: u64::MAX,
+            failed_runs: 4,
             restart_history: RestartHistory::from_stored(
                 BootId::new("boot-1"),
                 vec![BootInstant(1), BootInstant(2)],
@@ -320,6 +321,7 @@ fn container_record(number: u64) -> ContainerRecord {
 fn resources() -> Resources {
     Resources {
         cpus_milli: Some(250),
+        cpu_shares: Some(512),
         memory_bytes: Some(64 << 20),
         memory_reservation_bytes: Some(32 << 20),
         memory_swap_bytes: Some(128 << 20),

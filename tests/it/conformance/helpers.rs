@@ -62,7 +62,7 @@ fn spec(command: &[&str]) -> Spec {
     spec.network = Network::Host;
     spec.restart.policy = RestartPolicy::Never;
     spec.stop.grace = Millis::seconds(1);
-    spec.log = LogSpec { driver: String::new(), max_size_bytes: 1 << 20, max_files: 2 };
+    spec.log = LogSpec { max_size_bytes: 1 << 20, max_files: 2, ..LogSpec::default() };
     spec
 }
 

@@ -84,6 +84,15 @@ on! { docker:
     fields::updated_limits_apply_from_next_start,
     fields::limits_log_size,
     fields::log_driver_none_stores_nothing,
+    runtime::empty_entrypoint_runs_the_command_of_the_image,
+    runtime::log_of_container_with_terminal_is_readable,
+    runtime::keeps_stdin_open_and_sets_oom_score,
+    runtime::unknown_cdi_device_prevents_the_start,
+    runtime::applies_device_cgroup_rules,
+    runtime::sets_and_updates_cpu_shares,
+    runtime::selects_runtime_and_rejects_unknown_one,
+    runtime::runs_health_check_of_image_with_other_timings,
+    runtime::passes_log_options,
     fields::create_requires_image_for_requested_platform,
     health::timed_out_probe_counts_as_failure,
     health::ignores_probe_failures_during_start_period,
@@ -185,6 +194,12 @@ on! { podman:
     fields::updates_limits_of_running_container,
     fields::updated_limits_apply_from_next_start,
     fields::log_driver_none_stores_nothing,
+    runtime::empty_entrypoint_runs_the_command_of_the_image,
+    runtime::log_of_container_with_terminal_is_readable,
+    runtime::keeps_stdin_open_and_sets_oom_score,
+    runtime::unknown_cdi_device_prevents_the_start,
+    runtime::applies_device_cgroup_rules,
+    runtime::sets_and_updates_cpu_shares,
     exec::exec_returns_stdout_stderr_and_exit_code,
     exec::exec_inherits_user_environment_and_working_dir,
     exec::exec_streams_output_as_it_is_written,
@@ -256,6 +271,13 @@ on! { containerd:
     fields::sets_pids_limit,
     fields::updates_limits_of_running_container,
     fields::log_driver_none_stores_nothing,
+    runtime::empty_entrypoint_runs_the_command_of_the_image,
+    runtime::log_of_container_with_terminal_is_readable,
+    runtime::keeps_stdin_open_and_sets_oom_score,
+    runtime::unknown_cdi_device_prevents_the_start,
+    runtime::applies_device_cgroup_rules,
+    runtime::sets_and_updates_cpu_shares,
+    runtime::selects_runtime_and_rejects_unknown_one,
     cri::exited_container_cannot_be_restarted,
     cri::container_is_dead_after_failed_start,
     cri::partially_created_container_is_listed_and_removable,
@@ -373,6 +395,9 @@ const NOT_ON_PODMAN: &[(&str, &str)] = &[
     ("reports_unhealthy_status_with_probe_output", AGENT_RUNS_PROBES),
     ("restart_resets_health_status", AGENT_RUNS_PROBES),
     ("pull_reports_progress", "Podman reports progress once per second, so a short pull has none"),
+    ("selects_runtime_and_rejects_unknown_one", "apply rejects the runtime field on Podman"),
+    ("runs_health_check_of_image_with_other_timings", AGENT_RUNS_PROBES),
+    ("passes_log_options", "Podman's Docker-compatible API does not report log options"),
     ("reports_oom_kill", "Podman does not detect OOM kills with cgroup v1"),
     (
         "tail_counts_unterminated_last_line",
@@ -388,6 +413,8 @@ const NOT_ON_CONTAINERD: &[(&str, &str)] = &[
         "group name lookup in the image; the CRI takes numeric IDs",
     ),
     ("runs_init_as_pid_1", "an init process"),
+    ("runs_health_check_of_image_with_other_timings", "health checks run by the engine"),
+    ("passes_log_options", "log drivers"),
     ("uses_external_network_without_creating_it", "networks other than the pod network"),
     ("adds_extra_hosts", "extra hosts"),
     ("limits_log_size", "log size limits; another case checks bargee's own rotation"),
@@ -417,9 +444,10 @@ const NOT_ON_CONTAINERD: &[(&str, &str)] = &[
 ];
 
 /// The source text of the files that define the conformance cases, except the CRI-only cases. The
-/// first entry must be the file with the manifest field cases.
+/// first two entries must be the files with the manifest field cases.
 const CASE_SOURCES: &[&str] = &[
     include_str!("cases/fields.rs"),
+    include_str!("cases/runtime.rs"),
     include_str!("cases/health.rs"),
     include_str!("cases/lifecycle.rs"),
     include_str!("cases/create.rs"),
@@ -439,6 +467,9 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.command", "runs_with_configured_command_environment_and_user"),
     ("spec.workingDir", "runs_with_configured_command_environment_and_user"),
     ("spec.user", "runs_with_configured_command_environment_and_user"),
+    ("spec.tty", "log_of_container_with_terminal_is_readable"),
+    ("spec.stdin", "keeps_stdin_open_and_sets_oom_score"),
+    ("spec.runtime", "selects_runtime_and_rejects_unknown_one"),
     ("spec.groupAdd", "sets_supplementary_groups"),
     ("spec.groupAdd/a group name", "resolves_supplementary_group_names"),
     ("spec.env", "runs_with_configured_command_environment_and_user"),
@@ -459,6 +490,8 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.devices[].source", "special_characters_arrive_unchanged"),
     ("spec.devices[].target", "special_characters_arrive_unchanged"),
     ("spec.devices[].permissions", "exposes_device_with_permissions"),
+    ("spec.cdiDevices", "unknown_cdi_device_prevents_the_start"),
+    ("spec.deviceCgroupRules", "applies_device_cgroup_rules"),
     ("spec.network", "resolves_aliases_on_application_network"),
     ("spec.network/an external network", "uses_external_network_without_creating_it"),
     ("spec.hostname", "sets_hostname"),
@@ -480,14 +513,18 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.ipc", "shares_host_pid_and_ipc_namespaces"),
     ("spec.shmSize", "sets_shm_size"),
     ("spec.init", "runs_init_as_pid_1"),
+    ("spec.oomScoreAdj", "keeps_stdin_open_and_sets_oom_score"),
     ("spec.resources", "sets_cpu_quota"),
     ("spec.resources.cpus", "sets_cpu_quota"),
+    ("spec.resources.cpuShares", "sets_and_updates_cpu_shares"),
     ("spec.resources.memory", "reports_oom_kill"),
     ("spec.resources.memoryReservation", "sets_memory_reservation_and_swap_limit"),
     ("spec.resources.memorySwap", "sets_memory_reservation_and_swap_limit"),
     ("spec.resources.cpuset", "sets_cpuset_and_rejects_unknown_cpus"),
     ("spec.resources.pids", "sets_pids_limit"),
     ("spec.healthCheck", "reports_healthy_status"),
+    ("spec.healthCheck/a check without test", "runs_health_check_of_image_with_other_timings"),
+    ("spec.healthCheck.startInterval", "runs_health_check_of_image_with_other_timings"),
     ("spec.healthCheck.test", "reports_unhealthy_status_with_probe_output"),
     ("spec.healthCheck.interval", "restart_resets_health_status"),
     ("spec.healthCheck.timeout", "timed_out_probe_counts_as_failure"),
@@ -505,6 +542,8 @@ const FIELD_COVERAGE: &[(&str, &str)] = &[
     ("spec.log.driver/a Docker-only log driver", "limits_log_size"),
     ("spec.log.maxSize", "limits_log_size"),
     ("spec.log.maxFiles", "limits_log_size"),
+    ("spec.log.options", "passes_log_options"),
+    ("spec.log.options/a Docker-only log option", "passes_log_options"),
 ];
 
 /// Every manifest field that the field support table marks as native for an engine must be covered
@@ -549,7 +588,8 @@ fn every_case_runs_on_every_engine_or_has_an_exclusion() {
         assert!(docker::CASES.contains(&case), "{case} does not run on Docker");
         // The conformance cases for manifest fields need a real kernel, so none of them runs on the
         // in-memory engine.
-        let needs_kernel = CASE_SOURCES[0].contains(&format!("\npub fn {case}("));
+        let definition = format!("\npub fn {case}(");
+        let needs_kernel = CASE_SOURCES[..2].iter().any(|text| text.contains(&definition));
         let is_excluded = needs_kernel
             || NOT_IN_MEMORY.iter().any(|(name, reason)| *name == case && !reason.is_empty());
         assert_ne!(memory::CASES.contains(&case), is_excluded, "{case}");

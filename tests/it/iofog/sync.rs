@@ -85,7 +85,7 @@ fn invalid_microservices_fail_alone_and_write_nothing_outside_their_mount() {
     controller.deploy(&[
         json!({"name": "good"}),
         json!({"name": "evil", "volumeMappings": [mapping("volumeMount", &settings, "/x", "ro")]}),
-        json!({"name": "gpu", "cdiDevices": ["vendor.example/gpu=0"]}),
+        json!({"name": "gpu", "cdiDevices": "all"}),
         json!({"name": "taken"}),
     ]);
     controller.provision(&device);
@@ -121,7 +121,7 @@ fn unwritable_directory_fails_only_its_microservice_and_is_retried() {
     controller.deploy(&[
         json!({"name": "good"}),
         json!({"name": "web", "volumeMappings": volumes}),
-        json!({"name": "gpu", "cdiDevices": ["vendor.example/gpu=0"]}),
+        json!({"name": "gpu", "cdiDevices": "all"}),
     ]);
     let status = controller.until_reported("web", "FAILED");
     assert!(status["errorMessage"].as_str().unwrap().contains("iofog/mounts"), "{status}");

@@ -308,6 +308,14 @@ pub fn archive_with_volumes(image: &str) -> Vec<u8> {
     pack(image, layer, config.into_bytes())
 }
 
+/// Returns an archive of one image that contains `/busybox`. `settings` are JSON members of the
+/// image's configuration, such as `"Cmd":["true"]`.
+pub fn archive_with_settings(image: &str, settings: &str) -> Vec<u8> {
+    let layer = tar("busybox", &unique_busybox(0, image));
+    let config = config(&layer).replace(r#""Cmd":["/busybox"]"#, settings);
+    pack(image, layer, config.into_bytes())
+}
+
 /// Returns an archive of one image whose command is the shell script `main`. The image contains
 /// `/busybox`, `/bin/sh`, `/bin/ls`, and the `scripts` in `/bin`, given as `(name, text)`.
 pub fn archive_with_scripts(image: &str, main: &str, scripts: &[(&str, &str)]) -> Vec<u8> {

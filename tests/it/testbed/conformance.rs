@@ -18,6 +18,8 @@ const NEED_VM: &[&str] = &[
     "exceeding_memory_limit_kills_process",
     "reports_oom_kill",
     "sets_cpu_quota",
+    "sets_and_updates_cpu_shares",
+    "applies_device_cgroup_rules",
     "sets_cpuset_and_rejects_unknown_cpus",
     "sets_memory_reservation_and_swap_limit",
     "sets_pids_limit",

@@ -211,7 +211,13 @@ fn b41_on_unhealthy_none_reports_without_restarting() {
 fn unhealthy_restarts_count_toward_crash_loop() {
     let fast_restart = |stuck| {
         let (delay, max_delay) = (Millis::seconds(1), Millis::seconds(30));
-        RestartSpec { policy: RestartPolicy::Always, delay, max_delay, crash_loop_policy: stuck }
+        RestartSpec {
+            policy: RestartPolicy::Always,
+            delay,
+            max_delay,
+            crash_loop_policy: stuck,
+            max_retries: None,
+        }
     };
     let mut world = started_world(OnUnhealthy::Restart, |spec| {
         spec.restart = fast_restart(CrashLoopPolicy::Retry)

@@ -240,6 +240,7 @@ fn random_restart_spec(random: &mut Random) -> RestartSpec {
         0 => RestartSpec { policy, crash_loop_policy: stuck, ..RestartSpec::default() },
         _ => RestartSpec {
             policy,
+            max_retries: None,
             delay: Millis(100),
             max_delay: Millis(200),
             crash_loop_policy: stuck,

@@ -302,3 +302,23 @@ fn oom_kill_is_reported_whether_its_event_precedes_or_follows_the_exit() {
         assert_eq!(world.status_of("web").failures.last_error, "exitCode=137 oomKilled=true");
     }
 }
+
+#[test]
+fn workload_fails_after_max_retries_until_a_user_starts_it() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        world.apply(&[&workload("job", |spec| {
+            (spec.restart.policy, spec.restart.max_retries) = (RestartPolicy::OnFailure, Some(2));
+        })]);
+        for _ in 0..2 {
+            for _ in 0..3 {
+                assert_eq!(world.state("job"), State::RunningOk);
+                world.exit("job", 1);
+                world.advance(120_000);
+                world.crash_and_restart();
+            }
+            assert_eq!(world.state("job"), State::FailedExecFailed);
+            world.request_action("job", WorkloadAction::Start);
+        }
+        assert_eq!(world.status_of("job").failures.restart_count, 4);
+    }
+}

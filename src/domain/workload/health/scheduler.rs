@@ -56,8 +56,8 @@ impl ProbeScheduler {
             self.due.remove(&(at, uid.clone()));
         }
         let Some(target) = target else { return };
-        let Some(check) = target.check() else { return };
-        let at = now + check.interval;
+        let Some(interval) = probe_interval(&target, Health::Starting, now) else { return };
+        let at = now + interval;
         self.due.insert((at, uid.clone()));
         let (health, schedule) = (Health::Starting, ProbeSchedule::DueAt(at));
         self.targets
@@ -110,17 +110,25 @@ impl ProbeScheduler {
             return None;
         }
         let state = self.targets.get_mut(&probe.uid)?;
-        let check = state.target.check()?;
+        let result = state.record_outcome(outcome, probe.started_at);
+        let interval = probe_interval(&state.target, state.health, now)?;
         // A container whose probes are slow to start delays all other probes, so probe it less
         // often.
         let factor =
             if start_delay.0 < limits::PROBE_SLOW_MS { 0 } else { limits::PROBE_COOLDOWN_FACTOR };
         let cooldown = Millis(start_delay.0.saturating_mul(factor));
-        let at = now + check.interval.max(cooldown);
+        let at = now + interval.max(cooldown);
         state.schedule = ProbeSchedule::DueAt(at);
         self.due.insert((at, probe.uid.clone()));
-        state.record_outcome(outcome, probe.started_at)
+        result
     }
+}
+
+/// Returns the time from `now` until a container's next health probe.
+fn probe_interval(target: &ProbeTarget, health: Health, now: BootInstant) -> Option<Millis> {
+    let check = target.check()?;
+    let is_starting = health == Health::Starting && now.since(target.since) < check.start_period;
+    Some(check.start_interval.filter(|_| is_starting).unwrap_or(check.interval))
 }
 
 impl ProbeState {
@@ -293,6 +301,19 @@ mod tests {
         assert_eq!(fixture.probe(exits(0)), healthy());
         assert_eq!(fixture.probe(exits(1)), None);
         assert_eq!(fixture.probe(exits(1)), unhealthy("exitCode=1 output=said"));
+    }
+
+    #[test]
+    fn start_interval_applies_until_a_success_or_the_end_of_the_start_period() {
+        for (code, expected) in [(1, [100, 200, 300, 1_300]), (0, [100, 1_100, 2_100, 3_100])] {
+            let mut fixture = Fixture::new(|check| {
+                (check.start_period, check.start_interval) = (Millis(250), Some(Millis(100)));
+            });
+            for at in expected {
+                fixture.probe(exits(code));
+                assert_eq!(fixture.1, BootInstant(at));
+            }
+        }
     }
 
     #[test]

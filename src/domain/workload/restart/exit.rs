@@ -4,7 +4,7 @@
 
 use std::num::NonZeroU64;
 
-use super::{backoff, policy};
+use super::backoff;
 use crate::domain::message::Message;
 use crate::domain::record::{BootScopedInstant, Exit, ExitReason, NextStart};
 use crate::domain::runtime::{ContainerDetails, ContainerState, Observation};
@@ -164,7 +164,6 @@ impl Workload {
         if !exit.forces_restart() && self.roll_back_if_failed(&exit, context) {
             return;
         }
-        let policy = self.record.manifest.spec.restart.policy;
         self.record.runs.next_start = NextStart::Fresh;
         if exit.forces_restart() {
             self.record.backoff.until = None;
@@ -177,7 +176,11 @@ impl Workload {
                     self.record_error(text, context);
                 }
             }
-            if policy::should_restart(policy, &exit) {
+            if self.record.manifest.spec.restart.max_retries.is_some() {
+                let failed = &mut self.record.runs.failed_runs;
+                *failed = if exit.succeeded() { 0 } else { failed.saturating_add(1) };
+            }
+            if self.restarts_after(&exit) {
                 self.record.runs.next_start = NextStart::Restart;
                 self.back_off_after_run(context);
             } else {

@@ -10,6 +10,7 @@ pub mod shutdown_exits;
 pub(crate) mod stable;
 
 use crate::domain::ids::ContainerId;
+use crate::domain::record::Exit;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
@@ -60,12 +61,14 @@ impl Workload {
     /// Returns true if the workload has exited and its restart policy does not restart it, as with
     /// a completed job.
     pub fn has_finished(&self) -> bool {
-        let policy = self.record.manifest.spec.restart.policy;
-        self.record
-            .runs
-            .last_exit
-            .as_ref()
-            .is_some_and(|exit| !policy::should_restart(policy, exit))
+        self.record.runs.last_exit.as_ref().is_some_and(|exit| !self.restarts_after(exit))
+    }
+
+    /// Returns true if the workload's restart policy and retry limit allow a restart after `exit`.
+    fn restarts_after(&self, exit: &Exit) -> bool {
+        let restart = self.record.manifest.spec.restart;
+        let has_retries = restart.max_retries.is_none_or(|max| self.record.runs.failed_runs <= max);
+        policy::should_restart(restart.policy, exit) && (has_retries || exit.forces_restart())
     }
 
     /// Returns true if the engine has rejected the container five times in a row, after which the

@@ -127,6 +127,9 @@ pub struct SecurityProfile {
 pub struct RunPodSandboxRequest {
     #[prost(message, optional, tag = "1")]
     pub config: Option<PodSandboxConfig>,
+    /// The name of a runtime in containerd's configuration, or empty for the default runtime.
+    #[prost(string, tag = "2")]
+    pub runtime_handler: String,
 }
 
 /// The response of the CRI `PodSandboxStatus` call.
@@ -239,8 +242,12 @@ pub struct LinuxContainerResources {
     pub cpu_period: i64,
     #[prost(int64, tag = "2")]
     pub cpu_quota: i64,
+    #[prost(int64, tag = "3")]
+    pub cpu_shares: i64,
     #[prost(int64, tag = "4")]
     pub memory_limit_in_bytes: i64,
+    #[prost(int64, tag = "5")]
+    pub oom_score_adj: i64,
     #[prost(string, tag = "6")]
     pub cpuset_cpus: String,
     #[prost(int64, tag = "10")]
@@ -325,8 +332,21 @@ pub struct ContainerConfig {
     pub annotations: BTreeMap<String, String>,
     #[prost(string, tag = "11")]
     pub log_path: String,
+    #[prost(bool, tag = "12")]
+    pub stdin: bool,
+    #[prost(bool, tag = "14")]
+    pub tty: bool,
     #[prost(message, optional, tag = "15")]
     pub linux: Option<LinuxContainerConfig>,
+    #[prost(message, repeated, tag = "17")]
+    pub cdi_devices: Vec<CdiDevice>,
+}
+
+/// A device that is identified by its Container Device Interface (CDI) name.
+#[derive(Clone, PartialEq, Message)]
+pub struct CdiDevice {
+    #[prost(string, tag = "1")]
+    pub name: String,
 }
 
 /// The CRI request to create a container in a pod sandbox.

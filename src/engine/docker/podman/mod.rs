@@ -118,6 +118,14 @@ pub(super) fn is_network_not_found(body: &[u8]) -> bool {
     cause(body) == "network not found"
 }
 
+/// Rewrites an empty entrypoint in the body of a create request. Podman before 5.6 ignores an empty
+/// list, but every version parses an entrypoint of one string as JSON.
+pub(super) fn encode_empty_entrypoint(body: &mut Value) {
+    if body["Entrypoint"].as_array().is_some_and(Vec::is_empty) {
+        body["Entrypoint"] = serde_json::json!(["[]"]);
+    }
+}
+
 /// Replaces each device path with a colon in the body of a create request by the path that it links
 /// to, because Podman splits device paths at colons. Most links in `/dev/*/by-path` have colons.
 ///

@@ -202,6 +202,26 @@ fn b107_create_request_includes_every_manifest_field() {
 }
 
 #[test]
+fn cdi_devices_and_start_interval_are_sent_with_api_1_44() {
+    let server = HttpStub::new(|request, stream| {
+        if serve_version(request, stream, "1.47", "1.24") {
+            return AfterResponse::Keep;
+        }
+        let expected =
+            [r#""StartInterval":1000000000"#, r#"[{"DeviceIDs":["a/b=0"],"Driver":"cdi"}]"#];
+        let is_complete = expected.iter().all(|part| request.body.contains(part));
+        send_response(stream, if is_complete { 201 } else { 400 }, r#"{"Id":"c1"}"#)
+    });
+    let mut new = NewContainer { network: None, ..full_container() };
+    let spec = &mut Arc::make_mut(&mut new.manifest).spec;
+    let check = Check { start_interval: Some(Millis(1_000)), ..Check::new(Test::Image) };
+    spec.health_check = Some(HealthCheck::On(check));
+    spec.security_context.cdi_devices = vec!["a/b=0".into()];
+    client(&server, LONG_TIMEOUTS).create(&new).unwrap();
+    assert!(requests(&server)[0].starts_with("POST /v1.44/containers/create"));
+}
+
+#[test]
 fn create_request_omits_unset_fields() {
     let mut new = full_container();
     new.network = None;
@@ -211,7 +231,12 @@ fn create_request_omits_unset_fields() {
     spec.resources = Resources::default();
     spec.security_context = SecurityContext::default();
     spec.stop.signal = None;
-    spec.log = LogSpec { driver: "local".into(), max_files: 1, max_size_bytes: 1 << 20 };
+    spec.log = LogSpec {
+        driver: "local".into(),
+        max_files: 1,
+        max_size_bytes: 1 << 20,
+        ..LogSpec::default()
+    };
     let body = request_body(&super::super::create::request_body(&new, None));
     for absent in ["Entrypoint", "Cmd", "WorkingDir", "User", "StopSignal", "Hostname"] {
         assert!(body.get(absent).is_none(), "{absent}");

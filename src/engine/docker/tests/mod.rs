@@ -170,6 +170,7 @@ fn full_spec() -> Spec {
 fn full_resources() -> Resources {
     Resources {
         cpus_milli: Some(250),
+        cpu_shares: None,
         memory_bytes: Some(64 << 20),
         memory_reservation_bytes: Some(32 << 20),
         memory_swap_bytes: Some(96 << 20),
@@ -199,6 +200,9 @@ fn full_isolation() -> SecurityContext {
         host_ipc: true,
         shm_bytes: Some(1 << 20),
         init: true,
+        oom_score_adj: 0,
+        cdi_devices: Vec::new(),
+        device_cgroup_rules: Vec::new(),
         hostname: Some("till".into()),
         extra_hosts: [("plc1".into(), ip("10.20.0.11")), ("plc2".into(), ip("::1"))].into(),
         dns: vec![ip("10.0.0.1")],

@@ -133,13 +133,7 @@ fn logs_of_missing_container_fail_immediately() {
             super::open_log(&docker, &ContainerId::new("c1"), options).map(|_| ()).unwrap_err();
         assert_eq!(error.kind, EngineErrorKind::ContainerNotFound, "{error}");
     }
-    assert_eq!(
-        requests(&server),
-        [
-            "GET /v1.41/containers/c1/logs?stdout=1&stderr=1&follow=0&tail=10",
-            "GET /v1.41/containers/c1/json",
-        ]
-    );
+    assert_eq!(requests(&server), ["GET /v1.41/containers/c1/json"; 2]);
 }
 
 const DOWNLOADING: &str =

@@ -149,7 +149,7 @@ pub fn first_container_to_start_gets_the_port(engine: &EngineUnderTest) {
 pub fn followed_log_is_complete_across_rotations(engine: &EngineUnderTest) {
     let line = "n=0; while [ $n -lt 300 ]; do echo line $n; n=$((n+1)); sleep 0.01; done";
     let new = with_spec(shell("talker", line), |spec| {
-        spec.log = LogSpec { driver: String::new(), max_size_bytes: 4_000, max_files: 3 };
+        spec.log = LogSpec { max_size_bytes: 4_000, max_files: 3, ..LogSpec::default() };
     });
     let id = run(engine, &new);
     let mut followed = engine.logs(&id, LogOptions { follow: true, tail: None }).unwrap();

@@ -8,4 +8,5 @@ pub mod health;
 pub mod inventory;
 pub mod lifecycle;
 pub mod network;
+pub mod runtime;
 pub mod streams;

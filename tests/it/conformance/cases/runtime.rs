@@ -1,0 +1,157 @@
+//! Conformance cases for how a container's process runs: its entrypoint, terminal and OCI runtime,
+//! and the manifest fields that only newer engine versions support.
+
+use bargee::domain::ids::{ContainerId, EngineKind};
+use bargee::domain::protocol::{ContainerAction, NewContainer};
+use bargee::domain::record::ResourceUpdate;
+use bargee::domain::runtime::{EngineErrorKind, Health, LogItem};
+use bargee::domain::spec::{Check, DeviceCgroupRule, HealthCheck, Resources, Test};
+use bargee::domain::time::Millis;
+use bargee::engine::LogOptions;
+use bargee::os::cancel::Cancel;
+
+use super::exec;
+use crate::conformance::engines::EngineUnderTest;
+use crate::conformance::helpers::{
+    EventWatcher, container, inspect_existing, read_log, run, run_to_exit, shell, with_spec,
+};
+use crate::support::registry::archive_with_settings;
+
+fn output_of(engine: &EngineUnderTest, new: &NewContainer) -> String {
+    read_log(engine, &run_to_exit(engine, new).id, None)
+}
+
+/// Loads an image with the given configuration, and returns a container that runs its command.
+fn with_image(engine: &EngineUnderTest, name: &str, settings: &str) -> NewContainer {
+    let image = format!("archive.test/shop/{name}:1");
+    engine.load_images(&mut &archive_with_settings(&image, settings)[..]).unwrap();
+    with_spec(container(name, &[]), |spec| (spec.image, spec.command) = (image, None))
+}
+
+/// If the engine is `kind` in a version before `since`, asserts that it refuses to create the
+/// container, and returns true.
+fn is_refused(
+    engine: &EngineUnderTest,
+    new: &NewContainer,
+    kind: EngineKind,
+    since: [u32; 2],
+) -> bool {
+    let version = engine.ping().unwrap().version;
+    let numbers = version.split('.').take(2).map(|number| number.parse::<u32>().unwrap());
+    let is_too_old = engine.kind() == kind && numbers.lt(since);
+    if is_too_old {
+        assert_eq!(engine.create(new).unwrap_err().kind, EngineErrorKind::InvalidSpec);
+    }
+    is_too_old
+}
+
+pub fn empty_entrypoint_runs_the_command_of_the_image(engine: &EngineUnderTest) {
+    let settings = r#""Entrypoint":["/busybox","echo"],"Cmd":["/busybox","echo","command"]"#;
+    let new = with_image(engine, "entrypoint", settings);
+    let new = with_spec(new, |spec| spec.entrypoint = Some(Vec::new()));
+    assert_eq!(output_of(engine, &new), "command\n");
+}
+
+/// A terminal ends lines with CRLF. containerd removes the CR, and the other engines keep it.
+pub fn log_of_container_with_terminal_is_readable(engine: &EngineUnderTest) {
+    let new = shell("terminal", "test -t 1 && echo one && echo two >&2");
+    let id = run_to_exit(engine, &with_spec(new, |spec| spec.tty = true)).id;
+    assert_eq!(read_log(engine, &id, None).replace('\r', ""), "one\ntwo\n");
+    for (follow, tail) in [(false, None), (true, None), (true, Some(2))] {
+        let entries = engine.log_entries(&id, LogOptions { follow, tail }, &Cancel::default());
+        let lines = entries.unwrap().map(|entry| match entry.unwrap() {
+            LogItem::Text(1.., text) => String::from_utf8(text).unwrap().replace('\r', ""),
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(lines.collect::<Vec<_>>(), ["one\n", "two\n"], "{follow} {tail:?}");
+    }
+}
+
+pub fn keeps_stdin_open_and_sets_oom_score(engine: &EngineUnderTest) {
+    let line = "timeout 1 cat; echo $? $(cat /proc/self/oom_score_adj)";
+    let new = with_spec(shell("stdin", line), |spec| {
+        (spec.stdin, spec.security_context.oom_score_adj) = (true, 321);
+    });
+    // 143 is the exit code of a process that SIGTERM ended.
+    assert_eq!(output_of(engine, &new).lines().last(), Some("143 321"));
+}
+
+pub fn selects_runtime_and_rejects_unknown_one(engine: &EngineUnderTest) {
+    let on = |name: &str| with_spec(shell(name, "true"), |spec| spec.runtime = Some(name.into()));
+    assert_eq!(run_to_exit(engine, &on("runc")).exit_code, 0);
+    let error = engine.create(&on("nosuch")).unwrap_err();
+    assert!(
+        error.kind == EngineErrorKind::InvalidSpec && error.message.contains("nosuch"),
+        "{error}"
+    );
+}
+
+/// No test machine has a CDI device, so this only checks that the engine does not ignore one.
+pub fn unknown_cdi_device_prevents_the_start(engine: &EngineUnderTest) {
+    let new = with_spec(shell("gpu", "true"), |spec| {
+        spec.security_context.cdi_devices = vec!["vendor.test/gpu=0".into()];
+    });
+    let error = engine.create(&new).and_then(|id| engine.start(&id)).unwrap_err();
+    assert!(error.message.to_lowercase().contains("cdi"), "{error}");
+}
+
+/// Opens `/dev/loop-control`, which containers may not use by default.
+pub fn applies_device_cgroup_rules(engine: &EngineUnderTest) {
+    let line = "mknod /dev/mine c 10 237; (exec 3</dev/mine) && echo read; \
+                (exec 3>/dev/mine) 2>/dev/null || echo unwritten";
+    let new = with_spec(shell("rules", line), |spec| {
+        let (major, minor) = (Some(10), None);
+        let rule = DeviceCgroupRule { kind: 'c', major, minor, permissions: "rm".into() };
+        spec.security_context.device_cgroup_rules = vec![rule];
+        spec.security_context.cap_add = vec!["MKNOD".into()];
+    });
+    if !is_refused(engine, &new, EngineKind::Podman, [4, 4]) {
+        assert_eq!(output_of(engine, &new), "read\nunwritten\n");
+    }
+}
+
+/// Checks only the order of the values, because cgroup v2 has a weight on another scale.
+pub fn sets_and_updates_cpu_shares(engine: &EngineUnderTest) {
+    let shares = |cpu_shares| Resources { cpu_shares, ..Resources::default() };
+    let weight = |id: &ContainerId| -> u32 {
+        let line = "cd /sys/fs/cgroup; cat cpu/cpu.shares 2>/dev/null || cat cpu.weight";
+        exec::run_shell(engine, id, line).out.trim().parse().unwrap()
+    };
+    let new = container("shares", &["sleep", "1000"]);
+    let id = run(engine, &with_spec(new, |spec| spec.resources = shares(Some(256))));
+    let mut weights = vec![weight(&id)];
+    for (from, to) in [(Some(256), Some(512)), (Some(512), None)] {
+        let update = ResourceUpdate { from: shares(from), to: shares(to) };
+        engine.update_resources(&id, &update).unwrap();
+        weights.push(weight(&id));
+    }
+    assert!(weights.is_sorted_by(|a, b| a < b), "{weights:?}");
+}
+
+pub fn runs_health_check_of_image_with_other_timings(engine: &EngineUnderTest) {
+    let settings = r#""Cmd":["/busybox","sleep","1000"],
+        "Healthcheck":{"Test":["CMD","/busybox","true"],"Interval":3600000000000}"#;
+    let new = with_image(engine, "probed", settings);
+    let with_check =
+        |check| with_spec(new.clone(), |spec| spec.health_check = Some(HealthCheck::On(check)));
+    let (short, hour) = (Millis(100), Millis::seconds(3_600));
+    let check = Check { interval: hour, start_period: hour, ..Check::new(Test::Image) };
+    let mut new = with_check(Check { start_interval: Some(short), ..check.clone() });
+    if is_refused(engine, &new, EngineKind::Docker, [25, 0]) {
+        new = with_check(Check { interval: short, ..check });
+    }
+    let watcher = EventWatcher::new(engine);
+    let id = run(engine, &new);
+    watcher.wait_for(&id, ContainerAction::Changed);
+    assert_eq!(inspect_existing(engine, &id).health.unwrap().health, Health::Healthy);
+    engine.remove(id.as_str()).unwrap();
+}
+
+pub fn passes_log_options(engine: &EngineUnderTest) {
+    let new = with_spec(shell("tagged", "true"), |spec| {
+        spec.log.options.insert("tag".into(), "till".into());
+    });
+    let id = engine.create(&new).unwrap();
+    let inspect = engine.api().container(id.as_str()).unwrap().inspect;
+    assert_eq!(inspect["HostConfig"]["LogConfig"]["Config"]["tag"], "till");
+}
