@@ -145,6 +145,7 @@ impl<'a> DependencyIndex<'a> {
             Condition::Healthy => "to be healthy",
             Condition::Succeeded => "to succeed",
             Condition::Failed => "to fail",
+            Condition::Started => "to start",
         };
         if let Some(remote) = self.find_remote(status, key) {
             let state = match &remote {

@@ -79,7 +79,7 @@ pub fn workload(
             phase: status.rollout.phase.into(),
             generation: status.generation,
         },
-        has_health_check: status.manifest.spec.check().is_some(),
+        has_health_check: status.has_health_check(),
         health: status.health.map(Into::into),
         pull_progress: status
             .pull

@@ -159,7 +159,7 @@ pub struct RejectedResize {
 pub struct Dependency {
     /// The `application/name` of the workload that is depended on.
     pub name: String,
-    /// The state that the dependency must reach: `running`, `healthy`, `succeeded` or `failed`.
+    /// The state that the dependency must reach, such as `running` or `healthy`.
     pub condition: String,
     /// Whether the dependency is currently in the required state, such as `running` or `healthy`.
     pub met: bool,

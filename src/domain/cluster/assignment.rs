@@ -160,6 +160,7 @@ impl Allocation {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RemoteDependency {
     /// The `dependsOn` conditions, such as `healthy`, that the workload's current generation meets.
+    #[serde(flatten, with = "super::met_conditions")]
     pub met: BTreeSet<Condition>,
     /// The workload's state for display, such as `Running(Ok)` or `AgentDisconnected`.
     pub state: String,

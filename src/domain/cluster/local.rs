@@ -49,7 +49,7 @@ pub fn instance_reports(
         let rejection = reports.remove(id).and_then(|report| report.rejection);
         // The old revision's exit says nothing about the outcome of a rejected generation.
         let mut met = instance.met.clone();
-        met.retain(|condition| rejection.is_none() || condition.requires_running());
+        met.retain(|condition| rejection.is_none() || !condition.is_outcome());
         let status = Some(InstanceStatus {
             generation: instance.assignment.generation,
             controls: instance.assignment.controls,

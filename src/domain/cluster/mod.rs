@@ -13,6 +13,7 @@ pub mod events;
 pub mod keys;
 pub mod leader;
 pub mod local;
+mod met_conditions;
 pub mod report;
 pub mod resources;
 pub mod scheduler;

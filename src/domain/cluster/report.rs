@@ -92,6 +92,7 @@ pub struct InstanceStatus {
     pub state: String,
     /// The dependency conditions that the instance meets. Empty while an update is pending. Once
     /// the update is rolled back or rejected, the old revision can meet `running` and `healthy`.
+    #[serde(flatten, with = "super::met_conditions")]
     pub met: BTreeSet<Condition>,
     /// True if the instance needs its dependencies, because it is running or about to start.
     pub active: bool,

@@ -103,7 +103,7 @@ impl DependencyGraph {
             met.extend(conditions.filter(|condition| readiness.meets(*condition)));
             // After a rollback, dependents may use the old revision while it runs. Its exit says
             // nothing about the outcome of the latest generation.
-            met.retain(|condition| is_latest || condition.requires_running());
+            met.retain(|condition| is_latest || !condition.is_outcome());
         }
         let remote = self.remote.states.as_ref().map(|states| {
             let keys = record.manifest.spec.depends_on.keys();

@@ -114,6 +114,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         observed_at: None,
         is_unresponsive: workload.calls_time_out(),
         pid: live.map_or(0, |details| details.pid),
+        has_started: workload.has_started_for_dependents(context),
         started_at_ms: run.map_or(0, |run| run.started_at_ns / 1_000_000),
         run_observed_at: live_run.and_then(first_observed_at),
         ip: live.and_then(|details| details.ip.clone()),

@@ -29,6 +29,8 @@ pub enum Condition {
     Succeeded,
     /// The dependency failed permanently, or currently cannot be started.
     Failed,
+    /// The dependency's container has started. It may have exited since.
+    Started,
 }
 
 /// How the agent treats a workload while one of the workloads that it depends on is being updated.
@@ -50,6 +52,7 @@ impl Condition {
         ("healthy", Self::Healthy),
         ("succeeded", Self::Succeeded),
         ("failed", Self::Failed),
+        ("started", Self::Started),
     ];
 
     /// Returns the dependency condition's name in manifests and in the API, such as `healthy`.
@@ -59,6 +62,7 @@ impl Condition {
             Self::Healthy => "healthy",
             Self::Succeeded => "succeeded",
             Self::Failed => "failed",
+            Self::Started => "started",
         }
     }
 
@@ -70,13 +74,19 @@ impl Condition {
             Self::Healthy => "be healthy",
             Self::Succeeded => "succeed",
             Self::Failed => "fail",
+            Self::Started => "start",
         }
     }
 
-    /// Returns true if this dependency condition requires the dependency to be running, and false
-    /// if it requires the dependency to have finished or failed.
+    /// Returns true if this dependency condition requires the dependency to be running.
     pub fn requires_running(self) -> bool {
         matches!(self, Self::Running | Self::Healthy)
+    }
+
+    /// Returns true if this dependency condition requires the dependency to have succeeded or
+    /// failed.
+    pub fn is_outcome(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed)
     }
 
     /// Returns the `onUpdate` behavior for a dependency whose manifest entry does not set one.

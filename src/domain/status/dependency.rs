@@ -23,6 +23,7 @@ impl Condition {
             Self::Failed => {
                 matches!(status.state, State::FailedExecFailed | State::PendingStartingFailed)
             }
+            Self::Started => status.state == State::RunningOk || status.container.has_started,
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::domain::ids::{ContainerId, Source, Uid, WorkloadKey};
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::runtime::{Health, PullErrorReason};
-use crate::domain::spec::{Resources, UnmetDependency, WorkloadManifest};
+use crate::domain::spec::{HealthCheck, Resources, Test, UnmetDependency, WorkloadManifest};
 use crate::domain::status::cluster::ClusterInstanceStatus;
 use crate::domain::status::reason::StatusReason;
 use crate::domain::status::state::{RuntimeState, State};
@@ -76,6 +76,9 @@ pub struct ContainerStatus {
     pub is_unresponsive: bool,
     /// PID of the container's main process, or 0 if it is not running.
     pub pid: u32,
+    /// True if the container has started, even if it has exited since. False while the workload is
+    /// stopped, and until it is started again after a reboot or another interruption.
+    pub has_started: bool,
     /// When the container last started, in Unix milliseconds on the engine's clock, or 0 if it
     /// never did.
     pub started_at_ms: u64,
@@ -188,6 +191,15 @@ impl WorkloadStatus {
         let current = self.container.id.as_ref().map(|id| (id, self.container.pid));
         let previous = self.rollout.previous_process.as_ref().map(|(id, pid)| (id, *pid));
         current.into_iter().chain(previous).filter(|(_, pid)| *pid != 0)
+    }
+
+    /// Returns true if the manifest defines a health check. One that uses the image's command only
+    /// counts once the container reports its health, because the image may have no `HEALTHCHECK`.
+    pub fn has_health_check(&self) -> bool {
+        match &self.manifest.spec.health_check {
+            Some(HealthCheck::On(check)) => check.test != Test::Image || self.health.is_some(),
+            Some(HealthCheck::Off) | None => false,
+        }
     }
 
     /// Returns true if the workload's process has exited or was stopped, and is not restarted.

@@ -11,6 +11,7 @@ use crate::domain::timing::Context;
 use crate::limits;
 
 use crate::domain::record::Desired;
+use crate::domain::runtime::Observation;
 use crate::domain::spec::{Condition, UnmetDependency};
 use crate::domain::status::{State, WorkloadStatus};
 use crate::domain::time::BootInstant;
@@ -80,7 +81,7 @@ impl DependencyState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Readiness {
     /// Whether the workload meets each dependency condition, indexed by `Condition`.
-    conditions_met: [bool; 4],
+    conditions_met: [bool; Condition::NAMES.len()],
     /// True if the workload is about to be replaced by a new revision.
     pub update_pending: bool,
     /// True if the workload needs its own dependencies, because it is running or about to start.
@@ -104,9 +105,12 @@ impl Readiness {
         // already have exited.
         let is_up_to_date =
             status.state != State::RunningOk || !workload.needs_inspect(Slot::Current);
-        let all = [Condition::Running, Condition::Healthy, Condition::Succeeded, Condition::Failed];
+        let mut conditions_met = [false; Condition::NAMES.len()];
+        for &(_, condition) in Condition::NAMES {
+            conditions_met[condition as usize] = is_up_to_date && condition.is_met_by(Some(status));
+        }
         Self {
-            conditions_met: all.map(|condition| is_up_to_date && condition.is_met_by(Some(status))),
+            conditions_met,
             update_pending: workload.record.desired == Desired::Running
                 && workload.needs_update()
                 && !is_update_stalled,
@@ -131,6 +135,24 @@ impl Workload {
     /// Returns the workload's relation to its dependencies and dependents.
     pub fn dependencies(&self) -> &DependencyState {
         &self.dependencies
+    }
+
+    /// Returns true if the workload meets the dependency condition `started`: its container is
+    /// running, has exited on its own in this boot, or has finished for good.
+    pub fn has_started_for_dependents(&self, context: Context) -> bool {
+        let is_unknown =
+            *self.observation(Slot::Current) == Observation::Unknown && !self.has_no_container();
+        if self.record.desired != Desired::Running || is_unknown {
+            return false;
+        }
+        if self.may_be_running(Slot::Current) {
+            return !self.is_engine_lost() && !self.is_being_stopped();
+        }
+        let exit = self.record.runs.last_exit.as_ref().filter(|exit| !exit.forces_restart());
+        let has_exited = exit.is_some_and(|exit| exit.started_at_ns.is_some());
+        let run = self.record.current_run().filter(|_| !self.is_engine_lost());
+        let ran_in_this_boot = run.is_some_and(|run| run.since.boot == *context.boot);
+        has_exited && !self.needs_update() && (ran_in_this_boot || self.has_finished())
     }
 
     /// Returns the dependencies for whose updates the cluster's leader keeps the workload stopped.

@@ -53,7 +53,7 @@ fn dependencies_are_rendered_in_shortest_form() {
 
 #[test]
 fn invalid_dependency_is_reported_with_its_field() {
-    let conditions = "must be running, healthy, succeeded or failed, found";
+    let conditions = "must be running, healthy, succeeded, failed or started, found";
     let label = "may only contain lowercase letters, digits and '-'";
     let cases = [
         ("[db]", "", "must be a mapping such as {db: running}, found a list"),

@@ -270,6 +270,7 @@ impl World {
                     run.healthy_since.is_some() || run.healthy_until.is_some_and(|at| at >= since);
                 was_healthy && ended(run).is_none_or(|(_, at, _)| at >= since)
             }
+            Condition::Started => true,
             Condition::Succeeded => is_new(run) || ended(run).is_some_and(|(.., code)| code == 0),
             Condition::Failed => is_new(run) || ended(run).is_some_and(|(.., code)| code != 0),
         };

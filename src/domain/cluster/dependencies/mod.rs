@@ -35,9 +35,9 @@ pub(super) fn remote_state(view: &ClusterView, key: &WorkloadKey) -> Option<Remo
     let Some(best) = states.iter().max_by_key(|state| (state.met.len(), &state.state)) else {
         return Some(RemoteDependency { met: BTreeSet::new(), state: NOT_SCHEDULED.to_owned() });
     };
-    let is_met = |condition: &Condition| match condition.requires_running() {
-        true => states.iter().any(|state| state.met.contains(condition)),
-        false => states.iter().all(|state| state.met.contains(condition)),
+    let is_met = |condition: &Condition| match condition.is_outcome() {
+        false => states.iter().any(|state| state.met.contains(condition)),
+        true => states.iter().all(|state| state.met.contains(condition)),
     };
     let met = Condition::NAMES.iter().map(|(_, condition)| *condition).filter(is_met).collect();
     Some(RemoteDependency { met, state: best.state.clone() })

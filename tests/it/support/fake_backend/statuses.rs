@@ -48,6 +48,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             id: Some(ContainerId::new(format!("c-{name}"))),
             name: Some(format!("bargee-{name}-00000001")),
             pid: 77,
+            has_started: true,
             started_at_ms: NOW.wall_ms - 61_000,
             run_observed_at: None,
             ip: Some("10.0.0.2".into()),
@@ -105,6 +106,7 @@ pub fn stopped(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         status.container.id = None;
         status.container.name = None;
         status.container.pid = 0;
+        status.container.has_started = false;
         status.container.started_at_ms = 0;
         status.rollout.previous_process = None;
         status.container.run_observed_at = None;

@@ -11,7 +11,7 @@ fn met(world: &World, instance: &str) -> Vec<Condition> {
 fn old_container_meets_nothing_during_an_update_until_it_is_rolled_back() {
     let (mut world, mut cluster) = node_with(&[&plain("web")]);
     world.advance(60_000);
-    assert_eq!(met(&world, "web"), [Condition::Running]);
+    assert_eq!(met(&world, "web"), [Condition::Running, Condition::Started]);
     world.engine.rejected_images.push("image:2".to_owned());
     world.faults.hanging_calls.push("create");
     cluster.assign(&with_image("web", "image:2")).send(&mut world);
@@ -21,11 +21,11 @@ fn old_container_meets_nothing_during_an_update_until_it_is_rolled_back() {
     assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
     assert_eq!(
         (world.state("web"), met(&world, "web")),
-        (State::RunningOk, vec![Condition::Running])
+        (State::RunningOk, vec![Condition::Running, Condition::Started])
     );
     assert!(!world.reported("web").updating);
     cluster.assign(&with_image("web", "image:3")).send(&mut world);
-    assert_eq!(met(&world, "web"), [Condition::Running]);
+    assert_eq!(met(&world, "web"), [Condition::Running, Condition::Started]);
 }
 
 #[test]
@@ -35,15 +35,15 @@ fn old_revision_keeps_meeting_running_while_a_failed_update_is_retried() {
     cluster.assign(&with_image("web", "image:2")).send(&mut world);
     world.exit("web", 1);
     assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
-    assert_eq!(met(&world, "web"), [Condition::Running]);
+    assert_eq!(met(&world, "web"), [Condition::Running, Condition::Started]);
     world.faults.hanging_calls.push("create");
     world.advance(300_000);
     assert!(world.reported("web").updating, "the update should be retried");
-    assert_eq!(met(&world, "web"), [Condition::Running]);
+    assert_eq!(met(&world, "web"), [Condition::Running, Condition::Started]);
 }
 
 #[test]
-fn exit_of_the_old_revision_meets_nothing_after_a_rollback_or_a_rejection() {
+fn exit_of_the_old_revision_is_no_outcome_after_a_rollback_or_a_rejection() {
     let job = |image: &str| {
         workload("job", |spec| {
             spec.image = image.to_owned();
@@ -58,9 +58,13 @@ fn exit_of_the_old_revision_meets_nothing_after_a_rollback_or_a_rejection() {
             true => cluster.assign_invalid("job").send(&mut world),
             false => cluster.assign(&job("image:2")).send(&mut world),
         }
-        assert_eq!(met(&world, "job"), [Condition::Running]);
+        assert_eq!(met(&world, "job"), [Condition::Running, Condition::Started]);
         world.exit("job", code);
-        assert_eq!(met(&world, "job"), [], "rejected: {is_rejected}, exit code {code}");
+        assert_eq!(
+            met(&world, "job"),
+            [Condition::Started],
+            "rejected: {is_rejected}, exit code {code}"
+        );
     }
 }
 

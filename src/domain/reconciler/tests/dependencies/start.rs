@@ -6,7 +6,7 @@ use crate::domain::runtime::Health;
 use crate::domain::spec::{Check, HealthCheck, Rerun, Test};
 use crate::limits;
 
-use Condition::{Failed, Healthy, Running, Succeeded};
+use Condition::{Failed, Healthy, Running, Started, Succeeded};
 
 #[test]
 fn dependents_start_after_their_dependencies() {
@@ -69,6 +69,34 @@ fn exit_followed_by_restart_is_neither_succeeded_nor_failed() {
         world.advance(60_000);
         assert_eq!(world.state("after"), State::PendingWaitingToStart);
         assert_eq!(world.state("rescue"), State::PendingWaitingToStart);
+    }
+}
+
+#[test]
+fn started_is_met_after_an_exit_but_not_by_a_start_in_an_earlier_boot() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        let job = workload_with_policy("job", RestartPolicy::Never);
+        world.apply(&[&standalone("gate"), &dependent("db", &[("gate", Running)]), &job]);
+        world.exit("db", 1);
+        world.exit("job", 1);
+        world.apply(&[
+            &dependent("web", &[("db", Started)]),
+            &dependent("after", &[("job", Started)]),
+        ]);
+        assert_eq!(world.state("db"), State::PendingStarting);
+        assert_eq!([world.state("web"), world.state("after")], [State::RunningOk; 2]);
+
+        // After the reboot, `db` cannot start until `gate` does.
+        world.request_action("gate", WorkloadAction::Stop);
+        world.advance(5_000);
+        world.cut_power();
+        world.start_agent();
+        world.connect_engine();
+        world.advance(120_000);
+        assert_eq!(world.state("web"), State::PendingWaitingToStart);
+        assert_eq!(world.state("after"), State::RunningOk);
+        world.request_action("gate", WorkloadAction::Start);
+        assert_eq!(world.state("web"), State::RunningOk);
     }
 }
 
