@@ -50,7 +50,7 @@ fn rejected_update_keeps_the_old_version_under_the_operators_control() {
         assert_eq!(world.report("web").rejection.unwrap().generation, 2);
         let status = world.reported("web");
         assert_eq!((status.generation, status.state.as_str()), (1, "Running(Ok)"));
-        assert_eq!(status.met, [Condition::Running].into());
+        assert_eq!(status.met, [Condition::Running, Condition::Started].into());
         cluster.control("web", |it| it.stopped = true).send(&mut world);
         assert_eq!((world.state("web"), world.reported("web").generation), (State::StoppedOk, 1));
     }
