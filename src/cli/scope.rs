@@ -68,8 +68,10 @@ impl Scope {
             let hint = "run `bargee status` and `bargee node ls` for details";
             return CliError::from(error).with_hint(hint);
         }
-        let flag = self.flag();
-        error.with_not_found_hint(&format!("run `bargee ps{flag} -a` to list all workloads"))
+        if !self.cluster {
+            return error.into();
+        }
+        error.with_not_found_hint("run `bargee ps --cluster -a` to list all workloads")
     }
 
     /// Fetches all workloads. In a cluster, each instance is a separate item.

@@ -58,7 +58,7 @@ fn status_and_metrics_show_the_controller_only_when_provisioned() {
         "rejected": [{"id": "ms-1", "name": "web", "message": "no\x1b"}],
     });
     assert_eq!(controller(), expected);
-    let inspected = Terminal::of(&server).transcript(&["inspect ms-1"]);
+    let inspected = Terminal::of(&server).transcript(&["inspect web"]);
     assert!(inspected.contains("microservice: no") && inspected.contains("bargee status"));
     assert!(!inspected.contains('\x1b'), "{inspected}");
     assert!(metrics().contains("\nbargee_controller_up{node=\"gate-1\"} 0\n"));
