@@ -30,7 +30,7 @@ pub fn decode(
 }
 
 fn node(original: &Field, value: Value) -> Node {
-    Node { line: original.line(), original_path: Some(original.path().into()), value }
+    Node { line: original.line(), original_path: Some(original.path().into()), tag: None, value }
 }
 
 /// Returns the unchanged value of the field `original`.

@@ -302,7 +302,7 @@ fn child<'a>(parent: &'a Field<'a>, entry: &'a Entry) -> Field<'a> {
 }
 
 /// Appends `key` to a field path. A key that would be ambiguous in a path is quoted.
-pub(super) fn join(path: String, key: &str) -> String {
+pub(crate) fn join(path: String, key: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '/');
     let key = if !key.is_empty() && key.len() <= 64 && key.chars().all(plain) {
         key.to_owned()

@@ -18,7 +18,7 @@ mod read;
 mod tests;
 
 /// A YAML value and the line on which it starts.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Node {
     /// The line on which the YAML value starts, counting from 1. A value repeated through an alias
     /// has the line of its anchor.
@@ -26,8 +26,19 @@ pub struct Node {
     /// For a node that was translated from a field of another document, the path of that field.
     /// Errors show this path instead of the node's own.
     pub original_path: Option<Box<str>>,
-    /// The YAML node's content, with aliases resolved.
+    /// The value's `!reset` or `!override` tag, which only a Compose file may have.
+    pub tag: Option<ComposeTag>,
+    /// The YAML node's content, with aliases and merge keys resolved.
     pub value: Value,
+}
+
+/// A YAML tag that controls how a Compose file is merged with an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum ComposeTag {
+    /// `!reset` removes the earlier file's value.
+    Reset,
+    /// `!override` replaces the earlier file's value instead of adding to it.
+    Override,
 }
 
 /// The content of a YAML node.
@@ -155,10 +166,19 @@ impl Node {
 /// Parses the documents in a YAML file, skipping empty ones, and adds any errors to `diagnostics`.
 /// After a fatal error, the documents before it are still returned.
 pub fn read(text: &str, bounds: Bounds, diagnostics: &mut Diagnostics) -> Vec<Rc<Node>> {
+    read_documents(text, read::Reader::new(bounds, diagnostics), bounds)
+}
+
+/// Like [`read`], but accepts the tags `!reset` and `!override` and standard tags such as `!!str`.
+pub fn read_compose(text: &str, diagnostics: &mut Diagnostics) -> Vec<Rc<Node>> {
+    read_documents(text, read::Reader::new(Bounds::FILE, diagnostics).with_tags(), Bounds::FILE)
+}
+
+fn read_documents(text: &str, reader: read::Reader<'_>, bounds: Bounds) -> Vec<Rc<Node>> {
     // Skip rewriting JSON surrogate pairs if the file is too large, because it is rejected anyway.
     let text =
         if text.len() > bounds.bytes { text.into() } else { json::join_surrogate_pairs(text) };
-    read::Reader::new(bounds, diagnostics).documents(&text)
+    reader.documents(&text)
 }
 
 /// Converts a file's bytes to text. Fails if there are more than `bytes_max` bytes or they are not

@@ -1,12 +1,12 @@
 //! Builds YAML trees from parser events without recursion, enforcing the limits on size and depth.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 use super::field::join;
-use super::{Bounds, Diagnostics, Entry, Node, Scalar, Value, too_long};
+use super::{Bounds, ComposeTag, Diagnostics, Entry, Node, Scalar, Value, too_long};
 
 /// Maximum nesting depth of a manifest.
 const MANIFEST_DEPTH: usize = 32;
@@ -14,6 +14,8 @@ const MANIFEST_DEPTH: usize = 32;
 /// Builds the YAML trees of one file.
 pub(super) struct Reader<'f> {
     bounds: Bounds,
+    /// True for a Compose file, the only kind of file that may contain YAML tags.
+    allows_tags: bool,
     diagnostics: &'f mut Diagnostics,
     /// The YAML sequences and mappings that have started but not ended, outermost first.
     open: Vec<OpenCollection>,
@@ -48,6 +50,9 @@ struct OpenCollection {
     size_before: ExpandedSize,
     /// The nesting depth of this YAML sequence or mapping so far, counting itself.
     depth: usize,
+    tag: Option<ComposeTag>,
+    /// The index of this mapping's merge key (`<<`) among its entries.
+    merge_key: Option<usize>,
     items: Items,
 }
 
@@ -61,8 +66,12 @@ struct Fatal;
 
 impl<'f> Reader<'f> {
     pub(super) fn new(bounds: Bounds, diagnostics: &'f mut Diagnostics) -> Self {
-        let (open, anchors) = (Vec::new(), BTreeMap::new());
-        Self { bounds, diagnostics, open, anchors, root: None, size: ExpandedSize::default() }
+        let (open, anchors, size) = (Vec::new(), BTreeMap::new(), ExpandedSize::default());
+        Self { bounds, allows_tags: false, diagnostics, open, anchors, root: None, size }
+    }
+
+    pub(super) fn with_tags(self) -> Self {
+        Self { allows_tags: true, ..self }
     }
 
     pub(super) fn documents(mut self, text: &str) -> Vec<Rc<Node>> {
@@ -133,18 +142,19 @@ impl<'f> Reader<'f> {
             Event::DocumentStart(_) => self.anchors.clear(),
             Event::Alias(anchor) => self.alias(anchor, line)?,
             Event::Scalar(text, style, anchor, tag) => {
-                self.reject_tag(tag.is_some(), line);
+                let is_string = tag.as_deref().and_then(standard_tag) == Some("str");
+                let tag = self.tag(tag.as_deref(), line);
                 self.add_size(ExpandedSize { nodes: 1, bytes: text.len() }, line)?;
-                let quoted = style != ScalarStyle::Plain;
-                self.scalar(Scalar { text: text.into_owned(), quoted }, anchor, line)?;
+                let quoted = is_string || style != ScalarStyle::Plain;
+                self.scalar(Scalar { text: text.into_owned(), quoted }, tag, anchor, line)?;
             }
             Event::SequenceStart(anchor, tag) => {
-                self.reject_tag(tag.is_some(), line);
-                self.begin(Items::Sequence(Vec::new()), anchor, line)?;
+                let tag = self.tag(tag.as_deref(), line);
+                self.begin(Items::Sequence(Vec::new()), tag, anchor, line)?;
             }
             Event::MappingStart(anchor, tag) => {
-                self.reject_tag(tag.is_some(), line);
-                self.begin(Items::Mapping { entries: Vec::new(), key: None }, anchor, line)?;
+                let tag = self.tag(tag.as_deref(), line);
+                self.begin(Items::Mapping { entries: Vec::new(), key: None }, tag, anchor, line)?;
             }
             Event::SequenceEnd | Event::MappingEnd => self.end()?,
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentEnd => {}
@@ -152,13 +162,27 @@ impl<'f> Reader<'f> {
         Ok(())
     }
 
-    fn begin(&mut self, items: Items, anchor: usize, line: usize) -> Result<(), Fatal> {
+    fn begin(
+        &mut self,
+        items: Items,
+        tag: Option<ComposeTag>,
+        anchor: usize,
+        line: usize,
+    ) -> Result<(), Fatal> {
         let before = self.size;
         self.add_size(ExpandedSize { nodes: 1, bytes: 0 }, line)?;
         if self.open.len() >= MANIFEST_DEPTH {
             return self.fail_too_deep(line);
         }
-        self.open.push(OpenCollection { line, anchor, size_before: before, depth: 1, items });
+        self.open.push(OpenCollection {
+            line,
+            anchor,
+            size_before: before,
+            depth: 1,
+            tag,
+            merge_key: None,
+            items,
+        });
         Ok(())
     }
 
@@ -166,12 +190,15 @@ impl<'f> Reader<'f> {
         let Some(open) = self.open.pop() else { return Ok(()) };
         let value = match open.items {
             Items::Sequence(items) => Value::Sequence(items),
-            Items::Mapping { entries, .. } => {
+            Items::Mapping { mut entries, .. } => {
                 self.check_keys(&entries);
+                if let Some(index) = open.merge_key {
+                    self.expand_merge_key(&mut entries, index);
+                }
                 Value::Mapping(entries)
             }
         };
-        let node = Rc::new(Node { line: open.line, original_path: None, value });
+        let node = Rc::new(Node { line: open.line, original_path: None, tag: open.tag, value });
         if open.anchor != 0 {
             let nodes = self.size.nodes - open.size_before.nodes;
             let bytes = self.size.bytes - open.size_before.bytes;
@@ -182,12 +209,18 @@ impl<'f> Reader<'f> {
         self.attach(node, open.depth, open.line)
     }
 
-    fn scalar(&mut self, scalar: Scalar, anchor: usize, line: usize) -> Result<(), Fatal> {
+    fn scalar(
+        &mut self,
+        scalar: Scalar,
+        tag: Option<ComposeTag>,
+        anchor: usize,
+        line: usize,
+    ) -> Result<(), Fatal> {
         if anchor == 0 && self.expects_key() {
             return self.key(&scalar, line);
         }
         let size = ExpandedSize { nodes: 1, bytes: scalar.text.len() };
-        let node = Rc::new(Node { line, original_path: None, value: Value::Scalar(scalar) });
+        let node = Rc::new(Node { line, original_path: None, tag, value: Value::Scalar(scalar) });
         if anchor != 0 {
             self.anchors.insert(anchor, Anchored { node: Rc::clone(&node), size, depth: 0 });
         }
@@ -240,16 +273,40 @@ impl<'f> Reader<'f> {
         if !scalar.quoted && matches!(scalar.text.as_str(), "" | "~") {
             return self.fail(line, "a key must be text, found nothing");
         }
-        if scalar.text == "<<" && !scalar.quoted {
-            let message =
-                "YAML merge keys are not supported; write out the keys that << stands for";
-            self.diagnostics.add(line, || path(&self.open), message);
-        }
-        if let Some(OpenCollection { items: Items::Mapping { key, .. }, .. }) = self.open.last_mut()
+        if let Some(OpenCollection { items: Items::Mapping { entries, key }, merge_key, .. }) =
+            self.open.last_mut()
         {
+            if scalar.text == "<<" && !scalar.quoted {
+                *merge_key = Some(entries.len());
+            }
             *key = Some((scalar.text.clone(), line));
         }
         Ok(())
+    }
+
+    /// Replaces the merge key (`<<`) at `index` with the entries of the mappings that it names. The
+    /// mapping's own keys take precedence, then those of the earlier merged mappings. The merged
+    /// entries have already been counted toward the size limits, as aliases.
+    fn expand_merge_key(&mut self, entries: &mut Vec<Entry>, index: usize) {
+        let Some(Entry { line, value, .. }) = entries.get(index).cloned() else { return };
+        let sources = match &value.value {
+            Value::Sequence(items) => items.as_slice(),
+            _ => std::slice::from_ref(&value),
+        };
+        let mut keys: BTreeSet<String> = entries.iter().map(|entry| entry.key.clone()).collect();
+        let mut merged = Vec::new();
+        for source in sources {
+            if let Value::Mapping(more) = &source.value {
+                merged.extend(more.iter().filter(|entry| keys.insert(entry.key.clone())).cloned());
+            } else {
+                let found = source.describe();
+                let message = format_args!(
+                    "the merge key << must be a mapping or a list of mappings, found {found}"
+                );
+                self.diagnostics.add(line, || path(&self.open), message);
+            }
+        }
+        entries.splice(index..=index, merged);
     }
 
     fn check_keys(&mut self, entries: &[Entry]) {
@@ -266,11 +323,20 @@ impl<'f> Reader<'f> {
         }
     }
 
-    fn reject_tag(&mut self, tagged: bool, line: usize) {
-        if tagged {
-            let message = "YAML tags are not supported; quote a value that must be text";
-            self.diagnostics.add(line, || path(&self.open), message);
-        }
+    /// Returns the tag if it is `!reset` or `!override`, and reports a tag that is not allowed.
+    fn tag(&mut self, tag: Option<&Tag>, line: usize) -> Option<ComposeTag> {
+        let tag = tag?;
+        let message = match (tag.handle.as_str(), tag.suffix.as_str()) {
+            _ if !self.allows_tags => {
+                "YAML tags are not supported; quote a value that must be text"
+            }
+            ("!", "reset") => return Some(ComposeTag::Reset),
+            ("!", "override") => return Some(ComposeTag::Override),
+            _ if standard_tag(tag).is_some() => return None,
+            _ => "this YAML tag is not supported; use !reset, !override or a type such as !!str",
+        };
+        self.diagnostics.add(line, || path(&self.open), message);
+        None
     }
 
     fn add_size(&mut self, more: ExpandedSize, line: usize) -> Result<(), Fatal> {
@@ -300,6 +366,12 @@ impl<'f> Reader<'f> {
         self.diagnostics.add(line, || path(&self.open), message);
         Err(Fatal)
     }
+}
+
+/// Returns the type that a standard YAML tag names, such as `str` for `!!str`.
+fn standard_tag(tag: &Tag) -> Option<&str> {
+    let types = ["str", "int", "float", "bool", "null", "seq", "map", "merge"];
+    Some(tag.suffix.as_str()).filter(|name| tag.is_yaml_core_schema() && types.contains(name))
 }
 
 fn is_empty(node: &Node) -> bool {

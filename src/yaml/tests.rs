@@ -84,15 +84,38 @@ fn keys_must_be_unique_strings() {
     assert_rejected("? [a, b]\n: c\n", &["1: : a key must be text, found a list"]);
     assert_rejected("{a: {~: 1}}", &["1: a: a key must be text, found nothing"]);
     assert_rejected("a: {: 1}", &["1: a: a key must be text, found nothing"]);
-    assert_rejected(
-        "a: &x {b: 1}\nc:\n  <<: *x\n",
-        &["3: c: YAML merge keys are not supported; write out the keys that << stands for"],
+}
+
+#[test]
+fn merge_key_adds_keys_that_are_not_yet_defined() {
+    let anchors = "- &x {a: 1, b: 1}\n- &y {<<: *x, b: 2, c: 2}\n";
+    let expanded = "{a@1: 1 b@1: 1} {a@1: 1 b@2: 2 c@2: 2}";
+    assert_parses(
+        &format!("{anchors}- {{a: 3, <<: [*x, *y]}}\n"),
+        &[&format!("[{expanded} {{a@3: 3 b@1: 1 c@2: 2}}]")],
     );
     assert_parses("\"<<\": 1", &["{<<@1: 1}"]);
+    assert_rejected(
+        "a:\n  <<: [{}, b]\n",
+        &["2: a: the merge key << must be a mapping or a list of mappings, found \"b\""],
+    );
+}
+
+#[test]
+fn tags_are_allowed_only_in_compose_files() {
     assert_rejected(
         "a: !!str 1\n",
         &["1: a: YAML tags are not supported; quote a value that must be text"],
     );
+    let mut diagnostics = Diagnostics::default();
+    let text = "- !!str null\n- !reset\n- !override [!!int 1]\n- !other a\n";
+    let documents = read_compose(text, &mut diagnostics);
+    let Value::Sequence(items) = &documents[0].value else { panic!("{documents:?}") };
+    assert_eq!(outline(&items[0]), "\"null\"");
+    let tags: Vec<_> = items.iter().map(|item| item.tag).collect();
+    assert_eq!(tags, [None, Some(ComposeTag::Reset), Some(ComposeTag::Override), None]);
+    let lines: Vec<_> = diagnostics.into_parts().0.iter().map(|error| error.line).collect();
+    assert_eq!(lines, [4]);
 }
 
 #[test]
@@ -171,6 +194,11 @@ fn alias_bombs_are_rejected_without_being_expanded() {
         &bomb,
         &["5: a4[5]: the file has more than 50000 values after expanding aliases"],
     );
+    let mut bomb = "a0: &a0 {x: 1}\n".to_owned();
+    for i in 1..9 {
+        bomb += &format!("a{i}: &a{i} {{<<: [{}]}}\n", vec![format!("*a{}", i - 1); 9].join(", "));
+    }
+    assert!(outcome(&bomb).1[0].ends_with("more than 50000 values after expanding aliases"));
     let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(600_000), ["*a"; 9].join(", "));
     assert_rejected(
         &long,

@@ -106,18 +106,6 @@ fn malformed_files_are_rejected() {
         &workload("  image: b\n"),
         &["f.yaml:7: spec.image: this key is already defined on line 6"],
     );
-    assert_rejected(
-        &workload("  <<: {pull: never}\n"),
-        &[
-            "f.yaml:7: spec: YAML merge keys are not supported; write out the keys that << \
-             stands for",
-            "f.yaml:7: spec.\"<<\": is unknown; allowed keys: image, registry, pull, platform, \
-             entrypoint, command, workingDir, user, groupAdd, env, ports, volumes, tmpfs, devices, \
-             network, hostname, extraHosts, dns, privileged, readOnly, capAdd, capDrop, \
-             securityOpt, sysctls, ulimits, pid, ipc, shmSize, init, resources, restart, rerun, \
-             update, stop, healthCheck, dependsOn, schedule, log, models, knowledge",
-        ],
-    );
     let error = text("f.bin", b"a\n\xff\xfe".to_vec()).unwrap_err();
     assert_eq!(error.to_string(), "f.bin:2: is not UTF-8 text");
     assert_eq!(text("f", b"a: 1".to_vec()).unwrap(), "a: 1");
