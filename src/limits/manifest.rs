@@ -19,6 +19,11 @@ pub const SECRET_BYTES: usize = 64 << 10;
 /// Maximum size of the container label that lists the secret variables. containerd allows 4,096
 /// bytes including the label's key.
 pub const SECRET_NAMES_BYTES: usize = 4_000;
+/// Maximum total size of the variable values that are substituted into one env file, or into the
+/// Compose files of one project.
+pub const INTERPOLATION_BYTES: usize = BODY_BYTES;
+/// Maximum nesting depth of variable references, as in `${A:-${B}}`.
+pub const INTERPOLATION_DEPTH: usize = 16;
 /// Maximum number of registries configured on one device.
 pub const MAX_REGISTRIES: usize = 64;
 /// Maximum value of any duration in a manifest.

@@ -1,6 +1,8 @@
 //! Small pure helpers for text and units, shared by all other modules.
 
+pub mod dotenv;
 pub(crate) mod duration;
+pub mod interpolate;
 pub(crate) mod relative_path;
 pub mod rfc3339;
 pub(crate) mod signal;
