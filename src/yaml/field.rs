@@ -93,6 +93,11 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// Returns true if an error has been reported anywhere in this field's YAML file.
+    pub fn has_errors(&self) -> bool {
+        !self.diagnostics.borrow().is_empty()
+    }
+
     /// Reports a validation error at this YAML field's line and path.
     pub fn report(&self, message: impl Display) {
         self.diagnostics.borrow_mut().add(self.node.line, || self.path(), message);

@@ -1,0 +1,286 @@
+//! Converts a loaded Compose project to native manifests, one workload per service and replica.
+//!
+//! This module reports only the errors that are specific to Compose. It leaves all other validation
+//! to the manifest decoder, whose errors [`Origins`] maps back to the Compose fields. Where Docker
+//! tolerates input that the decoder rejects, such as duplicates, the input is normalized here.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use crate::domain::ids::DnsLabel;
+use crate::limits::{BODY_BYTES, MAX_WORKLOADS};
+use crate::util::text::{number_in, quoted};
+use crate::yaml::Diagnostics;
+use crate::yaml::field::{Field, Members};
+use crate::yaml::nearest::did_you_mean;
+
+mod files;
+mod keys;
+mod lifecycle;
+mod mounts;
+mod networks;
+mod output;
+mod ports;
+mod resources;
+mod security;
+mod service;
+mod values;
+
+#[cfg(test)]
+mod tests;
+
+pub use output::Origins;
+use output::Writer;
+use values::{given, is_blank, read, text_at};
+
+/// A Compose project as native manifests.
+pub struct Converted {
+    pub application: DnsLabel,
+    /// The manifests as YAML documents. They have not been validated.
+    pub manifests: String,
+    pub origins: Origins,
+}
+
+/// Converts the loaded Compose project `root`. `project_name` is the name that Docker Compose uses,
+/// which may contain underscores. Returns `None` after reporting errors to `root`.
+pub fn convert(root: &Field, project_name: &str, warnings: &mut Diagnostics) -> Option<Converted> {
+    let top = root.mapping("a mapping with the key services")?;
+    let [services, volumes, networks, secrets, configs] =
+        ["services", "volumes", "networks", "secrets", "configs"].map(|key| given(&top, key));
+    let application = dns_label(project_name).map_err(|rule| {
+        let name = quoted(project_name);
+        root.report(format_args!("the project name {name} {rule}; set another name"));
+    });
+    let project = Project {
+        name: project_name,
+        application: application.ok()?,
+        volumes: Definitions::new("volumes", volumes.as_ref()),
+        networks: Definitions::new("networks", networks.as_ref()),
+        secrets: Definitions::new("secrets", secrets.as_ref()),
+        configs: Definitions::new("configs", configs.as_ref()),
+        warnings: RefCell::new(warnings),
+    };
+    project.section(root, &keys::PROJECT);
+    let fields = entries(services.as_ref());
+    let services = Services::new(&project, &fields);
+    let mut writer = Writer::default();
+    for service in &services.all {
+        let mut manifests = service::manifests(&project, &services, service);
+        if !manifests.all(|manifest| writer.document(&manifest).is_some()) {
+            let message = format_args!(
+                "the converted project has more than {BODY_BYTES} bytes; split it into several \
+                 projects"
+            );
+            return service.field.reject(message);
+        }
+    }
+    if writer.text.is_empty() && !root.has_errors() {
+        root.report("the Compose project has no service to run; check its services and profiles");
+    }
+    let (application, Writer { text, origins }) = (project.application.clone(), writer);
+    (!root.has_errors()).then_some(Converted { application, manifests: text, origins })
+}
+
+/// Returns the workloads of the loaded Compose project `root` as `application/name`, without
+/// converting its services. An invalid name is left out, because it cannot have been deployed.
+pub fn workload_keys(root: &Field, project_name: &str) -> Vec<String> {
+    let Ok(application) = dns_label(project_name) else { return Vec::new() };
+    let services = root.mapping("a mapping").and_then(|top| given(&top, "services"));
+    let mut names = BTreeSet::new();
+    for (name, field) in entries(services.as_ref()) {
+        let replicas = field.mapping("a mapping").and_then(|service| replicas(&service));
+        claim_names(name, &field, replicas.unwrap_or(1), &mut names);
+    }
+    names.iter().map(|name| format!("{application}/{name}")).collect()
+}
+
+/// The parts of a Compose project that all its services share.
+struct Project<'a> {
+    name: &'a str,
+    application: DnsLabel,
+    volumes: Definitions<'a, mounts::Volume>,
+    networks: Definitions<'a, networks::Network>,
+    secrets: Definitions<'a, files::File>,
+    configs: Definitions<'a, files::File>,
+    warnings: RefCell<&'a mut Diagnostics>,
+}
+
+impl Project<'_> {
+    fn warn(&self, field: &Field, message: impl Display) {
+        self.warnings.borrow_mut().add(field.line(), || field.path(), message);
+    }
+
+    /// Reads a volume's or network's `external` and `name`. Returns whether it is external, and the
+    /// name that it has in the engine, if the Compose file gives one.
+    fn external_and_name(&self, definition: &Members) -> (bool, Option<String>) {
+        let name = text_at(definition, "name").map(str::to_owned);
+        match given(definition, "external") {
+            Some(field) if field.is_mapping() => {
+                let external = self.section(&field, &keys::EXTERNAL);
+                let old_name = external.and_then(|external| text_at(&external, "name"));
+                (true, old_name.map(str::to_owned).or(name))
+            }
+            _ => (values::is_true(definition, "external"), name),
+        }
+    }
+}
+
+/// The top-level volumes, networks, secrets or configs of a Compose project. Each is converted when
+/// a service first uses it, so an unused definition causes no error, as in Docker Compose.
+struct Definitions<'a, T> {
+    section: &'static str,
+    by_key: BTreeMap<&'a str, (Field<'a>, OnceCell<Option<T>>)>,
+}
+
+impl<'a, T> Definitions<'a, T> {
+    fn new(section: &'static str, field: Option<&'a Field<'a>>) -> Self {
+        let all = entries(field).into_iter().map(|(key, field)| (key, (field, OnceCell::new())));
+        Self { section, by_key: all.collect() }
+    }
+
+    /// Returns the definition `key`, which `convert` converts on the first call. If there is no
+    /// such definition, reports an error at `reference`.
+    fn get(
+        &self,
+        key: &str,
+        reference: &Field,
+        convert: impl FnOnce(&Field) -> Option<T>,
+    ) -> Option<&T> {
+        let Some((field, converted)) = self.by_key.get(key) else {
+            let hint = suggestion(reference, key, self.by_key.keys().copied());
+            let (key, section) = (quoted(key), self.section);
+            return reference
+                .reject(format_args!("{key} is not defined in the top-level {section}{hint}"));
+        };
+        converted.get_or_init(|| convert(field)).as_ref()
+    }
+}
+
+/// Returns a "did you mean" hint for a name that the user chose. Only the first error gets one,
+/// because comparing every unknown name with every defined name takes quadratic time.
+fn suggestion<'k>(reference: &Field, name: &str, known: impl Iterator<Item = &'k str>) -> String {
+    if reference.has_errors() {
+        return String::new();
+    }
+    did_you_mean(name, known.filter(|known| !known.contains(char::is_control)))
+}
+
+/// Returns the entries of an optional mapping in file order.
+fn entries<'a>(field: Option<&'a Field<'a>>) -> Vec<(&'a str, Field<'a>)> {
+    let members = field.and_then(|field| field.mapping("a mapping"));
+    members.map(|members| members.all().collect()).unwrap_or_default()
+}
+
+/// A Compose service, with the parts that other services can refer to.
+struct Service<'a> {
+    name: &'a str,
+    field: &'a Field<'a>,
+    members: Members<'a>,
+    /// The names of the service's workloads, one for each replica.
+    workloads: Vec<DnsLabel>,
+    mounts: mounts::Mounts,
+    /// The names under which the `links` of other services reach this service.
+    link_aliases: Vec<networks::Alias>,
+}
+
+/// The services of a Compose project, in file order.
+struct Services<'a> {
+    all: Vec<Service<'a>>,
+    /// Indexes into `all` by service name.
+    by_name: BTreeMap<&'a str, usize>,
+    /// Indexes into `all` by `container_name`.
+    by_container_name: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> Services<'a> {
+    fn new(project: &Project, fields: &'a [(&'a str, Field<'a>)]) -> Self {
+        let (mut all, mut by_name, mut by_container_name) =
+            (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let mut taken = BTreeSet::new();
+        for (name, field) in fields {
+            let Some(members) = project.section(field, &keys::SERVICE) else { continue };
+            by_name.insert(*name, all.len());
+            by_container_name.extend(text_at(&members, "container_name").zip(Some(all.len())));
+            let replicas = replicas(&members).unwrap_or(1);
+            if replicas == 0 {
+                project.warn(field, "the service has no replicas, so it is not deployed");
+            }
+            let workloads = claim_names(name, field, replicas, &mut taken).unwrap_or_default();
+            let mounts = mounts::read_all(project, &members);
+            all.push(Service { name, field, members, workloads, mounts, link_aliases: Vec::new() });
+        }
+        let mut services = Self { all, by_name, by_container_name };
+        for (index, alias) in networks::link_aliases(&services) {
+            services.all[index].link_aliases.push(alias);
+        }
+        services
+    }
+
+    /// Returns the service `name`. If there is none, reports an error at `reference`.
+    fn find(&self, name: &str, reference: &Field) -> Option<&Service<'a>> {
+        let Some(index) = self.by_name.get(name) else {
+            let hint = suggestion(reference, name, self.by_name.keys().copied());
+            let message = "is not defined, or its profile is not active";
+            return reference.reject(format_args!("the service {} {message}{hint}", quoted(name)));
+        };
+        self.all.get(*index)
+    }
+
+    /// Returns the service whose `container_name` is `name`. If there is none, reports an error at
+    /// `reference`.
+    fn find_container(&self, name: &str, reference: &Field) -> Option<&Service<'a>> {
+        let Some(index) = self.by_container_name.get(name) else {
+            return reference.reject(format_args!(
+                "no service of this project has the container_name {}, and bargee cannot use \
+                 other containers; add the container to the project as a service",
+                quoted(name)
+            ));
+        };
+        self.all.get(*index)
+    }
+}
+
+/// Reads a service's number of replicas from `scale` or `deploy.replicas`.
+fn replicas(service: &Members) -> Option<usize> {
+    let count = |field: &Field| field.parse("a number", |text| number_in(0..=MAX_WORKLOADS, text));
+    let deploy = given(service, "deploy").filter(Field::is_mapping);
+    let replicas = deploy.and_then(|deploy| read(&deploy.mapping("a mapping")?, "replicas", count));
+    read(service, "scale", count).or(replicas)
+}
+
+/// Returns the workload names of a service's replicas, and adds them to `taken`.
+fn claim_names(
+    service: &str,
+    field: &Field,
+    replicas: usize,
+    taken: &mut BTreeSet<DnsLabel>,
+) -> Option<Vec<DnsLabel>> {
+    if taken.len() + replicas > MAX_WORKLOADS {
+        return field.reject(format_args!("the project has more than {MAX_WORKLOADS} containers"));
+    }
+    let claim = |replica| {
+        let name = if replicas == 1 { service.to_owned() } else { format!("{service}-{replica}") };
+        let problem = match dns_label(&name) {
+            Ok(label) if taken.insert(label.clone()) => return Some(label),
+            Ok(label) => format!("{label} belongs to another service"),
+            Err(rule) => format!("{} {rule}", quoted(&name)),
+        };
+        field.reject(format_args!("the workload name {problem}; rename the service"))
+    };
+    (1..=replicas).map(claim).collect()
+}
+
+/// Converts the name of a Compose project or service to a DNS label.
+fn dns_label(name: &str) -> Result<DnsLabel, &'static str> {
+    DnsLabel::parse(name.to_ascii_lowercase().replace(['_', '.'], "-").trim_matches('-'))
+}
+
+/// Returns the entries of an optional mapping that may be blank, after checking its keys.
+fn optional_section<'f>(
+    project: &Project,
+    field: Option<&'f Field<'f>>,
+    keys: &keys::Keys,
+) -> Option<Members<'f>> {
+    project.section(field.filter(|field| !is_blank(field))?, keys)
+}

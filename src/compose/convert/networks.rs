@@ -1,0 +1,214 @@
+//! Converts a Compose service's networks and name resolution settings.
+
+use std::collections::BTreeSet;
+
+use super::output::{Native, Pair};
+use super::values::{self, flag, given, integer, is_blank, is_word, items, read, strings, text};
+use super::{Project, Service, Services, entries, keys, optional_section};
+use crate::yaml::field::{Field, Members};
+
+/// The network that a service joins if it lists none. It is the application's own network.
+const DEFAULT: &str = "default";
+/// Maximum number of networks of one service, each of which repeats the service's aliases.
+const MAX_NETWORKS: usize = 32;
+
+/// A top-level network, as the entries that each workload on it repeats.
+pub type Network = Vec<Pair>;
+
+/// A name by which other containers reach a service, and its native value.
+pub type Alias = (String, Native);
+
+/// The meaning of a service's `network_mode`.
+pub enum Mode {
+    /// The service joins the networks that it lists, or else the default network.
+    Attached,
+    Host,
+    None,
+    /// The service joins another workload's network namespace, or a network that the Compose file
+    /// does not define. The value is that of `spec.network`.
+    Other {
+        network: String,
+        is_shared: bool,
+    },
+}
+
+pub fn mode(services: &Services, service: &Service) -> Mode {
+    let mode = read(&service.members, "network_mode", |field| {
+        if given(&service.members, "networks").is_some() {
+            return field
+                .reject("a service cannot have both network_mode and networks; remove one");
+        }
+        let text = field.text("bridge, host, none or service:NAME")?;
+        let owner = match text.split_once(':').unwrap_or((text, "")) {
+            ("bridge" | DEFAULT, "") => return Some(Mode::Attached),
+            ("host", "") => return Some(Mode::Host),
+            ("none", "") => return Some(Mode::None),
+            ("service", name) => services.find(name, field)?,
+            ("container", name) => services.find_container(name, field)?,
+            _ => return Some(Mode::Other { network: text.to_owned(), is_shared: false }),
+        };
+        let Some(workload) = owner.workloads.first() else {
+            return field.reject("the service whose network this one joins has no container");
+        };
+        Some(Mode::Other { network: format!("workload:{workload}"), is_shared: true })
+    });
+    mode.unwrap_or(Mode::Attached)
+}
+
+/// Returns the aliases that `links` such as `db:database` define, each with the index of the
+/// service that it names.
+pub fn link_aliases(services: &Services) -> Vec<(usize, Alias)> {
+    let lists = services.all.iter().filter_map(|service| given(&service.members, "links"));
+    // Invalid links are reported when the dependencies are converted.
+    let aliases = lists.filter(Field::is_list).flat_map(|list| {
+        items(&list, |link| {
+            let (name, alias) = values::scalar(link)?.split_once(':')?;
+            Some((*services.by_name.get(name)?, (alias.to_owned(), Native::text(link, alias))))
+        })
+    });
+    aliases.collect()
+}
+
+pub fn fields(project: &Project, service: &Service, mode: &Mode) -> Vec<Pair> {
+    let members = &service.members;
+    let is_shared = matches!(mode, Mode::Other { is_shared: true, .. });
+    let is_offline = matches!(mode, Mode::None);
+    let unless = |is_ignored: bool, key, convert: fn(&Field) -> Option<Native>| {
+        read(members, key, |field| {
+            if is_ignored {
+                project.warn(field, "is ignored, because it has no effect with this network_mode");
+                return None;
+            }
+            convert(field)
+        })
+    };
+    let network = match mode {
+        Mode::Attached => None,
+        Mode::Host => Some("host"),
+        Mode::None => Some("none"),
+        Mode::Other { network, .. } => Some(network.as_str()),
+    };
+    let mac_address = unless(network.is_some(), "mac_address", text);
+    let networks = network.is_none().then(|| attachments(project, service, mac_address));
+    vec![
+        ("network", members.get("network_mode").zip(network).map(|(f, n)| Native::text(&f, n))),
+        ("networks", networks.flatten()),
+        ("expose", unless(is_shared, "expose", strings)),
+        ("hostname", read(members, "hostname", text)),
+        ("domainname", unless(is_shared, "domainname", text)),
+        ("extraHosts", read(members, "extra_hosts", |field| values::map_values(field, address))),
+        ("dns", unless(is_offline, "dns", strings)),
+        ("dnsSearch", unless(is_shared || is_offline, "dns_search", strings)),
+        ("dnsOptions", unless(is_shared || is_offline, "dns_opt", strings)),
+    ]
+}
+
+/// Converts a value of `extra_hosts`.
+fn address(field: &Field) -> Option<Native> {
+    let read = |field: &Field| Some(field.text("an IP address")?.to_owned());
+    let addresses = if field.is_list() { items(field, read) } else { vec![read(field)?] };
+    let first = addresses.first()?;
+    if addresses.iter().any(|address| address != first) {
+        return field.reject("several addresses for one host name are not supported; keep one");
+    }
+    Some(Native::text(field, first))
+}
+
+/// Returns `spec.networks`, or `None` if the service just joins the application's network.
+fn attachments(
+    project: &Project,
+    service: &Service,
+    mac_address: Option<Native>,
+) -> Option<Native> {
+    let declared = given(&service.members, "networks");
+    let listed = entries(declared.as_ref());
+    let origin = declared.as_ref().unwrap_or(service.field);
+    if listed.len() > MAX_NETWORKS {
+        return origin.reject(format_args!("a service can join at most {MAX_NETWORKS} networks"));
+    }
+    let mut all: Vec<(&str, &Field, Option<Members>)> = listed
+        .iter()
+        .map(|(key, field)| {
+            (*key, field, optional_section(project, Some(field), &keys::ATTACHMENT))
+        })
+        .collect();
+    if all.is_empty() {
+        all.push((DEFAULT, origin, None));
+    }
+    // Compose gives the service's `mac_address` to the first network by priority and then by name.
+    let primary = all.iter().min_by_key(|(key, _, members)| {
+        let priority = members.as_ref().and_then(|members| read(members, "priority", integer));
+        (std::cmp::Reverse(priority.unwrap_or(0)), *key)
+    });
+    let primary = primary.map(|(key, ..)| *key);
+    let pairs = all.iter().map(|(key, field, members)| {
+        let setting = |key| read(members.as_ref()?, key, text);
+        let mac_address = mac_address.clone().filter(|_| primary == Some(*key));
+        let own = [
+            ("aliases", aliases(service, field, members.as_ref())),
+            ("ipv4Address", setting("ipv4_address")),
+            ("ipv6Address", setting("ipv6_address")),
+            ("macAddress", setting("mac_address").or(mac_address)),
+        ];
+        let is_implicit = *key == DEFAULT && !project.networks.by_key.contains_key(DEFAULT);
+        let network = (!is_implicit)
+            .then(|| project.networks.get(key, field, |field| definition(project, key, field)));
+        let shared = network.flatten().into_iter().flatten().cloned();
+        let value = Native::mapping(field, own.into_iter().chain(shared));
+        let is_needed = *key != DEFAULT || all.len() > 1;
+        (*key, value.or_else(|| is_needed.then(|| Native::empty_mapping(field))))
+    });
+    Native::mapping(origin, pairs)
+}
+
+/// Returns the names, other than its workload's name, by which a service is reached on a network.
+fn aliases(service: &Service, field: &Field, attachment: Option<&Members>) -> Option<Native> {
+    let alias = |field: &Field| {
+        let name = (!is_blank(field)).then(|| field.text("a host name"))??;
+        Some((name.to_owned(), Native::text(field, name)))
+    };
+    let mut all = vec![(service.name.to_owned(), Native::text(service.field, service.name))];
+    all.extend(read(&service.members, "container_name", alias));
+    if let Some(list) = attachment.and_then(|attachment| given(attachment, "aliases")) {
+        all.extend(items(&list, alias));
+    }
+    all.extend(service.link_aliases.iter().cloned());
+    let mut seen = BTreeSet::new();
+    if let [workload] = service.workloads.as_slice() {
+        seen.insert(workload.to_string());
+    }
+    Native::list(
+        field,
+        all.into_iter().filter_map(|(name, alias)| seen.insert(name).then_some(alias)),
+    )
+}
+
+fn definition(project: &Project, key: &str, field: &Field) -> Option<Network> {
+    let members = optional_section(project, Some(field), &keys::NETWORK)?;
+    let (is_external, name) = project.external_and_name(&members);
+    let name = name.filter(|name| !is_external || name != key);
+    let name = ("engineName", name.map(|name| Native::text(field, name)));
+    if is_external {
+        return Some(vec![("external", Some(Native::literal(field, true))), name]);
+    }
+    let driver = |field: &Field| text(field).filter(|_| !is_word(field, "bridge"));
+    let subnets = |field: &Field| {
+        let list = given(&project.section(field, &keys::IPAM)?, "config");
+        let list = list.as_ref()?;
+        Native::list(list, items(list, |item| subnet(project, item)))
+    };
+    Some(vec![
+        name,
+        ("driver", read(&members, "driver", driver)),
+        ("driverOptions", read(&members, "driver_opts", values::string_map)),
+        ("internal", read(&members, "internal", flag)),
+        ("ipv6", read(&members, "enable_ipv6", flag)),
+        ("subnets", read(&members, "ipam", subnets)),
+    ])
+}
+
+fn subnet(project: &Project, item: &Field) -> Option<Native> {
+    let members = optional_section(project, Some(item), &keys::SUBNET)?;
+    let keys = [("subnet", "subnet"), ("gateway", "gateway"), ("ipRange", "ip_range")];
+    Native::mapping(item, keys.map(|(native, compose)| (native, read(&members, compose, text))))
+}

@@ -1,0 +1,245 @@
+//! Builds native manifests as trees that remember their Compose fields, and writes them as YAML.
+
+use std::rc::Rc;
+
+use crate::limits::BODY_BYTES;
+use crate::yaml::field::Field;
+
+/// A list or mapping is written on one line only if that takes at most this many bytes.
+const INLINE_BYTES: usize = 80;
+
+/// The line and path of a field in the Compose project.
+#[derive(Clone, PartialEq, Debug)]
+struct Origin {
+    line: usize,
+    path: Rc<str>,
+}
+
+/// A value of a native manifest, and the Compose field that it was made from. Clones share the
+/// content, so a definition that many services use takes its memory only once.
+#[derive(Clone)]
+pub struct Native {
+    origin: Origin,
+    content: Rc<Content>,
+}
+
+enum Content {
+    /// A string, which is quoted if a YAML reader could take it for another type.
+    Text(String),
+    /// A number, boolean, size or duration.
+    Literal(String),
+    List(Vec<Native>),
+    Mapping(Vec<(String, Native)>),
+}
+
+/// A key of a native mapping and its value. The key is left out if the value is `None`.
+pub type Pair = (&'static str, Option<Native>);
+
+impl Native {
+    fn new(field: &Field, content: Content) -> Self {
+        let origin = Origin { line: field.line(), path: field.path().into() };
+        Self { origin, content: Rc::new(content) }
+    }
+
+    pub fn text(field: &Field, text: impl ToString) -> Self {
+        Self::new(field, Content::Text(text.to_string()))
+    }
+
+    /// Returns a number, boolean, size or duration, which is written without quotes.
+    pub fn literal(field: &Field, value: impl ToString) -> Self {
+        Self::new(field, Content::Literal(value.to_string()))
+    }
+
+    /// Returns a list of strings that all come from the Compose field `field`. It may be empty.
+    pub fn words(field: &Field, words: impl IntoIterator<Item = impl ToString>) -> Self {
+        let words = words.into_iter().map(|word| Self::text(field, word));
+        Self::new(field, Content::List(words.collect()))
+    }
+
+    /// Returns a list, or `None` if there are no items.
+    pub fn list(field: &Field, items: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let items: Vec<Self> = items.into_iter().collect();
+        (!items.is_empty()).then(|| Self::new(field, Content::List(items)))
+    }
+
+    /// Returns a mapping of the keys that have a value, or `None` if no key has one.
+    pub fn mapping<K: Into<String>>(
+        field: &Field,
+        pairs: impl IntoIterator<Item = (K, Option<Self>)>,
+    ) -> Option<Self> {
+        let entries = entries(pairs);
+        (!entries.is_empty()).then(|| Self::new(field, Content::Mapping(entries)))
+    }
+
+    pub fn empty_mapping(field: &Field) -> Self {
+        Self::new(field, Content::Mapping(Vec::new()))
+    }
+
+    /// Returns a string that comes from the same Compose field as this value.
+    pub fn with_text(&self, text: impl ToString) -> Self {
+        self.with(Content::Text(text.to_string()))
+    }
+
+    /// Returns a literal that comes from the same Compose field as this value.
+    pub fn with_literal(&self, value: impl ToString) -> Self {
+        self.with(Content::Literal(value.to_string()))
+    }
+
+    /// Returns a mapping that comes from the same Compose field as this value.
+    pub fn with_mapping(&self, pairs: impl IntoIterator<Item = Pair>) -> Self {
+        self.with(Content::Mapping(entries(pairs)))
+    }
+
+    fn with(&self, content: Content) -> Self {
+        Self { origin: self.origin.clone(), content: Rc::new(content) }
+    }
+
+    /// Formats a list or mapping in YAML's flow style. Returns `None` if it is too long, or if its
+    /// parts come from different Compose fields, which an error's line number must tell apart.
+    fn inline(&self) -> Option<String> {
+        let part = |part: &Self| match &*part.content {
+            _ if part.origin != self.origin => None,
+            Content::Text(text) if text.contains('\n') => None,
+            _ => part.inline(),
+        };
+        let entry =
+            |(key, value): &(String, Self)| Some(format!("{}: {}", string(key), part(value)?));
+        let text = match &*self.content {
+            Content::Text(text) => return Some(string(text)),
+            Content::Literal(text) => return Some(literal(text)),
+            Content::List(items) => {
+                format!("[{}]", items.iter().map(part).collect::<Option<Vec<_>>>()?.join(", "))
+            }
+            Content::Mapping(entries) => {
+                format!("{{{}}}", entries.iter().map(entry).collect::<Option<Vec<_>>>()?.join(", "))
+            }
+        };
+        (text.len() <= INLINE_BYTES).then_some(text)
+    }
+}
+
+fn entries<K: Into<String>>(
+    pairs: impl IntoIterator<Item = (K, Option<Native>)>,
+) -> Vec<(String, Native)> {
+    pairs.into_iter().filter_map(|(key, value)| Some((key.into(), value?))).collect()
+}
+
+/// The Compose line and field path of each line of the native manifests.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Origins(Vec<(usize, String)>);
+
+impl Origins {
+    /// Returns the Compose line and field path that `line` of the native manifests was made from.
+    /// Lines count from 1.
+    pub fn get(&self, line: usize) -> Option<(usize, &str)> {
+        self.0.get(line.checked_sub(1)?).map(|(line, path)| (*line, path.as_str()))
+    }
+}
+
+/// Writes native manifests as YAML documents, and records the origin of each line.
+#[derive(Default)]
+pub struct Writer {
+    pub text: String,
+    pub origins: Origins,
+}
+
+impl Writer {
+    /// Appends a manifest. Returns `None` as soon as the text is too large to deploy.
+    pub fn document(&mut self, manifest: &Native) -> Option<()> {
+        if !self.text.is_empty() {
+            self.line("---", manifest)?;
+        }
+        self.block(manifest, "", "")
+    }
+
+    fn line(&mut self, text: &str, value: &Native) -> Option<()> {
+        self.text.push_str(text);
+        self.text.push('\n');
+        self.origins.0.push((value.origin.line, value.origin.path.to_string()));
+        (self.text.len() <= BODY_BYTES).then_some(())
+    }
+
+    /// Writes a list or mapping in YAML's block style. The first line begins with `first`, which
+    /// may end in the dash of an enclosing list, and the other lines begin with `indent`.
+    fn block(&mut self, value: &Native, first: &str, indent: &str) -> Option<()> {
+        let children: Vec<(String, &Native)> = match &*value.content {
+            Content::List(items) => items.iter().map(|item| ("-".to_owned(), item)).collect(),
+            Content::Mapping(entries) => {
+                entries.iter().map(|(key, value)| (string(key) + ":", value)).collect()
+            }
+            Content::Text(_) | Content::Literal(_) => Vec::new(),
+        };
+        let deeper = format!("{indent}  ");
+        for (index, (label, child)) in children.into_iter().enumerate() {
+            let head = format!("{}{label}", if index == 0 { first } else { indent });
+            if let Content::Text(text) = &*child.content
+                && fits_literal_block(text)
+            {
+                let style = if text.ends_with('\n') { "|" } else { "|-" };
+                self.line(&format!("{head} {style}"), child)?;
+                for line in text.lines() {
+                    let indent = if line.is_empty() { "" } else { deeper.as_str() };
+                    self.line(&format!("{indent}{line}"), child)?;
+                }
+            } else if let Some(text) = child.inline() {
+                self.line(&format!("{head} {text}"), child)?;
+            } else if label == "-" {
+                self.block(child, &format!("{head} "), &deeper)?;
+            } else {
+                self.line(&head, child)?;
+                self.block(child, &deeper, &deeper)?;
+            }
+        }
+        Some(())
+    }
+}
+
+/// Returns true if `text` has several lines, and a YAML literal block (`|`) without an indentation
+/// indicator preserves it exactly.
+fn fits_literal_block(text: &str) -> bool {
+    text.trim_end().contains('\n')
+        && !text.starts_with(char::is_whitespace)
+        && !text.ends_with("\n\n")
+        && text.lines().all(|line| line.is_empty() || !line.trim().is_empty())
+        && !text.contains(|c| needs_escape(c) && c != '\n' && c != '\t')
+}
+
+/// Returns true for a character that YAML does not allow, or may take for a line break.
+fn needs_escape(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+}
+
+/// Formats a string as a YAML scalar that YAML 1.1 and 1.2 both read as that string, in block and
+/// in flow style.
+fn string(text: &str) -> String {
+    const KEYWORDS: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "y", "n", "null"];
+    let is_plain =
+        text.trim_start_matches('-').starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
+            && !text.starts_with("---")
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-./:@=+".contains(c))
+            && !text.ends_with([':', '-'])
+            && !KEYWORDS.iter().any(|keyword| text.eq_ignore_ascii_case(keyword));
+    if is_plain {
+        return text.to_owned();
+    }
+    let mut quoted = String::from('"');
+    for c in text.chars() {
+        match c {
+            '"' | '\\' => quoted.extend(['\\', c]),
+            '\n' => quoted.push_str("\\n"),
+            '\t' => quoted.push_str("\\t"),
+            c if needs_escape(c) => quoted.push_str(&format!("\\u{:04x}", u32::from(c))),
+            c => quoted.push(c),
+        }
+    }
+    quoted + "\""
+}
+
+/// Formats a number, boolean, size or duration. An invalid value is quoted, so that the manifest
+/// decoder reports it and not a YAML syntax error.
+fn literal(text: &str) -> String {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let is_quantity = unsigned.starts_with(|c: char| c.is_ascii_digit())
+        && unsigned.chars().all(|c| c.is_ascii_alphanumeric() || c == '.');
+    if is_quantity || matches!(text, "true" | "false") { text.to_owned() } else { string(text) }
+}

@@ -1,0 +1,144 @@
+//! Assembles the manifests of one Compose service, and converts its image and process settings.
+
+use super::output::{Native, Pair};
+use super::values::{self, flag, given, is_null, read, string_map, strings, text};
+use super::{Project, Service, Services, keys, optional_section};
+use super::{lifecycle, mounts, networks, ports, resources, security};
+use crate::util::text::must_be;
+use crate::yaml::field::{Field, Members};
+
+/// Returns the native manifest of each of a service's replicas.
+pub fn manifests<'a>(
+    project: &'a Project,
+    services: &'a Services,
+    service: &'a Service,
+) -> impl Iterator<Item = Native> {
+    let Service { field, members, .. } = service;
+    let deploy = members.get("deploy");
+    let deploy = optional_section(project, deploy.as_ref(), &keys::DEPLOY);
+    let network = networks::mode(services, service);
+    let process = process(project, service);
+    let ports = ports::read_all(project, service, &network);
+    let mounts = mounts::with_inherited(project, services, service);
+    let rest = [
+        mounts::other_fields(service),
+        networks::fields(project, service, &network),
+        security::fields(project, members),
+        resources::fields(project, service, deploy.as_ref()),
+        lifecycle::fields(project, services, service, deploy.as_ref()),
+    ]
+    .concat();
+    let labels = read(members, "labels", string_map);
+    let word = move |word: &str| Some(Native::text(field, word));
+    service.workloads.iter().enumerate().filter_map(move |(replica, name)| {
+        let per_replica = [
+            ("ports", Native::list(field, ports.iter().map(|port| port.native(replica)))),
+            ("volumes", mounts::volumes(field, &mounts, replica)),
+        ];
+        let spec = process.iter().cloned().chain(per_replica).chain(rest.iter().cloned());
+        let metadata = [
+            ("name", word(name.as_str())),
+            ("application", word(project.application.as_str())),
+            ("labels", labels.clone()),
+        ];
+        let manifest = [
+            ("apiVersion", word("bargee/v1")),
+            ("kind", word("Workload")),
+            ("metadata", Native::mapping(field, metadata)),
+            ("spec", Native::mapping(field, spec)),
+        ];
+        Native::mapping(field, manifest)
+    })
+}
+
+fn process(project: &Project, service: &Service) -> Vec<Pair> {
+    let members = &service.members;
+    // Docker uses the image's command if the Compose command is empty.
+    let command = |field: &Field| {
+        let words = values::command(project, field).filter(|words| !words.is_empty())?;
+        Some(Native::words(field, words))
+    };
+    vec![
+        ("image", image(project, service)),
+        ("pull", read(members, "pull_policy", |field| pull(project, field))),
+        ("platform", read(members, "platform", platform)),
+        ("runtime", read(members, "runtime", text)),
+        ("entrypoint", entrypoint(project, members)),
+        ("command", read(members, "command", command)),
+        ("workingDir", read(members, "working_dir", text)),
+        ("user", read(members, "user", user)),
+        ("groupAdd", read(members, "group_add", strings)),
+        ("init", security::init(project, members)),
+        ("tty", read(members, "tty", flag)),
+        ("stdin", read(members, "stdin_open", flag)),
+        ("env", read(members, "environment", string_map)),
+    ]
+}
+
+fn image(project: &Project, service: &Service) -> Option<Native> {
+    let build = service.members.get("build").filter(|build| !is_null(build));
+    match (given(&service.members, "image"), build) {
+        (Some(image), build) => {
+            if let Some(build) = build {
+                let message = "is ignored, because bargee does not build images; the image must \
+                    be in a registry or on the device";
+                project.warn(&build, message);
+            }
+            text(&image)
+        }
+        // A service without replicas is often only a template for `extends`.
+        (None, _) if service.workloads.is_empty() => None,
+        (None, Some(build)) => build.reject(
+            "bargee does not build images; build and push the image, then set image to its name",
+        ),
+        (None, None) => service.field.reject("the service has no image; set image"),
+    }
+}
+
+fn pull(project: &Project, field: &Field) -> Option<Native> {
+    let expected = "always, never, missing, build, daily, weekly or every_DURATION";
+    let policy = match field.text(expected)? {
+        "missing" | "if_not_present" => return None,
+        policy @ ("always" | "never") => policy,
+        "build" => {
+            project.warn(field, "bargee does not build images; the image is pulled if missing");
+            return None;
+        }
+        text if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") => {
+            let message = "bargee does not pull images on a schedule; the image is pulled \
+                whenever the service changes";
+            project.warn(field, message);
+            "always"
+        }
+        text => return field.reject(must_be(expected, text)),
+    };
+    Some(Native::text(field, policy))
+}
+
+/// Converts a platform, in which Docker also accepts a single part and the kernel's names for
+/// architectures.
+fn platform(field: &Field) -> Option<Native> {
+    let name = field.text("a platform such as linux/arm64")?.to_ascii_lowercase();
+    let name = name.replace("x86_64", "amd64").replace("aarch64", "arm64");
+    let name = if name.contains('/') { name } else { format!("linux/{name}") };
+    (name != "linux/linux").then(|| Native::text(field, name))
+}
+
+/// Converts `entrypoint`. Unlike for other keys, an empty value has an effect: it clears the
+/// image's entrypoint.
+fn entrypoint(project: &Project, service: &Members) -> Option<Native> {
+    let field = service.get("entrypoint").filter(|field| !is_null(field))?;
+    let mut words = values::command(project, &field)?;
+    if words == [""] {
+        words.clear();
+    }
+    Some(Native::words(&field, words))
+}
+
+/// Converts `user`, in which Docker accepts empty parts, as `$UID:$GID` leaves them when the
+/// variables are not set.
+fn user(field: &Field) -> Option<Native> {
+    let user = field.text("a user or user:group")?.trim_end_matches(':');
+    let root = if user.starts_with(':') { "0" } else { "" };
+    (!user.is_empty()).then(|| Native::text(field, format!("{root}{user}")))
+}

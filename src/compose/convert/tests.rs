@@ -1,0 +1,217 @@
+//! Tests the conversion of loaded Compose projects. Every output also passes the manifest decoder.
+
+use std::cell::RefCell;
+
+use super::values::{parse_bytes, parse_duration_ms, split_words};
+use super::{Converted, convert, keys, workload_keys};
+use crate::manifest::{self, Documents};
+use crate::yaml::field::Field;
+use crate::yaml::{self, Bounds, Diagnostics};
+
+fn fields(diagnostics: Diagnostics) -> Vec<String> {
+    diagnostics.into_parts().0.into_iter().map(|diagnostic| diagnostic.field).collect()
+}
+
+/// Returns the converted project and the fields with warnings, or else the fields with errors.
+fn try_convert(compose: &str) -> Result<(Converted, Vec<String>), Vec<String>> {
+    let (mut errors, mut warnings) = (RefCell::new(Diagnostics::default()), Diagnostics::default());
+    let documents = yaml::read(compose, Bounds::FILE, errors.get_mut());
+    match convert(&Field::root(&documents[0], &errors), "my_shop", &mut warnings) {
+        Some(converted) => Ok((converted, fields(warnings))),
+        None => Err(fields(errors.take())),
+    }
+}
+
+fn decode(converted: &Converted) -> Documents {
+    let files = [("converted".to_owned(), converted.manifests.clone())];
+    manifest::parse(&files, None).unwrap_or_else(|e| panic!("{e:#?}\n{}", converted.manifests))
+}
+
+/// Returns a project with the service `web`, which has `keys`, and a second service `db`.
+fn project(keys: &str) -> String {
+    format!("services:\n  web: {{image: app, {keys}}}\n  db: {{image: db, container_name: pg}}\n")
+}
+
+#[test]
+fn project_becomes_readable_manifests() {
+    let (converted, warnings) = try_convert(include_str!("testdata/shop.yaml")).unwrap();
+    assert_eq!(decode(&converted).workloads.len(), 5);
+    insta::assert_snapshot!(format!("{}# warnings:\n{}", converted.manifests, warnings.join("\n")));
+}
+
+#[test]
+fn compose_keys_equal_their_native_fields() {
+    for (compose, native) in [
+        ("command: '', entrypoint: ''", "entrypoint: []"),
+        ("entrypoint: [''], user: ':', platform: ''", "entrypoint: []"),
+        ("user: ':20', platform: aarch64", "user: '0:20', platform: linux/arm64"),
+        ("tty: yes, stdin_open: 'False', pull_policy: if_not_present", "tty: true"),
+        ("environment: {A: no, B: 022}", "env: {A: 'no', B: '022'}"),
+        ("cgroup: private, oom_kill_disable: no, ipc: shareable, post_start: []", ""),
+        ("mem_limit: 512M, shm_size: 1.5 GB", "resources: {memory: 512Mi}, shmSize: 1536Mi"),
+        ("mem_limit: 0, memswap_limit: -1, pids_limit: -1, cpus: 0", ""),
+        ("cpu_quota: 25000, cpu_period: 75000", "resources: {cpus: 0.333}"),
+        ("stop_grace_period: 1.5m", "stop: {grace: 90s}"),
+        ("cap_add: [chown, CAP_CHOWN], cap_drop: [CHOWN, all]", "capAdd: [CHOWN], capDrop: [ALL]"),
+        ("cap_add: [ALL, KILL], cap_drop: [KILL]", "capAdd: [ALL], capDrop: [KILL]"),
+        ("security_opt: ['label:disable', label=disable]", "securityOpt: [label=disable]"),
+        ("healthcheck: {disable: true, interval: 1s}", "healthCheck: {test: [NONE]}"),
+        (
+            "healthcheck: {test: [CMD-SHELL, a, b], timeout: 0s, retries: 0}",
+            "healthCheck: {test: [CMD, /bin/sh, -c, a, b]}",
+        ),
+        ("ports: [':80', '0:81', '::1:82:82/UDP']", "ports: [80, 81, '[::1]:82:82/udp']"),
+        ("ports: ['80:80/tcp', {target: 80, published: 80}]", "ports: ['80:80']"),
+        ("volumes: ['/a:/x/', '/b:/x:ro']", "volumes: ['/b:/x:ro,create']"),
+        ("tmpfs: ['/t:noexec,size=64K,relatime,exec']", "tmpfs: ['/t:size=64Ki,exec']"),
+        ("network_mode: 'container:pg'", "network: 'workload:db'"),
+        ("network_mode: bridge, dns: ['', 1.1.1.1, 1.1.1.1]", "dns: [1.1.1.1]"),
+        ("gpus: all, devices: [nvidia.com/gpu=all]", "cdiDevices: [nvidia.com/gpu=all]"),
+        ("gpus: [{count: 2}]", "cdiDevices: [nvidia.com/gpu=0, nvidia.com/gpu=1]"),
+    ] {
+        let (converted, warnings) = try_convert(&project(compose)).expect(compose);
+        assert!(warnings.is_empty(), "{compose}: {warnings:?}");
+        let expected = format!(
+            "{{apiVersion: bargee/v1, kind: Workload, \
+             metadata: {{name: web, application: my-shop}}, \
+             spec: {{image: app, restart: never, {native}}}}}"
+        );
+        let expected = manifest::parse(&[("native".to_owned(), expected)], None).expect(native);
+        assert_eq!(decode(&converted).workloads[0], expected.workloads[0], "{compose}");
+    }
+}
+
+#[test]
+fn key_without_effect_gets_a_warning_and_the_rest_is_valid() {
+    for (compose, field) in [
+        ("build: .", "build"),
+        ("attach: false", "attach"),
+        ("command: a && b", "command"),
+        ("network_mode: host, ports: ['80:80']", "ports"),
+        ("network_mode: none, dns: [1.1.1.1]", "dns"),
+        ("privileged: true, cap_drop: [ALL]", "cap_drop"),
+        ("pid: host, init: true", "init"),
+        ("ipc: host, shm_size: 1g", "shm_size"),
+        ("stop_grace_period: 2d", "stop_grace_period"),
+        ("healthcheck: {test: a, retries: 5000}", "healthcheck.retries"),
+        ("deploy: {restart_policy: {condition: any, delay: 5s}}", "deploy.restart_policy.delay"),
+        ("volumes: ['/a:/a:cached']", "volumes[0]"),
+    ] {
+        let (converted, warnings) = try_convert(&project(compose)).expect(compose);
+        assert_eq!(warnings, [format!("services.web.{field}")]);
+        decode(&converted);
+    }
+}
+
+#[test]
+fn key_that_cannot_be_honored_is_an_error() {
+    for (compose, field) in [
+        ("enviroment: {A: b}", "enviroment"),
+        ("cgroup: host", "cgroup"),
+        ("pid: 'service:db'", "pid"),
+        ("restart: sometimes", "restart"),
+        ("command: 'a \"b'", "command"),
+        ("depends_on: {cache: {}}", "depends_on.cache"),
+        ("network_mode: 'container:other'", "network_mode"),
+        ("networks: {back: }", "networks.back"),
+        ("volumes: ['data:/data']", "volumes[0]"),
+        (
+            "volumes: [{type: volume, target: /a, volume: {subpath: b}}]",
+            "volumes[0].volume.subpath",
+        ),
+        ("secrets: [key]", "secrets[0]"),
+        ("security_opt: [seccomp=./profile.json]", "security_opt[0]"),
+    ] {
+        assert_eq!(
+            try_convert(&project(compose)).err(),
+            Some(vec![format!("services.web.{field}")])
+        );
+    }
+    for (services, field) in [
+        ("{web: {build: .}}", "services.web.build"),
+        ("{a_b: {image: a}, a-b: {image: a}}", "services.a-b"),
+        ("{a: {image: a, scale: 2}, a-2: {image: a}}", "services.a-2"),
+        ("{}", ""),
+    ] {
+        assert_eq!(try_convert(&format!("services: {services}")).err(), Some(vec![field.into()]));
+    }
+}
+
+#[test]
+fn workload_keys_cover_replicas_and_services_that_do_not_convert() {
+    let compose = "services: {a_b: {build: .}, c: {scale: 2}, d: {deploy: {replicas: 0}}}";
+    let mut errors = RefCell::new(Diagnostics::default());
+    let documents = yaml::read(compose, Bounds::FILE, errors.get_mut());
+    let keys = workload_keys(&Field::root(&documents[0], &errors), "my_shop");
+    assert_eq!(keys, ["my-shop/a-b", "my-shop/c-1", "my-shop/c-2"]);
+}
+
+#[test]
+fn output_is_bounded() {
+    let keys = format!("scale: 2000, command: [{}]", "a".repeat(100_000));
+    assert_eq!(try_convert(&project(&keys)).err(), Some(vec!["services.web".to_owned()]));
+}
+
+#[test]
+fn decoder_error_maps_to_the_compose_line_and_field() {
+    let compose = "services:\n  web:\n    image: app\n    environment:\n      \
+        A: \"x\\ny\\nz\"\n    ports:\n      - 80:80\n      - 99999:80\n";
+    let (converted, _) = try_convert(compose).unwrap();
+    let errors = manifest::parse(&[(String::new(), converted.manifests)], None).unwrap_err();
+    assert_eq!(converted.origins.get(errors[0].line), Some((8, "services.web.ports[1]")));
+}
+
+#[test]
+fn any_string_survives_quoting() {
+    let parts = ["", "a", " ", "\n", "\t", "\r", "#", ":", "-", "\"", "\\", "null", "\u{85}", "é"];
+    let pairs = parts.iter().flat_map(|a| parts.map(|b| format!("{a}{b}")));
+    let texts: Vec<String> =
+        pairs.flat_map(|pair| [format!("a\n{pair}"), format!("{pair}\na\n"), pair]).collect();
+    for text in texts.chunks(50) {
+        let env: Vec<String> = text
+            .iter()
+            .enumerate()
+            .map(|(i, text)| format!("V{i}: {}", serde_json::json!(text)))
+            .collect();
+        let keys =
+            format!("environment: {{{}}}, command: {}", env.join(", "), serde_json::json!(text));
+        let spec = decode(&try_convert(&project(&keys)).unwrap().0).workloads.remove(0).spec;
+        assert_eq!(spec.command.as_deref(), Some(text));
+        for (index, text) in text.iter().enumerate() {
+            assert_eq!(&spec.env[&format!("V{index}")], text);
+        }
+    }
+}
+
+/// The expected words are those that `docker compose config` prints.
+#[test]
+fn command_string_is_split_as_in_compose() {
+    for (text, words, operator) in [
+        ("a  'b c'\"d\" '' # e\n", &["a", "b cd", "", "#", "e"][..], None),
+        (r#"a "x\ny\q" z\q 'x\y'"#, &["a", "x\nyq", "zq", "x\\y"], None),
+        ("a `b c` $(d; e)", &["a", "`b c`", "$(d; e)"], None),
+        ("a; b", &["a"], Some(';')),
+        ("a 2>b", &["a"], Some('>')),
+    ] {
+        let words = words.iter().map(ToString::to_string).collect();
+        assert_eq!(split_words(text), Some((words, operator)), "{text}");
+    }
+}
+
+#[test]
+fn sizes_and_durations_use_compose_units() {
+    let sizes = ["7", "7b", "2K", "1.5kb", "1 MiB", "1x", "m"].map(|text| parse_bytes(text, 1024));
+    assert_eq!(sizes, [Some(7), Some(7), Some(2048), Some(1536), Some(1 << 20), None, None]);
+    let durations = ["0", "1m0.1s", "1us", "1d", "10", "s"].map(parse_duration_ms);
+    assert_eq!(durations, [Some(0), Some(60_100), Some(1), Some(86_400_000), None, None]);
+}
+
+#[test]
+fn reference_lists_every_key() {
+    let reference = include_str!("../../../docs/reference/compose.md");
+    let code = reference.split('`').skip(1).step_by(2);
+    let words: Vec<&str> = code.flat_map(|code| code.split(['.', ':'])).collect();
+    for key in keys::ALL.iter().flat_map(|keys| keys.all()) {
+        assert!(words.contains(&key), "docs/reference/compose.md does not mention `{key}`");
+    }
+}
