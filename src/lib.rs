@@ -9,6 +9,7 @@ pub mod api;
 pub mod catalog;
 pub mod cli;
 pub mod cluster;
+pub mod compose;
 pub mod config;
 pub mod domain;
 pub mod engine;

@@ -24,6 +24,13 @@ pub const SECRET_NAMES_BYTES: usize = 4_000;
 pub const INTERPOLATION_BYTES: usize = BODY_BYTES;
 /// Maximum nesting depth of variable references, as in `${A:-${B}}`.
 pub const INTERPOLATION_DEPTH: usize = 16;
+/// Maximum number of files that one Compose project refers to, and of its YAML documents.
+pub const COMPOSE_FILES: usize = 256;
+/// Maximum length of a chain of `extends` or of `include` in a Compose project.
+pub const COMPOSE_REFERENCE_DEPTH: usize = 16;
+/// Maximum estimated memory of a Compose project after aliases, `extends`, `include` and env files
+/// are expanded. That is enough for about 30,000 values.
+pub const COMPOSE_PROJECT_BYTES: usize = 8 * BODY_BYTES;
 /// Maximum number of registries configured on one device.
 pub const MAX_REGISTRIES: usize = 64;
 /// Maximum value of any duration in a manifest.

@@ -1,0 +1,211 @@
+//! Reads the env files of a Compose project, and fills in the values that come from its variables.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use super::merge::merge;
+use super::{Loaded, Loader, Scope, Variables, tree};
+use crate::compose::source_map::{FileKind, Source};
+use crate::util::dotenv;
+use crate::util::interpolate::Lookup;
+use crate::yaml::{Node, Value};
+
+/// The syntax of an env file.
+#[derive(Clone, Copy)]
+enum Format {
+    /// Quotes, comments and variables are interpreted.
+    Dotenv,
+    /// Everything after the first `=` of a line is the value.
+    Raw,
+}
+
+impl Loader<'_> {
+    /// Returns the variables of a project: those of `env_files`, or else of the `.env` in the
+    /// scope's directory, overridden by those of the scope. Reports a missing file at `reference`.
+    pub(super) fn project_variables(
+        &mut self,
+        env_files: &[PathBuf],
+        scope: Scope<'_>,
+        reference: &Node,
+    ) -> Option<Variables> {
+        let (default, is_optional) = ([scope.directory.join(".env")], env_files.is_empty());
+        let lookup = |name: &str| scope.variables.get(name).cloned();
+        let mut variables = Variables::new();
+        for path in if is_optional { default.as_slice() } else { env_files } {
+            // A directory named `.env` is usually a Python virtual environment.
+            let absent = [ErrorKind::NotFound, ErrorKind::IsADirectory];
+            match self.read(path, FileKind::Env) {
+                Ok(source) => {
+                    self.parse_env_file(
+                        &source,
+                        Format::Dotenv,
+                        &lookup,
+                        &mut variables,
+                        reference,
+                    )?;
+                }
+                Err(error) if is_optional && absent.contains(&error.kind()) => {}
+                Err(error) => return self.unreadable(reference, path, &error),
+            }
+        }
+        self.add_size(bytes(scope.variables), reference)?;
+        variables.extend(scope.variables.clone());
+        Some(variables)
+    }
+
+    /// Adds the variables of the env file that `reference` names to `variables`.
+    fn parse_env_file(
+        &mut self,
+        source: &Source,
+        format: Format,
+        lookup: Lookup<'_>,
+        variables: &mut Variables,
+        reference: &Node,
+    ) -> Option<()> {
+        let parsed = match format {
+            Format::Dotenv => dotenv::parse_into(&source.text, lookup, variables),
+            Format::Raw => dotenv::parse_raw(&source.text, lookup).map(|more| {
+                variables.extend(more);
+                Vec::new()
+            }),
+        };
+        let lines_with_unset_variables = parsed
+            .map_err(|error| {
+                self.errors.add(source.offset + error.line, String::new, error.message)
+            })
+            .ok()?;
+        for line in lines_with_unset_variables {
+            let message = "the value refers to a variable that is not set; using an empty string \
+                           (put the value in single quotes to keep a $ sign)";
+            self.warnings.add(source.offset + line, String::new, message);
+        }
+        self.add_size(source.text.len() + bytes(variables), reference)
+    }
+
+    /// Copies the project's variables to the `environment` entries that have no value, and to the
+    /// secrets and configs that name a variable. Those whose variable is not set are left alone.
+    pub(super) fn inherit_variables(
+        &mut self,
+        root: &mut Node,
+        variables: &Variables,
+    ) -> Option<()> {
+        for service in tree::children_mut(root, "services") {
+            let Some(environment) = tree::get_mut(service, "environment") else { continue };
+            for entry in tree::entries_mut(environment) {
+                if let Some(value) =
+                    variables.get(&entry.key).filter(|_| tree::is_null(&entry.value))
+                {
+                    self.add_size(value.len(), &entry.value)?;
+                    Rc::make_mut(&mut entry.value).value = tree::string(value);
+                }
+            }
+        }
+        for section in ["secrets", "configs"] {
+            for resource in tree::children_mut(root, section) {
+                let name = tree::get_text(resource, "environment");
+                if let Some(value) = name.and_then(|name| variables.get(name))
+                    && let Some(name) = tree::take(resource, "environment")
+                {
+                    self.add_size(value.len(), &name)?;
+                    tree::set(resource, "content", tree::derived(&name, tree::string(value)));
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Moves the contents of each service's `env_file` and `label_file` to its `environment` and
+    /// `labels`, and removes the environment variables that have no value.
+    pub fn resolve_environment(&mut self, mut loaded: Loaded) -> Option<Loaded> {
+        for service in tree::children_mut(&mut loaded.root, "services") {
+            self.merge_files(service, "env_file", "environment", &loaded.variables);
+            self.merge_files(service, "label_file", "labels", &Variables::new());
+            if let Some(environment) = tree::get_mut(service, "environment") {
+                tree::retain(environment, |entry| !tree::is_null(&entry.value));
+            }
+            for label in tree::children_mut(service, "labels") {
+                if tree::is_null(label) {
+                    label.value = tree::string("");
+                }
+            }
+        }
+        for section in ["secrets", "configs"] {
+            self.remove_unset_resources(&mut loaded.root, section);
+        }
+        self.errors.is_empty().then_some(loaded)
+    }
+
+    /// Merges the files that a service lists under `files_key` into its mapping at `key`, whose own
+    /// entries take precedence.
+    fn merge_files(
+        &mut self,
+        service: &mut Node,
+        files_key: &str,
+        key: &str,
+        project_variables: &Variables,
+    ) -> Option<()> {
+        let Some(files) = tree::take(service, files_key) else { return Some(()) };
+        let own = tree::get(service, key).cloned();
+        let own_values = own.iter().flat_map(|own| tree::entries(own));
+        let own_values: Variables = own_values
+            .filter_map(|entry| Some((entry.key.clone(), tree::text(&entry.value)?.to_owned())))
+            .collect();
+        let lookup = |name: &str| project_variables.get(name).or(own_values.get(name)).cloned();
+        let mut variables = Variables::new();
+        for item in tree::items(&files) {
+            self.check_keys(item, &["path", "required", "format"]);
+            let Some(path) = tree::text(item).or(tree::get_text(item, "path")).map(Path::new)
+            else {
+                return self.mismatch(item, "a path, or a mapping with the key path");
+            };
+            let format = match tree::get(item, "format") {
+                None => Format::Dotenv,
+                Some(format) if tree::text(format) == Some("raw") => Format::Raw,
+                Some(format) => return self.mismatch(format, "raw"),
+            };
+            match self.read(path, FileKind::Env) {
+                Ok(source) => {
+                    self.parse_env_file(&source, format, &lookup, &mut variables, item)?
+                }
+                Err(error) if error.kind() == ErrorKind::NotFound && !tree::is_required(item) => {}
+                Err(error) => return self.unreadable(item, path, &error),
+            }
+        }
+        let entries = variables
+            .into_iter()
+            .map(|(name, value)| tree::entry(&name, tree::derived(&files, tree::string(value))));
+        let mut merged = tree::derived(&files, Value::Mapping(entries.collect()));
+        self.add_size(tree::total_bytes(&merged), &files)?;
+        if let Some(own) = own {
+            merged = merge(merged, Rc::unwrap_or_clone(own), &["services", "", key]);
+        }
+        tree::set(service, key, merged);
+        Some(())
+    }
+
+    /// Removes the secrets or configs whose variable is not set, and reports those that a service
+    /// uses.
+    fn remove_unset_resources(&mut self, root: &mut Node, section: &str) {
+        let services = tree::get(root, "services").into_iter().flat_map(|all| tree::entries(all));
+        let used: BTreeSet<String> = services
+            .filter_map(|service| tree::get(&service.value, section))
+            .flat_map(tree::items)
+            .filter_map(|item| tree::text(item).or(tree::get_text(item, "source")))
+            .map(str::to_owned)
+            .collect();
+        let Some(resources) = tree::get_mut(root, section) else { return };
+        tree::retain(resources, |resource| {
+            let Some(name) = tree::get(&resource.value, "environment") else { return true };
+            if used.contains(&resource.key) {
+                self.report(name, format!("the variable {} is not set", name.describe()));
+            }
+            false
+        });
+    }
+}
+
+fn bytes(variables: &Variables) -> usize {
+    variables.iter().map(|(name, value)| name.len() + value.len()).sum()
+}

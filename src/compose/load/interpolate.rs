@@ -1,0 +1,79 @@
+//! Substitutes variables in the values of a Compose file, and drops its `x-` extension keys.
+
+use std::rc::Rc;
+
+use super::{Loader, Scope, field_path, tree};
+use crate::yaml::field::join;
+use crate::yaml::{ComposeTag, Entry, Node, Value};
+
+/// The mappings whose keys are names that the user chooses. In these, `x-` starts an ordinary name.
+const NAMED_ENTRIES: &[&str] = &[
+    "annotations",
+    "configs",
+    "depends_on",
+    "driver_opts",
+    "environment",
+    "extra_hosts",
+    "labels",
+    "networks",
+    "options",
+    "secrets",
+    "services",
+    "sysctls",
+    "volumes",
+];
+
+impl Loader<'_> {
+    /// Returns a copy of `written`, the YAML value at the field path `path`, with its variables
+    /// substituted. Each copied node has its field path, and `offset` added to its line number.
+    pub(super) fn interpolate(
+        &mut self,
+        written: &Node,
+        offset: usize,
+        path: String,
+        scope: Scope<'_>,
+    ) -> Option<Node> {
+        let (line, original_path) = (written.line + offset, Some(path.as_str().into()));
+        let mut node = Node { line, original_path, tag: written.tag, value: tree::null() };
+        node.value = match &written.value {
+            _ if written.tag == Some(ComposeTag::Reset) => tree::null(),
+            Value::Scalar(scalar) if scalar.text.contains('$') => {
+                tree::string(self.substitute(&scalar.text, &node, scope))
+            }
+            Value::Scalar(_) => written.value.clone(),
+            Value::Sequence(items) => {
+                let mut copies = Vec::new();
+                for (index, item) in items.iter().enumerate() {
+                    let copy = self.interpolate(item, offset, format!("{path}[{index}]"), scope)?;
+                    copies.extend((copy.tag != Some(ComposeTag::Reset)).then(|| Rc::new(copy)));
+                }
+                Value::Sequence(copies)
+            }
+            Value::Mapping(entries) => {
+                let has_names =
+                    path.rsplit('.').next().is_some_and(|key| NAMED_ENTRIES.contains(&key));
+                let mut copies = Vec::new();
+                for entry in entries.iter().filter(|one| has_names || !one.key.starts_with("x-")) {
+                    let path = join(path.clone(), &entry.key);
+                    let value = Rc::new(self.interpolate(&entry.value, offset, path, scope)?);
+                    copies.push(Entry { key: entry.key.clone(), line: entry.line + offset, value });
+                }
+                Value::Mapping(copies)
+            }
+        };
+        self.add_size(tree::own_bytes(&node), &node)?;
+        Some(node)
+    }
+
+    /// Substitutes the variables in `text`, and reports errors and warnings at `node`.
+    fn substitute(&mut self, text: &str, node: &Node, scope: Scope<'_>) -> String {
+        let expanded = self.interpolator.expand(text, &|name| scope.variables.get(name).cloned());
+        for name in self.interpolator.take_unset() {
+            let message = format!("the variable {name} is not set; using an empty string");
+            if self.unset_variables.insert(name) {
+                self.warnings.add(node.line, || field_path(node), message);
+            }
+        }
+        expanded.map_err(|error| self.report(node, error)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,142 @@
+//! Reads Docker Compose files and translates them to native manifests.
+//!
+//! `load` turns the files of a Compose project into one YAML tree, and `convert` renders that tree
+//! as manifest text. The caller validates the text like any other manifest, and uses
+//! [`Project::locate`] to report errors at the Compose file's line and key.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use crate::domain::spec::ValidationError;
+use crate::util::text::digits;
+use crate::yaml::field::Field;
+use crate::yaml::{self, Diagnostics, Value};
+
+mod convert;
+mod files;
+mod load;
+mod source_map;
+
+pub use files::{ReadFile, default_file_names, default_files, read_file};
+use load::Loader;
+pub use load::clean_path;
+use source_map::SourceMap;
+
+/// The files and options that define a Compose project.
+#[derive(Clone, Debug, Default)]
+pub struct Input {
+    /// The Compose files as `(name, text)`. Each file overrides the ones before it.
+    pub files: Vec<(String, String)>,
+    /// The absolute path of the project directory, which relative paths start from.
+    pub directory: PathBuf,
+    /// The project name. The default is `COMPOSE_PROJECT_NAME`, then the files' `name`, then the
+    /// name of the project directory.
+    pub project_name: Option<String>,
+    /// The env files that supply variables. The default is `.env` in the project directory.
+    pub env_files: Vec<PathBuf>,
+    /// The active profiles. The default is `COMPOSE_PROFILES`.
+    pub profiles: Vec<String>,
+    /// Variables that take precedence over those in the env files.
+    pub environment: BTreeMap<String, String>,
+}
+
+/// A Compose project, translated to native manifests.
+#[derive(Debug)]
+pub struct Project {
+    /// The application that the project's workloads belong to.
+    pub application: String,
+    /// The native manifests as YAML text. They have not been validated.
+    pub manifests: String,
+    /// Problems in the Compose files that do not prevent the project from running.
+    pub warnings: Vec<ValidationError>,
+    /// The Compose files that were read, as `(name, text)`. Env files are left out, because they
+    /// may hold secrets.
+    pub sources: Vec<(String, String)>,
+    /// True if a path that is mounted into a container was relative to the project directory or the
+    /// home directory, and so may exist only on this machine.
+    pub has_local_paths: bool,
+    origins: convert::Origins,
+    source_map: SourceMap,
+}
+
+impl Project {
+    /// Converts an error in [`Project::manifests`] to an error at the Compose file, line and field
+    /// that the manifest line came from.
+    pub fn locate(&self, error: ValidationError) -> ValidationError {
+        let (line, field) = self.origins.get(error.line).unwrap_or((0, error.field.as_str()));
+        // The message of a conflict ends with the location of the other definition.
+        let other = error.message.rsplit_once(&format!(" in {}:", error.file));
+        let message = other.and_then(|(start, line)| {
+            let (file, line) = self.source_map.locate(self.origins.get(digits(line)?)?.0);
+            Some(format!("{start} in {file}:{line}"))
+        });
+        let (file, line) = self.source_map.locate(line);
+        let (file, field) = (file.to_owned(), field.to_owned());
+        ValidationError { file, line, field, message: message.unwrap_or(error.message) }
+    }
+}
+
+/// Returns true if `text` is a Compose file rather than a manifest.
+pub fn is_compose(text: &str) -> bool {
+    let documents = yaml::read_compose(text, &mut Diagnostics::default());
+    let has_key = |key: &&str| match documents.first().map(|root| &root.value) {
+        Some(Value::Mapping(entries)) => entries.iter().any(|entry| entry.key == *key),
+        Some(_) => false,
+        // A file with a syntax error is recognized by its unindented lines.
+        None => text.lines().any(|line| line.split_once(':').is_some_and(|(at, _)| at == *key)),
+    };
+    let compose_keys =
+        ["services", "include", "name", "version", "volumes", "networks", "secrets", "configs"];
+    compose_keys.iter().any(has_key) && !["kind", "apiVersion"].iter().any(has_key)
+}
+
+/// Translates a Compose project to native manifests, reading the files that it refers to from disk.
+///
+/// # Errors
+/// Returns the errors in the project's files, each with its file, line and field.
+pub fn read(input: &Input) -> Result<Project, Vec<ValidationError>> {
+    read_with(input, &mut read_file)
+}
+
+/// Like [`read`], but reads the files that the project refers to with `read_file`.
+///
+/// # Errors
+/// Returns the errors in the project's files, as [`read`] does.
+pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<ValidationError>> {
+    let mut loader = Loader::new(read_file);
+    let loaded = loader.load(input).and_then(|loaded| loader.resolve_environment(loaded));
+    let Loader { source_map, errors, mut warnings, has_local_paths, .. } = loader;
+    let errors = RefCell::new(errors);
+    let converted = loaded.and_then(|loaded| {
+        convert::convert(&Field::root(&loaded.root, &errors), &loaded.name, &mut warnings)
+    });
+    let errors = errors.into_inner();
+    let Some(converted) = converted.filter(|_| errors.is_empty()) else {
+        return Err(source_map.locate_all(errors));
+    };
+    Ok(Project {
+        application: converted.application.to_string(),
+        manifests: converted.manifests,
+        warnings: source_map.locate_all(warnings),
+        sources: source_map.compose_files(),
+        has_local_paths,
+        origins: converted.origins,
+        source_map,
+    })
+}
+
+/// Returns the workloads of a Compose project as `application/name`. Unlike [`read`], this works
+/// even if a service cannot be translated or its `env_file` is missing.
+///
+/// # Errors
+/// Returns the errors that prevent the Compose files from being merged.
+pub fn workload_keys(input: &Input) -> Result<Vec<String>, Vec<ValidationError>> {
+    let mut read_file = read_file;
+    let mut loader = Loader::new(&mut read_file);
+    let Some(loaded) = loader.load(input) else {
+        return Err(loader.source_map.locate_all(loader.errors));
+    };
+    let ignored_errors = RefCell::default();
+    Ok(convert::workload_keys(&Field::root(&loaded.root, &ignored_errors), &loaded.name))
+}
