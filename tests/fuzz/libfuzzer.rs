@@ -15,6 +15,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     static TARGET: OnceLock<String> = OnceLock::new();
     match TARGET.get_or_init(|| env::var("FUZZ_TARGET").unwrap()).as_str() {
         "manifest" => targets::manifest(bytes),
+        "compose" => targets::compose(bytes),
         "iofog" => targets::iofog(bytes),
         "config" => targets::config(bytes, Path::new(&env::var_os("FUZZ_FILE").unwrap())),
         "http" => targets::http(bytes),

@@ -4,7 +4,7 @@
 //! replays the inputs in `corpus/TARGET` as ordinary tests.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::path::Path;
 
 use bargee::api::auth::{AccessControl, Listener};
@@ -17,7 +17,7 @@ use bargee::domain::iofog::{
     SyncEffect, SyncEvent,
 };
 use bargee::engine::fuzzing;
-use bargee::{config, manifest};
+use bargee::{compose, config, manifest};
 
 /// Checks that an accepted manifest parses to the same value from its stored form.
 pub fn manifest(bytes: &[u8]) {
@@ -25,6 +25,47 @@ pub fn manifest(bytes: &[u8]) {
     let Ok(documents) = manifest::parse(&[("a".to_owned(), text)], None) else { return };
     for workload in documents.workloads {
         assert_eq!(manifest::parse_stored(&workload.json).unwrap(), workload);
+    }
+}
+
+/// Checks that a Compose project is either rejected with an error, or converted to manifests whose
+/// errors can be located in the project's files.
+///
+/// A line `=== NAME` in `bytes` starts another file of the project, such as `.env`. The file named
+/// `override` is merged into the first.
+pub fn compose(bytes: &[u8]) {
+    let Ok(text) = std::str::from_utf8(bytes) else { return };
+    let mut parts = text.split("\n=== ");
+    let main = ("compose.yaml", parts.next().unwrap_or_default());
+    let others: Vec<_> = parts.filter_map(|part| part.split_once('\n')).collect();
+    let files =
+        [main].into_iter().chain(others.iter().copied().filter(|file| file.0 == "override"));
+    let input = compose::Input {
+        files: files.map(|(name, text)| (name.to_owned(), text.to_owned())).collect(),
+        directory: "/app".into(),
+        ..Default::default()
+    };
+    let mut read_file = |path: &Path| -> std::io::Result<Vec<u8>> {
+        let found = others.iter().find(|(name, _)| input.directory.join(name) == path);
+        Ok(found.ok_or(ErrorKind::NotFound)?.1.as_bytes().to_vec())
+    };
+    compose::is_compose(main.1);
+    let project = match compose::read_with(&input, &mut read_file) {
+        Ok(project) => project,
+        Err(errors) => return assert!(!errors.is_empty()),
+    };
+    match manifest::parse(&[("converted".to_owned(), project.manifests.clone())], None) {
+        Ok(documents) => {
+            for workload in documents.workloads {
+                assert_eq!(manifest::parse_stored(&workload.json).unwrap(), workload);
+            }
+        }
+        Err(errors) => {
+            for error in errors.into_iter().map(|error| project.locate(error)) {
+                let is_source = project.sources.iter().any(|(name, _)| *name == error.file);
+                assert!(is_source, "{error}");
+            }
+        }
     }
 }
 

@@ -31,6 +31,11 @@ fn manifest() {
 }
 
 #[test]
+fn compose() {
+    replay("tests/fuzz/corpus/compose", targets::compose);
+}
+
+#[test]
 fn iofog() {
     replay("tests/fuzz/corpus/iofog", targets::iofog);
 }
