@@ -1,9 +1,12 @@
 //! Watches a directory with inotify. A wait ends on a file change, a change to the mount table, a
 //! deadline or a stop request, whichever comes first.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter};
 use std::os::fd::{AsFd, AsRawFd};
+use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -17,16 +20,33 @@ const MANIFEST_CHANGE_READS: usize = 64;
 
 const NEW_ENTRY: AddWatchFlags = AddWatchFlags::IN_CREATE.union(AddWatchFlags::IN_MOVED_TO);
 const REMOVED: AddWatchFlags = AddWatchFlags::IN_DELETE.union(AddWatchFlags::IN_MOVED_FROM);
+const CONTENTS: AddWatchFlags =
+    AddWatchFlags::IN_MODIFY.union(AddWatchFlags::IN_ATTRIB).union(AddWatchFlags::IN_CLOSE_WRITE);
+const SELF_REMOVED: AddWatchFlags =
+    AddWatchFlags::IN_DELETE_SELF.union(AddWatchFlags::IN_MOVE_SELF);
+/// Adds to the events of an existing inotify watch on the same inode instead of replacing them.
+const MASK_ADD: AddWatchFlags = AddWatchFlags::from_bits_retain(libc::IN_MASK_ADD);
 
-/// An inotify watch on one directory at a time, which can also report changes to the mount table.
+/// An inotify watch on one directory at a time, which can also report changes to individual files
+/// elsewhere and to the mount table.
 #[derive(Debug)]
 pub struct DirectoryWatch {
     /// The inotify instance, or `None` if the system could not provide one.
     inotify: Option<Inotify>,
     watched: Option<WatchDescriptor>,
+    /// The individually watched files, by the inotify watches on them and on their directories.
+    files: BTreeMap<WatchDescriptor, Vec<WatchedFile>>,
     /// The open `/proc/self/mountinfo`, which signals `POLLPRI` when the mount table changes.
     mounts: Option<File>,
     stop: PipeReader,
+}
+
+/// A file whose changes an inotify watch reports.
+#[derive(Debug)]
+struct WatchedFile {
+    path: String,
+    /// For a watch on a directory, the directory entry that leads to the file.
+    entry: Option<OsString>,
 }
 
 /// The reason why [`DirectoryWatch::wait`] returned.
@@ -42,7 +62,8 @@ pub enum WakeReason {
     MountsChanged,
 }
 
-/// One change in a watched directory. The variants carry the name of the affected file.
+/// One change in a watched directory. The variants carry the name of the affected file, or its
+/// whole path if it was passed to [`DirectoryWatch::watch_files`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// A process wrote to a file in the watched directory and may still be writing.
@@ -70,7 +91,7 @@ impl DirectoryWatch {
         let flags = InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC;
         let inotify = Inotify::init(flags).ok();
         let mounts = File::open("/proc/self/mountinfo").ok();
-        Ok((Self { inotify, watched: None, mounts, stop }, stopper))
+        Ok((Self { inotify, watched: None, files: BTreeMap::new(), mounts, stop }, stopper))
     }
 
     /// Returns whether both directory changes and mount changes are being reported, so that the
@@ -82,9 +103,40 @@ impl DirectoryWatch {
     /// Watches the open `directory` for all file changes, replacing any previous watch. Costs one
     /// system call if the directory is already watched.
     pub fn watch(&mut self, directory: &File) {
-        let contents =
-            AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ATTRIB | AddWatchFlags::IN_CLOSE_WRITE;
-        self.watch_for(directory, NEW_ENTRY | contents | REMOVED);
+        self.watch_for(directory, NEW_ENTRY | CONTENTS | REMOVED);
+    }
+
+    /// Also watches the files at the absolute `paths`, which need not exist, replacing any previous
+    /// set. Writes to other files in their directories cause no wake-up. Call this again after a
+    /// file was created or replaced. Returns false if a file cannot be watched.
+    pub fn watch_files(&mut self, paths: &BTreeSet<PathBuf>) -> bool {
+        let Some(inotify) = &self.inotify else { return paths.is_empty() };
+        let previous = std::mem::take(&mut self.files);
+        let mut is_complete = true;
+        for path in paths {
+            let mut add = |target: &Path, flags: AddWatchFlags, entry: Option<&OsStr>| {
+                let watch = inotify.add_watch(target, flags | SELF_REMOVED | MASK_ADD)?;
+                let (path, entry) = (path.display().to_string(), entry.map(OsStr::to_owned));
+                self.files.entry(watch).or_default().push(WatchedFile { path, entry });
+                Ok::<(), Errno>(())
+            };
+            // Watch the nearest existing directory on the path for the creation, replacement or
+            // removal of the entry that leads to the file.
+            let flags = NEW_ENTRY | REMOVED | AddWatchFlags::IN_ONLYDIR;
+            let directory = path
+                .ancestors()
+                .filter_map(|entry| Some(add(entry.parent()?, flags, entry.file_name())))
+                .find(|result| !matches!(result, Err(Errno::ENOENT | Errno::ENOTDIR)));
+            is_complete &= directory == Some(Ok(()));
+            is_complete &= !path.is_file() || add(path, CONTENTS, None).is_ok();
+        }
+        for old in previous.into_keys() {
+            if !self.files.contains_key(&old) && self.watched != Some(old) {
+                // Removing the inotify watch fails harmlessly if its file has been deleted.
+                let _ = inotify.rm_watch(old);
+            }
+        }
+        is_complete
     }
 
     /// Watches `directory` only for newly created or moved-in entries, replacing any previous
@@ -106,8 +158,7 @@ impl DirectoryWatch {
         // Add the inotify watch through the directory's open descriptor, so that the right
         // directory is watched even if its path has since been moved or replaced.
         let path = format!("/proc/self/fd/{}", directory.as_raw_fd());
-        let flags = flags | AddWatchFlags::IN_DELETE_SELF | AddWatchFlags::IN_MOVE_SELF;
-        let watched = inotify.add_watch(path.as_str(), flags).ok();
+        let watched = inotify.add_watch(path.as_str(), flags | SELF_REMOVED).ok();
         if let Some(old) = self.watched.filter(|old| watched != Some(*old)) {
             // Removing the previous inotify watch fails harmlessly if its directory has been
             // deleted.
@@ -137,7 +188,10 @@ impl DirectoryWatch {
                 return Ok(WakeReason::Stopped);
             }
             if self.inotify.is_some() && ready.next() == Some(true) {
-                return Ok(WakeReason::Changed(self.changes()));
+                let changes = self.changes();
+                if !changes.is_empty() {
+                    return Ok(WakeReason::Changed(changes));
+                }
             }
             if ready.next() == Some(true) {
                 return Ok(WakeReason::MountsChanged);
@@ -155,7 +209,12 @@ impl DirectoryWatch {
         let Some(inotify) = &self.inotify else { return changes };
         for _ in 0..MANIFEST_CHANGE_READS {
             match inotify.read_events() {
-                Ok(events) => changes.extend(events.into_iter().filter_map(|e| self.change(e))),
+                Ok(events) => {
+                    for event in events {
+                        changes.extend(self.file_changes(&event));
+                        changes.extend(self.change(event));
+                    }
+                }
                 Err(Errno::EINTR) => {}
                 Err(_) => break,
             }
@@ -177,17 +236,28 @@ impl DirectoryWatch {
         let Some(name) = event.name.and_then(|name| name.into_string().ok()) else {
             return Some(Change::Unknown);
         };
-        Some(if mask.intersects(REMOVED) {
-            Change::Removed(name)
-        } else if mask.contains(AddWatchFlags::IN_MOVED_TO) {
-            Change::RenamedTo(name)
-        } else if mask.contains(AddWatchFlags::IN_CLOSE_WRITE) {
-            Change::Closed(name)
-        } else if mask.contains(AddWatchFlags::IN_MODIFY) {
-            Change::Written(name)
-        } else {
-            Change::Other(name)
-        })
+        Some(classify(mask, name))
+    }
+
+    /// Returns the changes that an inotify event means for the individually watched files.
+    fn file_changes(&self, event: &InotifyEvent) -> Vec<Change> {
+        let files = self.files.get(&event.wd).into_iter().flatten();
+        let affected = files.filter(|file| event.name.is_none() || event.name == file.entry);
+        affected.map(|file| classify(event.mask, file.path.clone())).collect()
+    }
+}
+
+fn classify(mask: AddWatchFlags, name: String) -> Change {
+    if mask.intersects(REMOVED | SELF_REMOVED) {
+        Change::Removed(name)
+    } else if mask.contains(AddWatchFlags::IN_MOVED_TO) {
+        Change::RenamedTo(name)
+    } else if mask.contains(AddWatchFlags::IN_CLOSE_WRITE) {
+        Change::Closed(name)
+    } else if mask.contains(AddWatchFlags::IN_MODIFY) {
+        Change::Written(name)
+    } else {
+        Change::Other(name)
     }
 }
 

@@ -44,7 +44,7 @@ pub struct DirectoryListing {
     /// The device and filesystem type of the mount that holds the manifests directory, such as
     /// `/dev/sda1 (ext4)`. Empty if unknown.
     pub mount: Arc<str>,
-    /// The manifest files, by file name.
+    /// The manifest files by file name, and the Compose projects by subdirectory name.
     pub files: BTreeMap<Arc<str>, FileState>,
     /// Names of the entries in the manifests directory that are ignored because they are not
     /// manifest files.

@@ -17,6 +17,7 @@ use crate::limits;
 use crate::os::directory_watch::{DirectoryWatch, WakeReason};
 use crate::os::{clock, random};
 
+mod projects;
 mod reader;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Scans the manifests directory. A file is read only after it has stopped changing, and is parsed
 //! again only if it differs from the previous scan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read};
@@ -10,6 +10,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::projects::Projects;
+use crate::compose;
 use crate::domain::protocol::{DirectoryListing, FileContents, FileState, ScanResult};
 use crate::domain::spec::ValidationError;
 use crate::limits::{
@@ -32,8 +34,10 @@ pub struct Reader {
     /// cached file states are discarded.
     directory: Option<(u64, u64, Arc<str>)>,
     files: BTreeMap<String, TrackedFile>,
-    /// The time of the latest change notification for each file name since the last scan, in
-    /// milliseconds on the boot clock.
+    projects: Projects,
+    /// The time of the latest change notification for each file since the last scan, in
+    /// milliseconds on the boot clock. The files of Compose projects have absolute paths, here and
+    /// in `writing`.
     changed: BTreeMap<String, u64>,
     /// The time of the latest write to each file that is still open for writing, in milliseconds on
     /// the boot clock.
@@ -55,7 +59,7 @@ struct TrackedFile {
 
 /// The file metadata that is compared to detect that a file has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fingerprint {
+pub(super) enum Fingerprint {
     /// A manifest file's device, inode and size, then its ctime and mtime in seconds and
     /// nanoseconds.
     File([u64; 3], [i64; 4]),
@@ -70,6 +74,14 @@ impl Fingerprint {
         let times = [meta.ctime(), meta.ctime_nsec(), meta.mtime(), meta.mtime_nsec()];
         Self::File([meta.dev(), meta.ino(), meta.size()], times)
     }
+
+    pub(super) fn of_path(path: &Path) -> Self {
+        match fs::metadata(path) {
+            Ok(meta) if meta.is_file() => Self::of(&meta),
+            Ok(_) => Self::Unknown(ErrorKind::InvalidInput),
+            Err(error) => Self::Unknown(error.kind()),
+        }
+    }
 }
 
 impl Reader {
@@ -80,6 +92,7 @@ impl Reader {
             parser,
             directory: None,
             files: BTreeMap::new(),
+            projects: Projects::default(),
             changed: BTreeMap::new(),
             writing: BTreeMap::new(),
             notifications_reliable: false,
@@ -126,7 +139,7 @@ impl Reader {
             Some(written) => written + MANIFEST_WRITING_MS,
             None => tracked.changed_at_ms + MANIFEST_DEBOUNCE_MS,
         });
-        times.min().map(|at| at.max(now + 1))
+        times.chain(self.projects.next_load_at_ms(&self.writing)).min().map(|at| at.max(now + 1))
     }
 
     /// Returns how many milliseconds to wait between scans of the manifests directory when no
@@ -144,6 +157,7 @@ impl Reader {
     pub fn scan(&mut self, watch: &mut DirectoryWatch, now: u64) -> ScanResult {
         let mut opened = open::directory(&self.path);
         if opened.is_err() {
+            watch.watch_files(&BTreeSet::new());
             self.watch_nearest_ancestor(watch);
             // Open the manifests directory again: it may have been created just before the watch on
             // its ancestor was set up.
@@ -156,7 +170,7 @@ impl Reader {
             let source = mount::source(&directory).unwrap_or_default();
             self.notifications_reliable =
                 watch.is_watching() && mount::reports_all_changes(&source);
-            self.list(&directory, source.into(), now)
+            self.list(&directory, source.into(), watch, now)
         });
         let found = match found {
             Ok(listing) => return ScanResult::Present(listing),
@@ -198,6 +212,7 @@ impl Reader {
     fn reset(&mut self) {
         self.directory = None;
         self.files.clear();
+        self.projects = Projects::default();
         self.changed.clear();
         self.writing.clear();
     }
@@ -206,6 +221,7 @@ impl Reader {
         &mut self,
         directory: &File,
         mount: Arc<str>,
+        watch: &mut DirectoryWatch,
         now: u64,
     ) -> io::Result<DirectoryListing> {
         let meta = directory.metadata()?;
@@ -217,7 +233,7 @@ impl Reader {
         // Access files through the open directory's descriptor, so that the whole scan sees the
         // same directory even if the path is replaced.
         let directory_path = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
-        let mut ignored = Vec::new();
+        let (mut ignored, mut subdirectories) = (Vec::new(), Vec::new());
         let mut fingerprints = BTreeMap::new();
         for entry in fs::read_dir(&directory_path)? {
             let entry = entry?;
@@ -228,19 +244,27 @@ impl Reader {
             let text = name.to_string_lossy().into_owned();
             match manifest_fingerprint(&directory_path, &name) {
                 Some(fingerprint) => drop(fingerprints.insert(text, fingerprint)),
+                None if may_be_project(&name, entry.file_type()?) => subdirectories.push(text),
                 None => ignored.push(text),
             }
-            if fingerprints.len() > MANIFEST_FILES {
+            if fingerprints.len() + subdirectories.len() > MANIFEST_FILES {
                 let text = format!("the directory contains more than {MANIFEST_FILES} manifests");
                 return Err(io::Error::other(text));
             }
         }
-        ignored.sort();
+        // Compose projects are read through their real path, which their bind mounts start from.
+        let root = compose::clean_path(&std::path::absolute(&self.path)?);
+        self.notifications_reliable &=
+            watch.watch_files(&self.projects.files_to_watch(&root, &subdirectories));
+        self.projects.update(&root, &subdirectories, &self.changed, now);
         self.update_fingerprints(fingerprints, now);
         self.read_stable_files(&directory_path, now);
-        let files = self.files.iter().map(|(name, tracked)| {
-            let content = tracked.content.clone().unwrap_or(FileState::Changing);
-            (name.as_str().into(), content)
+        self.projects.load_stable(&root, &self.writing, &self.parser, now);
+        ignored.extend(subdirectories.into_iter().filter(|name| !self.projects.contains(name)));
+        ignored.sort();
+        let files = self.files.iter().map(|(name, tracked)| (name, tracked.content.as_ref()));
+        let files = files.chain(self.projects.states()).map(|(name, content)| {
+            (name.as_str().into(), content.cloned().unwrap_or(FileState::Changing))
         });
         Ok(DirectoryListing { mount, files: files.collect(), ignored })
     }
@@ -275,7 +299,8 @@ impl Reader {
 
     fn read_stable_files(&mut self, directory_path: &Path, now: u64) {
         self.writing.retain(|name, written| {
-            *written + MANIFEST_WRITING_MS > now && self.files.contains_key(name)
+            let is_tracked = self.files.contains_key(name) || name.starts_with('/');
+            *written + MANIFEST_WRITING_MS > now && is_tracked
         });
         for (name, tracked) in &mut self.files {
             let is_stable = tracked.changed_at_ms + MANIFEST_DEBOUNCE_MS <= now;
@@ -308,6 +333,14 @@ fn manifest_fingerprint(directory_path: &Path, name: &OsStr) -> Option<Fingerpri
     }
 }
 
+/// Returns true if a directory entry may be the subdirectory of a Compose project. `lost+found` is
+/// left out because only root can read it.
+fn may_be_project(name: &OsStr, file_type: fs::FileType) -> bool {
+    let is_visible =
+        name.to_str().is_some_and(|name| !name.starts_with('.') && name != "lost+found");
+    is_visible && (file_type.is_dir() || file_type.is_symlink())
+}
+
 /// Reads a manifest file, up to one byte more than the size limit. Returns `None` if the file's
 /// metadata does not match `fingerprint` before or after the read.
 fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
@@ -321,24 +354,37 @@ fn read(path: &Path, fingerprint: Fingerprint) -> io::Result<Option<Vec<u8>>> {
 }
 
 fn parse(name: String, bytes: Vec<u8>, parser: &ManifestParser) -> FileState {
-    let text = manifest::text(&name, bytes).map_err(|error| vec![error]);
-    match text.and_then(|text| parser(&[(name.clone(), text)])) {
+    let files = match manifest::text(&name, bytes) {
+        Ok(text) => [(name.clone(), text)],
+        Err(error) => return FileState::Invalid([error].into()),
+    };
+    match parser(&files) {
         Ok(Documents { control_plane: Some(_), control_plane_line: line, .. }) => {
             let message = "a ControlPlane is not allowed in the manifests directory; deploy it \
                            with `bargee deploy`";
             let (field, message) = ("kind".to_owned(), message.to_owned());
             FileState::Invalid([ValidationError { file: name, line, field, message }].into())
         }
-        Ok(Documents { workloads, registries, items, .. }) => FileState::Valid(FileContents {
-            workloads: workloads.into_iter().map(Arc::new).collect(),
-            registries: registries.into(),
-            items: items.into(),
-        }),
+        Ok(documents) => valid_file(documents),
+        Err(_) if compose::is_compose(&files[0].1) => {
+            let message = "a Compose file needs its own subdirectory of the manifests directory; \
+                           move it to PROJECT/compose.yaml";
+            let (field, message) = (String::new(), message.to_owned());
+            FileState::Invalid([ValidationError { file: name, line: 0, field, message }].into())
+        }
         Err(errors) => FileState::Invalid(errors.into()),
     }
 }
 
-fn unreadable_file(file: String, error: &io::Error) -> FileState {
+pub(super) fn valid_file(Documents { workloads, registries, items, .. }: Documents) -> FileState {
+    FileState::Valid(FileContents {
+        workloads: workloads.into_iter().map(Arc::new).collect(),
+        registries: registries.into(),
+        items: items.into(),
+    })
+}
+
+pub(super) fn unreadable_file(file: String, error: &io::Error) -> FileState {
     let message = format!("cannot be read: {error}");
     let problem = ValidationError { file, line: 0, field: String::new(), message };
     FileState::Invalid([problem].into())

@@ -272,3 +272,118 @@ fn scan_is_sent_again_after_uid_generation_failed() {
     assert_eq!(send(random_uid).unwrap().unwrap().new_uids.len(), 1);
     assert!(send(random_uid).unwrap().is_none(), "an unchanged scan should not be sent twice");
 }
+
+const COMPOSE: &str = "services:\n  web:\n    image: i\n    env_file: conf/web.env\n";
+
+impl Fixture {
+    /// Creates a manifests directory whose Compose project `shop` has been loaded.
+    fn with_project() -> Self {
+        let mut fixture = Self::new();
+        fs::create_dir_all(fixture.path("shop/conf")).unwrap();
+        fixture.write("shop/compose.yaml", COMPOSE);
+        fixture.write("shop/conf/web.env", "A=1");
+        assert_eq!(fixture.settle(), "shop:web");
+        fixture
+    }
+
+    /// Passes the pending change notifications to the reader, and returns true if there were any.
+    fn notify(&mut self) -> bool {
+        let WakeReason::Changed(changes) = self.watch.wait(0, false).unwrap() else { return false };
+        self.reader.record_changes(&changes, self.now);
+        true
+    }
+
+    /// Scans the manifests directory until nothing is changing, and describes its files.
+    fn settle(&mut self) -> String {
+        self.notify();
+        for ms in [0, DEBOUNCE_MS, DEBOUNCE_MS] {
+            self.scan_after(ms);
+        }
+        assert_eq!(self.reader.next_debounce_deadline(self.now), None);
+        self.describe_after(0)
+    }
+
+    /// Returns the file name, line and field of the first error of the project `shop`.
+    fn project_error(&mut self) -> (String, usize, String) {
+        self.settle();
+        let listing = self.scan_after(0);
+        let FileState::Invalid(errors) = &listing.files["shop"] else { panic!("{listing:?}") };
+        let file = errors[0].file.rsplit('/').next().unwrap().to_owned();
+        (file, errors[0].line, errors[0].field.clone())
+    }
+}
+
+#[test]
+fn project_follows_its_override_file_dotenv_and_referenced_files() {
+    let mut fixture = Fixture::with_project();
+    for (file, text, expected) in [
+        ("compose.override.yaml", "services: {web: {environment: [B=$B$PATH]}}", "A=1 B="),
+        (".env", "B=2", "A=1 B=2"),
+        ("conf/web.env", "A=3", "A=3 B=2"),
+    ] {
+        fixture.write(&format!("shop/{file}"), text);
+        assert!(fixture.notify(), "{file}");
+        assert_eq!(fixture.describe_after(0), "shop:...");
+        let listing = fixture.scan_after(DEBOUNCE_MS);
+        let FileState::Valid(contents) = &listing.files["shop"] else { panic!("{listing:?}") };
+        let env =
+            contents.workloads[0].spec.env.iter().map(|(name, value)| format!("{name}={value}"));
+        assert_eq!(env.collect::<Vec<_>>().join(" "), expected);
+        assert_eq!(contents.workloads[0].key.to_string(), "shop/web");
+    }
+}
+
+#[test]
+fn other_files_in_a_project_cause_no_scan_and_no_reload() {
+    let mut fixture = Fixture::with_project();
+    fs::create_dir(fixture.path("shop/data")).unwrap();
+    fixture.write("shop/data/db", "1");
+    fixture.write("shop/app.log", "1");
+    fs::remove_file(fixture.path("shop/app.log")).unwrap();
+    assert!(!fixture.notify());
+    assert_eq!(fixture.describe_after(0), "shop:web");
+    let is_watched = fixture.reader.poll_interval_ms() == limits::MANIFEST_WATCHED_POLL_INTERVAL_MS;
+    assert_eq!(is_watched, reports_all_changes(&mount_source(&fixture)));
+}
+
+#[test]
+fn project_is_not_loaded_while_an_input_is_open_for_writing() {
+    let mut fixture = Fixture::with_project();
+    let file = File::create(fixture.path("shop/conf/web.env")).unwrap();
+    fixture.notify();
+    fixture.scan_after(0);
+    assert_eq!(fixture.describe_after(10 * DEBOUNCE_MS), "shop:...");
+    drop(file);
+    assert_eq!(fixture.settle(), "shop:web");
+}
+
+#[test]
+fn broken_project_is_invalid_until_it_is_repaired() {
+    let mut fixture = Fixture::with_project();
+    let at = |file: &str, line: usize, field: &str| (file.to_owned(), line, field.to_owned());
+    fs::remove_dir_all(fixture.path("shop/conf")).unwrap();
+    assert_eq!(fixture.project_error(), at("compose.yaml", 4, "services.web.env_file"));
+    fixture.notify();
+    fs::create_dir(fixture.path("shop/conf")).unwrap();
+    assert!(fixture.notify());
+    fixture.write("shop/conf/web.env", "");
+    assert_eq!(fixture.settle(), "shop:web");
+    // Only the manifest decoder checks the image reference.
+    fixture.write("shop/compose.yaml", "services:\n  web:\n    image: not an image\n");
+    assert_eq!(fixture.project_error(), at("compose.yaml", 3, "services.web.image"));
+    fs::remove_dir_all(fixture.path("shop")).unwrap();
+    symlink("/nonexistent/shop", fixture.path("shop")).unwrap();
+    assert_eq!(fixture.project_error(), at("shop", 0, ""));
+}
+
+#[test]
+fn subdirectory_is_a_project_only_while_it_has_a_compose_file() {
+    let mut fixture = Fixture::with_project();
+    fs::rename(fixture.path("shop/compose.yaml"), fixture.path("compose.yaml")).unwrap();
+    assert_eq!(fixture.describe_after(0), "compose.yaml:... shop:...");
+    assert_eq!(fixture.settle(), "compose.yaml:!0");
+    assert_eq!(fixture.scan_after(0).ignored, ["shop"]);
+    fixture.write("shop/docker-compose.yml", COMPOSE);
+    assert!(fixture.notify());
+    assert_eq!(fixture.settle(), "compose.yaml:!0 shop:web");
+}
