@@ -10,13 +10,6 @@ use crate::domain::status::{
 };
 use crate::domain::time::Now;
 
-/// Returns a message that says how much longer reconciliation is paused, or `None` if it is not
-/// paused.
-pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
-    let remaining_s = status.quiesced.as_ref()?.until.since(now.instant).0.div_ceil(1_000);
-    Some(format!("reconciliation is paused for another {remaining_s}s"))
-}
-
 /// Builds the JSON status of the agent.
 pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> wire::Status {
     let status = backend.status();

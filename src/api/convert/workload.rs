@@ -7,7 +7,6 @@ use crate::api::backend::role::Role;
 use crate::api::convert::dependencies::{DependencyIndex, to_wall_ms};
 use crate::api::convert::message::visible_text;
 use crate::api::convert::state::{reason, state_parts};
-use crate::api::convert::system::quiesce_message;
 use crate::api::route::Filter;
 use crate::api::wire;
 use crate::domain::message::Message;
@@ -156,6 +155,13 @@ fn stalled_ms(status: &WorkloadStatus, now: Now) -> u64 {
 /// its time has already passed.
 fn wait_ms(status: &WorkloadStatus, now: Now) -> Option<u64> {
     status.next_attempt.map(|next| next.since(now.instant).0).filter(|wait| *wait > 0)
+}
+
+/// Returns a message that says how much longer reconciliation is paused, or `None` if it is not
+/// paused.
+pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
+    let remaining_s = status.quiesced.as_ref()?.until.since(now.instant).0.div_ceil(1_000);
+    Some(format!("reconciliation is paused for another {remaining_s}s"))
 }
 
 /// Says how long the engine has been unreachable, or returns `None` if it is reachable. Workloads
