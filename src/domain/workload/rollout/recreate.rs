@@ -272,12 +272,15 @@ impl WorkloadRecord {
                 !is_comparable(&container.spec_hash) && container.generation >= generation;
             if container.spec_hash == new {
                 (container.manifest, container.image) = (None, None);
-            } else if (container.spec_hash == old || has_legacy_hash) && old != new {
-                if keep_manifest && container.manifest.is_none() {
-                    container.manifest = Some(self.manifest.clone());
-                }
-                container.image = container.image.take().or_else(|| image.clone());
+                continue;
             }
+            let is_from_old = (container.spec_hash == old || has_legacy_hash) && old != new;
+            if is_from_old && keep_manifest && container.manifest.is_none() {
+                container.manifest = Some(self.manifest.clone());
+            }
+            // A container from an even older manifest has no image name of its own as long as the
+            // manifests since then have named the same image.
+            container.image = container.image.take().or_else(|| image.clone());
         }
     }
 }
