@@ -21,6 +21,7 @@ mod remote;
 mod removal;
 pub(crate) mod unsatisfiable;
 mod update;
+pub mod warnings;
 
 pub(crate) use removal::assign_drain_ranks;
 pub(crate) use update::release_affected_dependents;

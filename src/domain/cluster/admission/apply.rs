@@ -13,6 +13,7 @@ use crate::domain::cluster::desired::{
 use crate::domain::cluster::keys::ObjectKey;
 use crate::domain::cluster::view::{ClusterView, NodeState};
 use crate::domain::dependencies::cycle;
+use crate::domain::dependencies::warnings::missing_health_checks;
 use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::{AppliedRegistry, Change, Rejection};
 use crate::domain::spec::hash::spec_hash;
@@ -56,8 +57,11 @@ pub(super) fn apply(
             }
         }
     }
-    check_workloads(view, all, &updated)?;
+    let applied: Vec<_> = updated.iter().map(|(_, manifest)| *manifest).collect();
+    let existing = |key: &WorkloadKey| all.get(key).map(|(_, manifest)| *manifest);
     proposal.response.warnings = placement_warnings(view, &updated);
+    proposal.response.warnings.extend(missing_health_checks(&applied, existing, |_| false));
+    check_workloads(view, all, &updated)?;
     merge_registries(view, &request.documents.registries, &mut proposal)?;
     for (name, settings) in &request.documents.nodes {
         let NodeSettings { labels, pool, bypass, test, .. } = settings.clone();
