@@ -2643,7 +2643,11 @@ components:
           description: Where the manifest came from, such as `local` or `directory`.
         node: {type: string, description: "Name of the device."}
         engine: {type: string, description: "Name of the container engine."}
-        image: {type: string, description: "The container's image reference."}
+        image:
+          type: string
+          description: >-
+            The image of the current container. During an update and after a rollback, this is not
+            the image in the manifest.
         imageId: {type: string, description: "ID of the image that the container last ran."}
         desiredState:
           type: string
@@ -2766,9 +2770,12 @@ components:
         startedAt: {type: integer, description: "When the container last started."}
         cpuUsage: {type: number, description: "CPU usage in percent of one core."}
         memoryUsage: {type: integer, description: "Memory usage in bytes."}
+        cpuLimit: {type: number, description: "The container's CPU limit in cores."}
+        memoryLimit: {type: integer, description: "The container's memory limit in bytes."}
         exitCode:
           type: integer
           description: Exit code of the last run. Omitted while the container is running.
+        lastExit: {$ref: "#/components/schemas/LastExit"}
         errorMessage:
           type: string
           description: The current error. Always present, and empty if there is none.
@@ -2864,6 +2871,23 @@ components:
           type: integer
           description: >-
             Milliseconds since the pull last made progress. Omitted unless that is unusually long.
+    LastExit:
+      description: How the container last exited. Kept while the workload runs again.
+      type: object
+      additionalProperties: false
+      required: [message]
+      properties:
+        code:
+          type: integer
+          description: The exit code. Omitted if the container or its process disappeared.
+        oomKilled: {type: boolean, description: "True if the container ran out of memory."}
+        interrupted:
+          type: boolean
+          description: True after a requested stop, a reboot or an engine restart.
+        isLastError:
+          type: boolean
+          description: True if the workload's `lastError` and `lastErrorAt` refer to this exit.
+        message: {type: string, description: "The exit in words, such as `exited with code 1`."}
     FailedUpdate:
       description: The failed update to the current generation. Kept until a retry succeeds.
       type: object
@@ -3148,13 +3172,22 @@ components:
       description: The status of the agent.
       type: object
       additionalProperties: false
-      required: [node, storeId, version, ready, revision, engine, eventStream, counts, queue,
-        journal]
+      required: [node, storeId, version, ready, health, revision, engine, eventStream, counts,
+        queue, journal]
       properties:
         node: {type: string, description: "Name of the device."}
         storeId: {type: string, description: "Unique ID of the agent's store."}
         version: {type: string, description: "Version of bargee."}
         ready: {type: boolean, description: "True if `/health/ready` succeeds."}
+        health:
+          type: string
+          enum: [ok, starting, degraded]
+          description: >-
+            `degraded` if there are `problems`, otherwise `starting` until the agent is ready.
+        problems:
+          type: array
+          items: {$ref: "#/components/schemas/Problem"}
+          description: Why `health` is `degraded`.
         revision: {type: integer, description: "Number of changes to the desired state so far."}
         engine: {$ref: "#/components/schemas/Engine"}
         eventStream:
@@ -3251,6 +3284,21 @@ components:
       properties:
         since: {type: integer, description: "When the pause began."}
         until: {type: integer, description: "When reconciliation resumes automatically."}
+    Problem:
+      description: One reason why the agent's health is `degraded`.
+      type: object
+      additionalProperties: false
+      required: [type, message]
+      properties:
+        type:
+          type: string
+          enum: [EngineUnreachable, CoordinatorUnavailable, JournalFailing, Condition,
+            WorkloadFailing, WorkloadUnhealthy, WorkloadRolledBack]
+          description: The kind of problem; see docs/states.md.
+        subject:
+          type: string
+          description: The workload's `application/name`, or the type of the condition.
+        message: {type: string, description: "Describes the problem."}
     Engine:
       description: The container engine, as of its last response.
       type: object
@@ -3268,6 +3316,9 @@ components:
             restart of the engine. `recreateOnRestart`: an exited container cannot be started again,
             so the agent recreates it. `agentProbes`: the agent runs the health checks.
         up: {type: boolean, description: "True if the engine is reachable."}
+        connecting:
+          type: boolean
+          description: True from the agent's start until the engine first responds or fails to.
         error: {type: string, description: "Why the engine is unreachable."}
     ManifestsDirectory:
       description: The manifests directory, as of its last scan.

@@ -8,8 +8,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
     adopt, agent, catalog, cluster, completion, config, confirm, controlplane, debug, deploy,
-    events, exec, graph, image, inspect, journal, lifecycle, logs, node, pool, provision, ps,
-    quiesce, registry, run, set, status, token, version, volume,
+    describe, events, exec, graph, image, inspect, journal, lifecycle, logs, node, pool, provision,
+    ps, quiesce, registry, run, set, stats, status, token, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -73,7 +73,10 @@ pub(crate) enum Command {
 pub(crate) enum ClientCommand {
     #[command(visible_alias = "apply")]
     Deploy(deploy::Args),
+    #[command(visible_alias = "ls")]
     Ps(ps::Args),
+    Describe(describe::Args),
+    Stats(stats::Args),
     Graph(graph::Args),
     Inspect(inspect::Args),
     Logs(logs::Args),
@@ -126,6 +129,8 @@ impl ClientCommand {
         match self {
             Self::Deploy(args) => args.run(cx),
             Self::Ps(args) => args.run(cx),
+            Self::Describe(args) => args.run(cx),
+            Self::Stats(args) => args.run(cx),
             Self::Graph(args) => args.run(cx),
             Self::Inspect(args) => args.run(cx),
             Self::Logs(args) => args.run(cx),
@@ -204,6 +209,7 @@ fn supported_formats(command: &Command) -> &'static [Format] {
         | Command::Config(config::Command::Check)
         | Command::Client(ClientCommand::Logs(_) | ClientCommand::Run(_))
         | Command::Client(ClientCommand::Cluster(cluster::Command::Export)) => &[],
+        Command::Client(ClientCommand::Describe(_)) => &[],
         Command::Client(ClientCommand::Exec(args)) if !args.list => &[],
         Command::Client(ClientCommand::Graph(_)) => &[Tree, Dot, Json, Yaml],
         _ => &[Table, Json, Yaml],

@@ -15,6 +15,9 @@ use crate::api::wire::{List, MessageResponse, Status};
 use crate::domain::time::Millis;
 use crate::limits;
 
+/// The width of the labels that [`Context::print_data_or_fields`] prints.
+pub(crate) const FIELD_LABEL_WIDTH: usize = 14;
+
 /// The API client, output format and I/O passed to each CLI command. Requests made through this
 /// context are retried while a starting agent replays its journal of unfinished operations;
 /// requests made directly on `client` are not.
@@ -184,7 +187,9 @@ impl<'a, 'io> Context<'a, 'io> {
         if self.format.is_structured() {
             return self.print_data(data);
         }
-        fields.iter().try_for_each(|(label, value)| self.io.println(&format!("{label:<14}{value}")))
+        fields.iter().try_for_each(|(label, value)| {
+            self.io.println(&format!("{label:<FIELD_LABEL_WIDTH$}{value}"))
+        })
     }
 
     /// Sends an empty POST request to the agent's API and prints the message in the response.

@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, Write};
 
+use super::style::{Color, Style};
 use super::text::sanitize;
 
 pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;
@@ -88,8 +89,14 @@ impl CliError {
     /// Prints the error's message and hint to stderr. Write errors are ignored: the exit code still
     /// signals the failure.
     pub fn report(&self, stderr: &mut dyn Write) {
+        self.report_in(Style::Plain, stderr);
+    }
+
+    /// Prints the error like [`Self::report`], with a colored prefix if `style` has colors.
+    pub(super) fn report_in(&self, style: Style, stderr: &mut dyn Write) {
         if !self.message.is_empty() {
-            let _ = writeln!(stderr, "error: {}", sanitize(&self.message));
+            let prefix = style.paint(Color::Red, "error:");
+            let _ = writeln!(stderr, "{prefix} {}", sanitize(&self.message));
         }
         if let Some(hint) = &self.hint {
             let _ = writeln!(stderr, "hint: {}", sanitize(hint));

@@ -87,6 +87,11 @@ impl Io<'_> {
         let _ = writeln!(self.stderr, "{prefix} {}", sanitize(line));
     }
 
+    /// Prints an error's message and hint to stderr.
+    pub(crate) fn report(&mut self, error: &CliError) {
+        error.report_in(self.stderr_style(), self.stderr);
+    }
+
     /// Asks a yes-or-no question. The default is no.
     pub(crate) fn confirm(&mut self, question: &str) -> Result<bool> {
         write!(self.stderr, "{} [y/N] ", sanitize(question))?;

@@ -33,6 +33,7 @@ use self::args::{Cli, ClientCommand, Command};
 use self::context::Context;
 use self::error::Result;
 use self::global::GlobalArgs;
+use self::style::Color;
 
 /// The next step for `main` after [`run`] returns.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,14 +49,15 @@ pub fn run(args: Vec<OsString>, io: &mut Io) -> Outcome {
     let result = match args::parse(args, io.stdout_width) {
         Ok((global, command)) => dispatch(&global, command, io),
         Err(usage) if usage.use_stderr() => {
-            let _ = write!(io.stderr, "{usage}");
+            let prefix = io.stderr_style().paint(Color::Red, "error:");
+            let _ = write!(io.stderr, "{}", usage.to_string().replacen("error:", &prefix, 1));
             Err(CliError::silent(Exit::Usage))
         }
         // clap returns `--help` as an error.
         Err(help) => io.print(&help.to_string()).map(|()| Outcome::Exit(Exit::Success)),
     };
     result.unwrap_or_else(|error| {
-        error.report(io.stderr);
+        io.report(&error);
         Outcome::Exit(error.exit)
     })
 }

@@ -71,7 +71,7 @@ impl Scope {
         if !self.cluster {
             return error.into();
         }
-        error.with_not_found_hint("run `bargee ps --cluster -a` to list all workloads")
+        error.with_not_found_hint("run `bargee ps --cluster` to list all workloads")
     }
 
     /// Fetches all workloads. In a cluster, each instance is a separate item.

@@ -37,6 +37,11 @@ pub(crate) fn bytes(count: u64) -> String {
     format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
 }
 
+/// Formats a percentage with one decimal: `12.3%`.
+pub(crate) fn percent(value: f64) -> String {
+    format!("{value:.1}%")
+}
+
 /// Formats a count with its noun: `1 entry`, `2 entries`.
 pub(crate) fn count(count: usize, singular: &str, plural: &str) -> String {
     format!("{count} {}", if count == 1 { singular } else { plural })

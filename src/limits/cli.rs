@@ -27,6 +27,15 @@ pub const RUN_RECONNECT_MS: u64 = 60_000;
 pub const MAX_PROMPT_REPLY_BYTES: u64 = 1 << 10;
 /// Maximum size of a non-streaming response that the CLI reads from the agent.
 pub const MAX_CLI_RESPONSE_BYTES: u64 = 64 << 20;
+/// How long `ps --watch` waits after an event before it lists the workloads, so that a burst of
+/// events causes few requests.
+pub const WATCH_SETTLE_MS: u64 = 300;
+/// Interval at which `bargee stats` fetches the agent's latest usage samples.
+pub const STATS_REFRESH_MS: u64 = 5_000;
+/// Number of a workload's latest events that `bargee describe` shows.
+pub const DESCRIBE_EVENTS: usize = 10;
+/// Number of failing workloads that `bargee status` lists by name.
+pub const STATUS_WORKLOADS_LISTED: usize = 10;
 /// Interval at which `deploy --wait` polls the workload's status.
 pub const DEPLOY_POLL_MS: u64 = 400;
 /// How long `deploy --wait` waits for the container output of a failed update before it reports the

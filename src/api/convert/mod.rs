@@ -9,6 +9,7 @@ pub mod event;
 pub mod inventory;
 pub(crate) mod message;
 pub mod node;
+mod problems;
 mod state;
 pub mod system;
 pub mod task;

@@ -2,6 +2,7 @@
 
 use crate::api::backend::StatusReader;
 use crate::api::cluster::ClusterOptions;
+use crate::api::convert::problems;
 use crate::api::wire;
 use crate::domain::record::Quiesce;
 use crate::domain::runtime::Capabilities;
@@ -16,7 +17,8 @@ pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> w
     let identity = backend.identity();
     let mut counts = std::collections::BTreeMap::new();
     let mut deploying = std::collections::BTreeMap::new();
-    for workload in backend.workloads() {
+    let workloads = backend.workloads();
+    for workload in &workloads {
         *counts.entry(workload.state.parts().0.to_owned()).or_insert(0) += 1;
         if workload.is_deploying() {
             *deploying.entry(workload.manifest.key.application.to_string()).or_insert(0) += 1;
@@ -28,11 +30,21 @@ pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> w
         message: condition.message.clone(),
         since: now.wall_ms.saturating_sub(now.instant.since(condition.since).0),
     });
+    let ready = not_ready_reason(&status, cluster).is_none();
+    let mut problems = problems::of_node(&status, cluster);
+    problems.extend(problems::of_workloads(&workloads, &status, now));
+    let health = match (problems.is_empty(), ready) {
+        (false, _) => wire::AgentHealth::Degraded,
+        (true, false) => wire::AgentHealth::Starting,
+        (true, true) => wire::AgentHealth::Ok,
+    };
     wire::Status {
         node: identity.node.clone(),
         store_id: identity.store_id.clone(),
         version: identity.version.to_owned(),
-        ready: not_ready_reason(&status, cluster).is_none(),
+        ready,
+        health,
+        problems,
         revision: backend.revision(),
         engine: wire::Engine {
             name: status.engine.name.clone(),
@@ -40,6 +52,7 @@ pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> w
             api_version: status.engine.api_version.clone(),
             capabilities: capabilities(status.engine.capabilities),
             up: status.engine_up,
+            connecting: status.is_connecting(),
             error: status.engine_error.clone(),
         },
         event_stream: if status.stream_up { "up" } else { "down" }.to_owned(),
@@ -133,8 +146,8 @@ pub fn not_ready_reason(status: &NodeStatus, cluster: Option<&ClusterOptions>) -
     if let Some(progress) = recovering(status) {
         return Some(format!("recovering {progress}"));
     }
-    if !status.engine_up {
-        return Some(format!("container engine is unreachable: {}", status.engine_error));
+    if let Some(problem) = status.engine_problem() {
+        return Some(problem);
     }
     (!status.listed).then(|| "the engine's containers have not been listed yet".to_owned())
 }

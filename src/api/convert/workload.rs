@@ -10,6 +10,7 @@ use crate::api::convert::state::{reason, state_parts};
 use crate::api::route::Filter;
 use crate::api::wire;
 use crate::domain::message::Message;
+use crate::domain::status::node::CONNECTING_MESSAGE;
 use crate::domain::status::{NodeStatus, PullProgress, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::{limits, manifest};
@@ -99,7 +100,10 @@ pub fn workload(
             .and_then(|usage| usage.cpu_percent)
             .map(|percent| (percent * 100.0).round() / 100.0),
         memory_usage: usage.and_then(|usage| usage.memory_bytes),
+        cpu_limit: status.container.limits.cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
+        memory_limit: status.container.limits.memory_bytes,
         exit_code: status.container.exit_code,
+        last_exit: last_exit(status),
         error_message: visible_text(&status.failures.message, context.role),
         last_error: visible_text(&status.failures.last_error, context.role),
         last_error_at: status.failures.last_error_at_ms,
@@ -124,6 +128,18 @@ fn manifest_json(status: &WorkloadStatus) -> String {
         true => manifest::masked_json(&status.manifest),
         false => status.manifest.json.to_string(),
     }
+}
+
+fn last_exit(status: &WorkloadStatus) -> Option<wire::LastExit> {
+    let exit = status.container.last_exit.as_ref()?;
+    let error = exit.failure_message().filter(|_| !exit.interrupted);
+    Some(wire::LastExit {
+        code: exit.code(),
+        oom_killed: exit.oom_killed,
+        interrupted: exit.interrupted,
+        is_last_error: error.as_deref() == Some(status.failures.last_error.full()),
+        message: exit.description(),
+    })
 }
 
 /// Returns when the engine last confirmed the workload's state. Both a reported change of the
@@ -168,6 +184,9 @@ pub fn quiesce_message(status: &NodeStatus, now: Now) -> Option<String> {
 /// keep their last observed state in the meantime.
 fn engine_unreachable_message(context: ResponseContext) -> Option<String> {
     let since = context.status.unreachable_since.filter(|_| !context.status.engine_up)?;
+    if context.status.is_connecting() {
+        return Some(CONNECTING_MESSAGE.to_owned());
+    }
     let seconds = context.now.instant.since(since).0 / 1_000;
     Some(format!("container engine has been unreachable for {seconds}s"))
 }

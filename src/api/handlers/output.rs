@@ -139,9 +139,8 @@ fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
 }
 
 fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusReader) -> String {
-    let status = backend.status();
-    if !status.engine_up {
-        format!("container engine is unreachable: {}", status.engine_error)
+    if let Some(problem) = backend.status().engine_problem() {
+        problem
     } else if workload.waits.awaits_resume {
         "reconciliation is paused; run `bargee resume` to continue".to_owned()
     } else if workload.container.pid == 0 {

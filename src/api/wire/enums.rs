@@ -94,6 +94,20 @@ api_enum! {
 }
 
 api_enum! {
+    /// The overall health of the agent, its container engine and its workloads.
+    #[serde(rename_all = "camelCase")]
+    AgentHealth { Ok, Starting, Degraded, }
+}
+
+api_enum! {
+    /// The kind of a problem that makes the agent's health `degraded`.
+    ProblemType {
+        EngineUnreachable, CoordinatorUnavailable, JournalFailing, Condition,
+        WorkloadFailing, WorkloadUnhealthy, WorkloadRolledBack,
+    }
+}
+
+api_enum! {
     /// The phase of rolling out a new generation of a workload's spec.
     RolloutPhase from workload::RolloutPhase { Progressing, Verifying, Complete, RolledBack, }
 }

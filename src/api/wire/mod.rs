@@ -17,6 +17,7 @@ mod inventory;
 mod journal;
 mod node;
 mod output;
+mod summary;
 mod system;
 mod task;
 mod workload;
@@ -34,8 +35,9 @@ pub use controller::{ControllerFailure, ControllerStatus, ProvisionBody, Rejecte
 pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile};
 pub use enums::{
-    Action, Change, ClusterRole, ControllerErrorReason, ControllerState, DesiredState, Health,
-    ItemState, NodeState, Reason, RolloutPhase, State, Substate, TaskState, TransitionReason,
+    Action, AgentHealth, Change, ClusterRole, ControllerErrorReason, ControllerState, DesiredState,
+    Health, ItemState, NodeState, ProblemType, Reason, RolloutPhase, State, Substate, TaskState,
+    TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
@@ -44,9 +46,12 @@ pub use inventory::{Image, PrunedImages, Volume};
 pub use journal::JournalEntry;
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
+pub use summary::{Severity, StatusSummary};
 pub use system::{
-    Condition, Engine, HealthResponse, JournalCounts, ManifestsDirectory, QuiescePeriod,
+    Condition, Engine, HealthResponse, JournalCounts, ManifestsDirectory, Problem, QuiescePeriod,
     RecoveryProgress, Registry, Status, TaskQueue, Token, Version,
 };
 pub use task::{Accepted, Task};
-pub use workload::{Dependency, FailedUpdate, PullProgress, RejectedResize, Rollout, Workload};
+pub use workload::{
+    Dependency, FailedUpdate, LastExit, PullProgress, RejectedResize, Rollout, Workload,
+};

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::ClusterMembership;
 use super::common::is_zero;
 use super::controller::ControllerStatus;
+use super::enums::{AgentHealth, ProblemType};
 
 /// A configured image registry. Its credentials are never returned.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -45,6 +46,12 @@ pub struct Status {
     pub version: String,
     /// Whether `/health/ready` reports the agent as ready.
     pub ready: bool,
+    /// Whether anything on the device needs the operator's attention.
+    #[serde(default)]
+    pub health: AgentHealth,
+    /// Why the agent's health is `degraded`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Problem>,
     /// Number of changes to the desired state published so far.
     pub revision: u64,
     /// The container engine that the agent uses, and whether it is reachable.
@@ -85,6 +92,20 @@ pub struct Status {
     pub conditions: Vec<Condition>,
 }
 
+/// One reason why the agent's health is `degraded`.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct Problem {
+    /// The kind of problem.
+    #[serde(rename = "type")]
+    pub kind: ProblemType,
+    /// The `application/name` of the workload, or the type of the node condition. Empty for other
+    /// kinds of problems.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub subject: String,
+    /// A description of the problem for people.
+    pub message: String,
+}
+
 /// The period for which reconciliation is paused.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct QuiescePeriod {
@@ -112,9 +133,19 @@ pub struct Engine {
     pub capabilities: Vec<String>,
     /// Whether the engine is reachable.
     pub up: bool,
+    /// Whether the agent has just started and does not know yet if the engine is reachable.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub connecting: bool,
     /// Why the engine is unreachable.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
+}
+
+impl Engine {
+    /// Returns true if the agent has tried to reach the engine, and failed.
+    pub fn is_unreachable(&self) -> bool {
+        !self.up && !self.connecting
+    }
 }
 
 /// The manifests directory, as of its last scan.

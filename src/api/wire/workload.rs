@@ -75,8 +75,16 @@ pub struct Workload {
     /// The workload's memory usage in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_usage: Option<u64>,
+    /// The container's CPU limit in cores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpu_limit: Option<f64>,
+    /// The container's memory limit in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_limit: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_exit: Option<LastExit>,
     /// The workload's current error. Always present in the JSON, and empty if there is no error.
     pub error_message: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -133,6 +141,26 @@ impl Workload {
             None => state,
         }
     }
+}
+
+/// How a workload's container last exited. Kept while the workload runs again.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct LastExit {
+    /// The exit code. Omitted if the container or its process disappeared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code: Option<i32>,
+    /// Whether the kernel killed the container because it ran out of memory.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub oom_killed: bool,
+    /// Whether the container was stopped on request, or by a reboot or an engine restart.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub interrupted: bool,
+    /// Whether the workload's `last_error` and `last_error_at` refer to this exit.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub is_last_error: bool,
+    /// The exit in words, such as `exited with code 1`.
+    pub message: String,
 }
 
 /// The progress of rolling out a workload's desired generation.

@@ -106,7 +106,7 @@ impl From<ApiError> for CliError {
             404 if detail.read::<RejectedMicroservice>().is_some() => {
                 Some("run `bargee status` to list all rejected microservices")
             }
-            404 => Some("run `bargee ps -a` to list all workloads"),
+            404 => Some("run `bargee ps` to list all workloads"),
             409 if is_ambiguous => Some("use APPLICATION/NAME or the UID"),
             429 => Some("the agent is busy; try again in a moment"),
             503 if is_recovering(&detail) => Some("run `bargee journal ls` to see what is left"),

@@ -86,7 +86,7 @@ fn show(cx: &mut Context) -> Result {
         ("ports", workload.ports.join(", ")),
         ("generation", workload.generation.to_string()),
         ("restarts", workload.restart_count.to_string()),
-        ("error", workload.error_message.clone()),
+        ("error", workload.error_text().to_owned()),
     ];
     fields.retain(|(_, value)| !value.is_empty());
     cx.print_data_or_fields(&workload, fields)

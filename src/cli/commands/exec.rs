@@ -74,7 +74,7 @@ impl Args {
         if let Some(session) = &self.end {
             let flag = scope.flag();
             let hint = format!(
-                "run `bargee exec{flag} --list NAME` to list sessions, or `bargee ps{flag} -a` to \
+                "run `bargee exec{flag} --list NAME` to list sessions, or `bargee ps{flag}` to \
                  list workloads"
             );
             return cx.delete_and_print(&scope.path(&format!("{path}/{}", encode(session))), &hint);

@@ -1,103 +1,213 @@
 //! Implements `bargee ps`, which lists workloads.
 
-use crate::api::wire::{List, Reason, State, Workload};
+use std::io::{self, BufRead, BufReader};
+
+use crate::api::wire::{List, Reason, Severity, State, Workload};
+use crate::cli::client::{Request, stream_error};
 use crate::cli::context::Context;
-use crate::cli::error::Result;
+use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::output::progress::describe_pull;
+use crate::cli::output::screen::Screen;
+use crate::cli::output::table::{Column, Ellipsis, Table, severity_color};
 use crate::cli::scope::Scope;
+use crate::cli::style::Color;
 use crate::cli::text;
+use crate::cli::wait::instance::name_of;
 use crate::domain::ids::Source;
+use crate::limits;
 
 const HELP: &str = "\
-STATE includes the result of the health check, as in 'Running(Ok) healthy'. With --cluster, each \
-instance of a workload has its own row, which shows the node instead of CPU and memory usage.
+On a terminal, columns are left out or shortened to fit. If that cuts the message of a failing \
+workload, the whole message follows the table. With --cluster, each instance of a workload has \
+its own row, which shows the node instead of CPU and memory usage.
 
 Examples:
-  bargee ps -a
-  bargee ps -o json | jq -r '.items[].name'";
+  bargee ps --application shop --watch
+  bargee restart $(bargee ps -q)
+  bargee ps -o json | jq -r '.items[].reason'";
 
-const HEADER: [&str; 10] =
-    ["NAME", "STATE", "UP", "RESTARTS", "CPU", "MEMORY", "SOURCE", "IMAGE", "PORTS", "MESSAGE"];
-const CLUSTER_HEADER: [&str; 8] =
-    ["NAME", "NODE", "STATE", "UP", "RESTARTS", "IMAGE", "PORTS", "MESSAGE"];
+/// The columns that are shortened on a narrow terminal.
+const FREE_TEXT: [&str; 3] = ["IMAGE", "PORTS", "MESSAGE"];
+const COMFORTABLE_TEXT_WIDTH: usize = 40;
+const MIN_TEXT_WIDTH: usize = 16;
+
+/// The columns that are left out on a narrow terminal, in order. Each one stays if the table fits
+/// once the `FREE_TEXT` columns are shortened to the given width.
+const OPTIONAL_COLUMNS: [(&str, usize); 7] = [
+    ("SOURCE", COMFORTABLE_TEXT_WIDTH),
+    ("CPU", COMFORTABLE_TEXT_WIDTH),
+    ("MEMORY", COMFORTABLE_TEXT_WIDTH),
+    ("PORTS", COMFORTABLE_TEXT_WIDTH),
+    ("UP", MIN_TEXT_WIDTH),
+    ("RESTARTS", MIN_TEXT_WIDTH),
+    ("IMAGE", MIN_TEXT_WIDTH),
+];
 
 /// List workloads
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// Include stopped and succeeded workloads
-    #[arg(short, long)]
-    all: bool,
+    // Accepted for the habits of Docker users. All workloads are listed anyway.
+    #[arg(short = 'a', long = "all", hide = true)]
+    _all: bool,
+    /// List only the workloads of this application
+    #[arg(long, value_name = "APP")]
+    application: Option<String>,
     /// List only the workloads from this source
     #[arg(long, conflicts_with = "cluster", value_parser = Source::ALL.map(Source::as_str))]
     source: Option<String>,
+    /// Print only the workloads' names
+    #[arg(short, long, conflicts_with_all = ["watch", "wide"])]
+    quiet: bool,
+    /// Keep the list up to date, without the columns UP, CPU and MEMORY
+    #[arg(short, long)]
+    watch: bool,
+    /// Show all columns in full, even if they do not fit the terminal
+    #[arg(long)]
+    wide: bool,
     #[command(flatten)]
     scope: Scope,
 }
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let mut list = List { items: self.scope.list(cx)? };
-        if let Some(source) = &self.source {
-            list.items.retain(|workload| workload.source == *source);
+        if cx.format.is_structured() && (self.quiet || self.watch) {
+            let message = format!("'--quiet' and '--watch' cannot be used with '-o {}'", cx.format);
+            return Err(CliError::new(Exit::Usage, message));
         }
-        let total = list.items.len();
-        if !self.all {
-            list.items
-                .retain(|workload| !matches!(workload.state, State::Stopped | State::Succeeded));
+        if self.watch {
+            return self.watch(cx);
         }
+        let items = self.list(cx)?;
         if cx.format.is_structured() {
-            return cx.print_data(&list);
+            return cx.print_data(&List { items });
         }
-        let rows = list.items.iter().map(|workload| row(cx, workload));
-        if self.scope.is_cluster() {
-            let rows = rows.zip(&list.items).map(|(row, instance)| with_node(row, &instance.node));
-            cx.print_table(CLUSTER_HEADER, rows.collect())?;
-        } else {
-            cx.print_table(HEADER, rows.collect())?;
+        if self.quiet {
+            let mut keys: Vec<_> = items.iter().map(Workload::key).collect();
+            keys.dedup();
+            return keys.iter().try_for_each(|key| cx.io.println(key));
         }
-        if list.items.is_empty() && total > 0 {
-            cx.io.note(&format!(
-                "{total} stopped or succeeded workload(s) hidden; run `bargee ps{} -a` to list \
-                 them",
-                self.scope.flag()
-            ));
+        let output = self.render(cx, &items);
+        cx.io.print(&output)
+    }
+
+    fn list(&self, cx: &mut Context) -> Result<Vec<Workload>> {
+        let mut items = self.scope.list(cx)?;
+        if let Some(name) = &self.application {
+            items.retain(|workload| workload.application == *name);
         }
-        Ok(())
+        items.retain(|workload| self.source.as_ref().is_none_or(|name| workload.source == *name));
+        Ok(items)
+    }
+
+    /// Lists the workloads again after each event. The stream's keep-alives count too, because a
+    /// workload's reason can change without an event.
+    fn watch(&self, cx: &mut Context) -> Result {
+        let mut screen = Screen::default();
+        let mut refresh = |cx: &mut Context| -> Result {
+            let items = self.list(cx)?;
+            let output = self.render(cx, &items);
+            screen.show(cx.io, output)
+        };
+        refresh(cx)?;
+        // The stream begins with the past events, so none since the first list is missed.
+        let path = self.scope.path("/v1/events?follow=true");
+        let mut events = BufReader::new(cx.stream(Request::Get(&path))?);
+        loop {
+            skip_available_lines(&mut events)
+                .map_err(|error| stream_error("the event stream", &error))?;
+            cx.io.clock.sleep_ms(limits::WATCH_SETTLE_MS);
+            refresh(cx)?;
+        }
+    }
+
+    fn render(&self, cx: &Context, items: &[Workload]) -> String {
+        let mut table = full_table(cx, items);
+        // Nodes do not report CPU and memory usage to a cluster.
+        let unknown: &[_] =
+            if self.scope.is_cluster() { &["CPU", "MEMORY", "SOURCE"] } else { &["NODE"] };
+        let volatile: &[_] = if self.watch { &["UP", "CPU", "MEMORY"] } else { &[] };
+        unknown.iter().chain(volatile).for_each(|header| table.remove(header));
+        if let Some(width) = cx.io.stdout_width.filter(|_| !self.wide) {
+            fit_to_width(&mut table, width.into());
+        }
+        let style = cx.io.stdout_style();
+        let mut notes = String::new();
+        for (row, workload) in items.iter().enumerate() {
+            if workload.summary().severity == Severity::Failing
+                && table.is_truncated("MESSAGE", row)
+            {
+                let name = style.paint(Color::Red, &name_of(workload));
+                notes += &format!("{name}: {}\n", text::sanitize(&message(workload)));
+            }
+        }
+        text::join_nonempty(&[&table.render(style), &notes], "\n")
     }
 }
 
-fn row(cx: &Context, workload: &Workload) -> [String; 10] {
-    let is_running = workload.state == State::Running && workload.started_at > 0;
-    [
-        workload.key(),
-        workload.state_and_health(),
-        if is_running { cx.age(workload.started_at) } else { String::new() },
-        workload.restart_count.to_string(),
-        workload.cpu_usage.map(|percent| format!("{percent:.1}%")).unwrap_or_default(),
-        workload.memory_usage.map(text::bytes).unwrap_or_default(),
-        workload.source.clone(),
-        workload.image.clone(),
-        workload.ports.join(", "),
-        message(workload),
-    ]
+/// Waits for a line of `stream`, and discards it together with the lines that have already arrived.
+fn skip_available_lines(stream: &mut BufReader<impl io::Read>) -> io::Result<()> {
+    loop {
+        if stream.skip_until(b'\n')? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if stream.buffer().is_empty() {
+            return Ok(());
+        }
+    }
 }
 
-/// Converts a row for the table of a cluster. Nodes do not report CPU and memory usage.
-fn with_node(row: [String; 10], node: &str) -> [String; 8] {
-    let [name, state, up, restarts, _cpu, _memory, _source, image, ports, message] = row;
-    [name, node.to_owned(), state, up, restarts, image, ports, message]
+fn full_table(cx: &Context, items: &[Workload]) -> Table {
+    let column =
+        |header, cell: &dyn Fn(&Workload) -> String| Column::new(header, items.iter().map(cell));
+    let summaries = items.iter().map(Workload::summary);
+    Table::new(vec![
+        column("NAME", &Workload::key),
+        column("NODE", &|item| item.node.clone()),
+        Column::colored("STATUS", summaries.map(|one| (one.text, severity_color(one.severity)))),
+        column("UP", &|item| match item.state == State::Running && item.started_at > 0 {
+            true => cx.age(item.started_at),
+            false => String::new(),
+        }),
+        column("RESTARTS", &|item| item.restart_count.to_string()),
+        column("CPU", &|item| item.cpu_usage.map(text::percent).unwrap_or_default()),
+        column("MEMORY", &|item| item.memory_usage.map(text::bytes).unwrap_or_default()),
+        column("SOURCE", &|item| item.source.clone()),
+        // The end of an image reference has the name and the tag.
+        column("IMAGE", &|item| item.image.clone()).with_ellipsis(Ellipsis::Start),
+        column("PORTS", &|item| item.ports.join(", ")),
+        column("MESSAGE", &message),
+    ])
+}
+
+fn fit_to_width(table: &mut Table, width: usize) {
+    table.remove_empty_columns();
+    for (header, text_width) in OPTIONAL_COLUMNS {
+        if table.width_with_limit(&FREE_TEXT, text_width) > width {
+            table.remove(header);
+        }
+    }
+    table.narrow(&FREE_TEXT, width);
+    table.narrow(&["NAME", "NODE"], width);
 }
 
 fn message(workload: &Workload) -> String {
     let pull = workload.pull_progress.map(describe_pull).unwrap_or_default();
-    // Report a failed update separately, because the workload's status message (`state_info`)
-    // mentions it only if nothing else is wrong.
-    let failed_update = match &workload.failed_update {
-        Some(update) if workload.reason != Reason::RolledBack => {
+    let failure = match &workload.failed_update {
+        // The status message (`state_info`) mentions a failed update only if nothing else is wrong.
+        Some(update) if workload.reason != Reason::RolledBack || workload.state_info.is_empty() => {
             format!("generation {} failed: {}", update.generation, update.message)
         }
+        _ if is_retrying(workload) => format!("last error: {}", workload.error_text()),
         _ => String::new(),
     };
-    text::join_nonempty(&[&workload.state_info, &pull, &failed_update], "; ")
+    text::join_nonempty(&[&workload.state_info, &pull, &failure], "; ")
+}
+
+/// Returns true if a failing workload is in the middle of another attempt, during which its status
+/// message describes that attempt and not the failure.
+fn is_retrying(workload: &Workload) -> bool {
+    use Reason::{ContainerCreating, ContainerStarting, ImagePullQueued, PullingImage, Queued};
+    let attempts = [Queued, ImagePullQueued, PullingImage, ContainerCreating, ContainerStarting];
+    attempts.contains(&workload.reason) && !workload.error_message.is_empty()
 }

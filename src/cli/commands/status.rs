@@ -1,13 +1,22 @@
 //! Implements `bargee status`, which shows the status of the agent and the container engine.
 
 use crate::api::wire::{
-    ClusterMembership, ClusterRole, ControllerStatus, Engine, ManifestsDirectory, Status,
+    AgentHealth, ClusterMembership, ClusterRole, ControllerStatus, Engine, ManifestsDirectory,
+    Problem, ProblemType, Status,
 };
-use crate::cli::context::Context;
+use crate::cli::context::{Context, FIELD_LABEL_WIDTH};
 use crate::cli::error::Result;
+use crate::cli::style::Color;
 use crate::cli::text;
 use crate::domain::status::ConditionType;
+use crate::limits;
 use crate::util::rfc3339::utc;
+
+const WORKLOAD_PROBLEMS: [(ProblemType, &str); 3] = [
+    (ProblemType::WorkloadFailing, "failing"),
+    (ProblemType::WorkloadUnhealthy, "unhealthy"),
+    (ProblemType::WorkloadRolledBack, "rolled back"),
+];
 
 /// Show the status of the agent and the container engine
 #[derive(clap::Args)]
@@ -16,8 +25,57 @@ pub(crate) struct Args;
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let status = cx.status()?;
+        // An older agent, still running after an upgrade of the binary, reports no health.
+        if !cx.format.is_structured() && status.health != AgentHealth::Unknown {
+            let color = match status.health {
+                AgentHealth::Ok => Color::Green,
+                AgentHealth::Degraded => Color::Red,
+                _ => Color::Yellow,
+            };
+            let health = cx.io.stdout_style().paint(color, &status.health.to_string());
+            let summary = text::join_nonempty(&[&health, &summarize(&status.problems)], ": ");
+            cx.io.print(&format!("{:<FIELD_LABEL_WIDTH$}{summary}\n", "health"))?;
+        }
         cx.print_data_or_fields(&status, rows(&status))
     }
+}
+
+/// Names the kinds of `problems` in one line, such as `engine unreachable, 2 workloads failing`.
+fn summarize(problems: &[Problem]) -> String {
+    let of_node = problems.iter().filter(|problem| !is_of_workload(problem));
+    let mut parts: Vec<_> = of_node
+        .map(|problem| match problem.kind {
+            ProblemType::EngineUnreachable => "engine unreachable",
+            ProblemType::CoordinatorUnavailable => "coordinator unavailable",
+            ProblemType::JournalFailing => "journal entries failing",
+            ProblemType::Condition => &problem.subject,
+            _ => &problem.message,
+        })
+        .map(text::sanitize)
+        .collect();
+    for (kind, adjective) in WORKLOAD_PROBLEMS {
+        let count = problems.iter().filter(|problem| problem.kind == kind).count();
+        if count > 0 {
+            parts.push(format!("{} {adjective}", text::count(count, "workload", "workloads")));
+        }
+    }
+    parts.join(", ")
+}
+
+fn is_of_workload(problem: &Problem) -> bool {
+    WORKLOAD_PROBLEMS.iter().any(|(kind, _)| *kind == problem.kind)
+}
+
+/// Returns the rows for the workloads that have a problem. Other problems have rows of their own.
+fn problem_rows(problems: &[Problem]) -> Vec<(&'static str, String)> {
+    let mut of_workloads = problems.iter().filter(|problem| is_of_workload(problem));
+    let listed = of_workloads.by_ref().take(limits::STATUS_WORKLOADS_LISTED);
+    let mut rows: Vec<_> =
+        listed.map(|one| ("problem", format!("{}: {}", one.subject, one.message))).collect();
+    if let more @ 1.. = of_workloads.count() {
+        rows.push(("problem", format!("and {more} more; run `bargee ps` to list them")));
+    }
+    rows
 }
 
 fn rows(status: &Status) -> Vec<(&'static str, String)> {
@@ -36,6 +94,7 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
     for condition in status.conditions.iter().filter(|one| Some(&one.kind) != listed.as_ref()) {
         rows.push(("condition", format!("{}: {}", condition.kind, condition.message)));
     }
+    rows.extend(problem_rows(&status.problems));
     rows
 }
 
@@ -101,6 +160,9 @@ fn workload_rows(status: &Status) -> Vec<(&'static str, String)> {
 }
 
 fn describe_engine(engine: &Engine) -> String {
+    if engine.connecting {
+        return "connecting".to_owned();
+    }
     if engine.name.is_empty() {
         return engine.error.clone();
     }

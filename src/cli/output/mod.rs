@@ -3,6 +3,8 @@
 pub(crate) mod diagnostics;
 pub(crate) mod progress;
 pub(crate) mod resources;
+pub(crate) mod screen;
+pub(crate) mod table;
 
 use std::{fmt, io};
 

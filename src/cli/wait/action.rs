@@ -90,7 +90,7 @@ fn check_start(action: Action, before: &Workload, instance: &Workload) -> Result
         }
         // As for a local workload, one failed attempt fails the command, and the node retries.
         _ if has_new_error && (instance.failure_count > 0 || gave_up_rebuild) => {
-            Err(failure(instance, action, &instance.last_error))
+            Err(failure(instance, action, instance.last_error_text()))
         }
         _ => Ok(Progress::Waiting),
     }

@@ -55,9 +55,9 @@ pub(crate) fn name_of(workload: &Workload) -> String {
     text::on_node(&workload.key(), node_of(workload))
 }
 
-/// Returns the workload's state, followed by its status message.
+/// Returns the workload's status, followed by its status message.
 pub(crate) fn describe_state(workload: &Workload) -> String {
-    join_nonempty(&[&workload.full_state(), &workload.state_info], ": ")
+    join_nonempty(&[&workload.status_text(), &workload.state_info], ": ")
 }
 
 /// Says why the node of an instance is [`Delivery::NodeUnavailable`], such as `node n1 is down`.

@@ -32,7 +32,7 @@ impl Blocker {
         if status.quiesced.is_some() {
             return Some(Self::Quiesced);
         }
-        (!status.engine.up).then_some(Self::EngineUnreachable)
+        status.engine.is_unreachable().then_some(Self::EngineUnreachable)
     }
 
     pub(crate) fn reason(self) -> &'static str {

@@ -239,15 +239,15 @@ impl RolloutWatch {
         let uptime_ms = now_ms - first_seen_ms;
         let detail = format!("up {}", text::duration(uptime_ms));
         if awaiting_health {
-            WaitState::waiting(match workload.error_message.as_str() {
-                "" => format!("{}, waiting for the health check", workload.state_and_health()),
-                error => format!("{}: {error}", workload.full_state()),
+            WaitState::waiting(match workload.error_text() {
+                "" => format!("{}, waiting for the health check", workload.status_text()),
+                error => format!("{}: {error}", workload.status_text()),
             })
         } else if awaiting_rollout {
-            let stage = format!("{}, verifying the rollout", workload.state_and_health());
+            let stage = format!("{}, verifying the rollout", workload.status_text());
             WaitState::Waiting { stage, detail }
         } else if uptime_ms < limits::DEPLOY_MIN_RUNNING_MS {
-            WaitState::Waiting { stage: workload.state_and_health(), detail }
+            WaitState::Waiting { stage: workload.status_text(), detail }
         } else {
             WaitState::Ready(if has_check { "ready and healthy" } else { "ready" })
         }
@@ -291,11 +291,11 @@ fn describe_pending(instance: &Workload) -> WaitState {
 }
 
 fn describe_wait(workload: &Workload) -> WaitState {
-    let state = workload.full_state();
+    let state = workload.status_text();
     if !workload.error_message.is_empty() {
-        let stage = format!("{state}: {}", workload.error_message);
-        // The workload's `state_info` message counts down to the next retry, so it must not trigger
-        // a new progress line.
+        // Each retry changes the workload's status, and its `state_info` message counts down to the
+        // next retry, so neither must trigger a new progress line.
+        let stage = workload.error_text().to_owned();
         let detail =
             workload.pull_progress.map_or_else(|| workload.state_info.clone(), describe_pull);
         return WaitState::Waiting { stage, detail };
@@ -325,8 +325,8 @@ fn awaited_dependencies(workload: &Workload) -> Vec<String> {
 }
 
 fn describe_failure(workload: &Workload) -> String {
-    let messages = [&workload.error_message, &workload.last_error, &workload.state_info];
-    let state = workload.full_state();
+    let messages = [workload.error_text(), workload.last_error_text(), &workload.state_info];
+    let state = workload.status_text();
     if workload.reason == Reason::CatalogItemFailed {
         return format!("{state}: {}", workload.state_info);
     }
@@ -427,7 +427,7 @@ mod tests {
         ]);
         let mut expired = watch.clone();
         expired.time_out(Millis(60_000));
-        assert_eq!(expired.state, timed_out("Running(Ok): boom"));
+        assert_eq!(expired.state, timed_out("Running (unhealthy): boom"));
         watch.observe(Some(&with_check(Some(Health::Healthy))), 100_001);
         assert_eq!(watch.state, WaitState::Ready("ready and healthy"));
     }
@@ -474,10 +474,9 @@ mod tests {
             error_message: "no such command".to_owned(),
             ..workload(State::Pending, Substate::StartingFailed, 1)
         };
-        for (web, reason) in [
-            (exited, "Failed(ExecFailed): exit code 3"),
-            (rejected, "Pending(StartingFailed): no such command"),
-        ] {
+        for (web, reason) in
+            [(exited, "Failed: exit code 3"), (rejected, "Pending: no such command")]
+        {
             assert_eq!(poll(&[(0, &web), (1, &web)]).state, failed(reason));
         }
     }
@@ -490,7 +489,7 @@ mod tests {
         };
         let mut watch = poll(&[(0, &web), (1, &web), (2, &web)]);
         watch.time_out(Millis(60_000));
-        assert_eq!(watch.state, timed_out("Pending(StartingFailed)"));
+        assert_eq!(watch.state, timed_out("Pending"));
     }
 
     #[test]
@@ -565,7 +564,7 @@ mod tests {
 
     #[test]
     fn countdown_is_not_part_of_the_stage() {
-        for (error, stage) in [("", "Pending(Starting)"), ("boom", "Pending(Starting): boom")] {
+        for (error, stage) in [("", "Pending"), ("boom", "boom")] {
             let web = Workload {
                 state_info: "restart 1 in 9 s".to_owned(),
                 error_message: error.to_owned(),

@@ -25,7 +25,7 @@ pub(crate) fn wait_for_action(
         let task: Task = cx.get(&format!("/v1/tasks/{id}")).map_err(|error| match error {
             ApiError::Rejected(404, detail) => {
                 CliError::failed(format!("{name}: the result is unknown: {}", detail.message))
-                    .with_hint("run `bargee ps -a` to see the current state")
+                    .with_hint("run `bargee ps` to see the current state")
             }
             error => error.into(),
         })?;
@@ -101,7 +101,7 @@ fn check_can_succeed(task: &Task) -> Result {
 
 fn check_engine(cx: &mut Context, task: &Task) -> Result {
     match cx.status() {
-        Ok(status) if !status.engine.up => {
+        Ok(status) if status.engine.is_unreachable() => {
             let blocker = Blocker::EngineUnreachable;
             let reason = format!("{}: {}", blocker.reason(), status.engine.error);
             Err(queued_error(&task.key, task.action, &reason).with_hint(blocker.hint()))

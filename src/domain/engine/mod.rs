@@ -74,7 +74,6 @@ impl EngineMonitor {
     pub fn new(now: BootInstant, identity: EngineIdentity, migration: EngineMigration) -> Self {
         Self {
             unreachable_since: Some(now),
-            error: "not connected yet".to_owned(),
             identity,
             migration: MigrationState::new(migration),
             ..Self::default()

@@ -179,10 +179,9 @@ fn node_fields(snapshot: &NodeSnapshot) -> Value {
 
 /// Describes the node's problems that affect microservices. Empty if there are none.
 fn warning(node: &NodeStatus) -> String {
-    let engine = format!("container engine is unreachable: {}", node.engine_error);
-    let engine = node.unreachable_since.filter(|_| !node.engine_up).map(|_| engine.as_str());
+    let engine = node.unreachable_since.and(node.engine_problem());
     let conditions = WARNING_CONDITIONS.iter().filter_map(|kind| node.conditions.message(*kind));
-    engine.into_iter().chain(conditions).collect::<Vec<_>>().join("; ")
+    engine.as_deref().into_iter().chain(conditions).collect::<Vec<_>>().join("; ")
 }
 
 /// Returns the status report entry of a microservice that has no workload. It resets every value

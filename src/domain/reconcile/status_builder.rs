@@ -124,6 +124,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         anonymous_volumes: record.anonymous_volumes.iter().cloned().collect(),
         exit_code: exit.and_then(Exit::code).filter(|_| live.is_none()),
         exit_error: exit.map_or("", Exit::error).to_owned(),
+        last_exit: exit.cloned().map(Box::new),
     }
 }
 

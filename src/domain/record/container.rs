@@ -199,8 +199,23 @@ pub enum ExitReason {
 }
 
 impl Exit {
-    /// Describes how the container failed, such as `exitCode=1 oomKilled=false`, or returns `None`
-    /// for a clean exit.
+    /// Describes the exit in words, such as `exited with code 1`.
+    pub fn description(&self) -> String {
+        let summary = match self.reason {
+            _ if self.unhealthy => return "stopped because it was unhealthy".to_owned(),
+            ExitReason::Exited { code, .. } if self.oom_killed => {
+                format!("ran out of memory (exit code {code})")
+            }
+            ExitReason::Exited { code, .. } => format!("exited with code {code}"),
+            ExitReason::Vanished | ExitReason::ProcessLost => {
+                return self.failure_message().unwrap_or_default();
+            }
+        };
+        if self.error().is_empty() { summary } else { format!("{summary}: {}", self.error()) }
+    }
+
+    /// Returns the text for the API's `errorMessage`, such as `exitCode=1 oomKilled=false`, or
+    /// `None` for a clean exit. ioFog clients know this format.
     pub(crate) fn failure_message(&self) -> Option<String> {
         let oom_killed = self.oom_killed;
         match &self.reason {

@@ -6,7 +6,7 @@ mod condition;
 pub(crate) mod dependency;
 pub mod inventory;
 mod managed;
-mod node;
+pub(crate) mod node;
 pub mod reason;
 pub mod state;
 pub mod task;

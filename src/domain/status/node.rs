@@ -13,6 +13,9 @@ use crate::domain::status::condition::Conditions;
 use crate::domain::status::managed::ManagedStatus;
 use crate::domain::time::{BootInstant, Now};
 
+/// The status message while [`NodeStatus::is_connecting`] is true.
+pub(crate) const CONNECTING_MESSAGE: &str = "connecting to the container engine";
+
 /// The published status of the agent and its node.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct NodeStatus {
@@ -28,7 +31,7 @@ pub struct NodeStatus {
     pub abandoned_volumes: BTreeSet<String>,
     /// Engines that the agent migrated away from, and that still have containers to remove.
     pub old_engines: BTreeSet<EngineKind>,
-    /// Why the engine is unreachable. Empty if it is reachable.
+    /// Why the engine is unreachable. Empty if it is reachable, or while the agent is connecting.
     pub engine_error: String,
     /// Since when the engine has been unreachable, or `None` if it is not.
     pub unreachable_since: Option<BootInstant>,
@@ -60,6 +63,21 @@ pub struct NodeStatus {
     pub conditions: Conditions,
     /// How often a reconcile loop was aborted because it did not terminate. Nonzero means a bug.
     pub loop_overruns: u64,
+}
+
+impl NodeStatus {
+    /// Returns true from the start of the agent until the engine first responds or fails to.
+    pub fn is_connecting(&self) -> bool {
+        !self.engine_up && self.engine_error.is_empty()
+    }
+
+    /// Says why the agent cannot use the engine, or returns `None` if it can.
+    pub fn engine_problem(&self) -> Option<String> {
+        (!self.engine_up).then(|| match self.is_connecting() {
+            true => CONNECTING_MESSAGE.to_owned(),
+            false => format!("container engine is unreachable: {}", self.engine_error),
+        })
+    }
 }
 
 /// The progress of the journal replay at startup.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
-use crate::domain::record::{Exit, ExitReason};
+use crate::domain::record::Exit;
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::UnmetDependency;
 use crate::domain::status::catalog::CatalogWait;
@@ -311,10 +311,10 @@ impl StatusReason {
                 unhealthy.clone().unwrap_or_default().and(failure)
             }
             Self::Restarting { exit, restart } => {
-                format!("{}; restart {restart}{when}", short_exit(exit)).into()
+                format!("{}; restart {restart}{when}", exit.description()).into()
             }
             Self::CrashLoop { exit, restart } => crash_loop(exit, *restart, &when).into(),
-            Self::Failed(exit) => exit.failure_message().unwrap_or_default().into(),
+            Self::Failed(exit) => exit.description().into(),
             Self::WaitingForDependents { removal, dependents } => {
                 after_dependents(if *removal { "removed" } else { "stopped" }, dependents).into()
             }
@@ -464,15 +464,6 @@ fn stopping(cause: &StopCause, killed: bool) -> Message {
     })
 }
 
-fn short_exit(exit: &Exit) -> String {
-    match exit.reason {
-        _ if exit.unhealthy => "unhealthy".to_owned(),
-        ExitReason::Exited { code, .. } => format!("exitCode={code}"),
-        ExitReason::Vanished => "vanished".to_owned(),
-        ExitReason::ProcessLost => exit.error().to_owned(),
-    }
-}
-
 fn crash_loop(exit: &Exit, restart: Option<u64>, when: &str) -> String {
     let next = match restart {
         Some(restart) => &format!("restart {restart}{when}"),
@@ -480,7 +471,7 @@ fn crash_loop(exit: &Exit, restart: Option<u64>, when: &str) -> String {
             "not restarting until the manifest changes or a start, restart or rebuild is requested"
         }
     };
-    format!("{}, and {}; {next}", short_exit(exit), crash_loop_description())
+    format!("{}, and {}; {next}", exit.description(), crash_loop_description())
 }
 
 fn still_crash_looping() -> String {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, Source, Uid, WorkloadKey};
 use crate::domain::message::Message;
-use crate::domain::record::Desired;
+use crate::domain::record::{Desired, Exit};
 use crate::domain::runtime::{Health, PullErrorReason};
 use crate::domain::spec::{HealthCheck, Resources, Test, UnmetDependency, WorkloadManifest};
 use crate::domain::status::cluster::ClusterInstanceStatus;
@@ -100,6 +100,8 @@ pub struct ContainerStatus {
     pub exit_code: Option<i32>,
     /// The error message of the container's last exit, if any.
     pub exit_error: String,
+    /// The workload's last exit, which is kept while it runs again.
+    pub last_exit: Option<Box<Exit>>,
 }
 
 impl ContainerStatus {

@@ -178,7 +178,7 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         JournalEntry MessageResponse Condition Token Version HealthResponse ErrorBody ErrorDetail
         NameMatch ThreadSamples StackSample ExecBody ExecControl ExecResult ExecSession
         NodeResources NodeUsage NodeWorkload OutputEvent Image PrunedImages Volume
-        ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure
+        ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure LastExit Problem
         ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
         ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport CatalogItem
     }
@@ -199,6 +199,8 @@ fn documented_enum_values_are_known_to_the_wire_types() {
     check::<wire::Reason>("Workload", "reason");
     check::<wire::RuntimeState>("Workload", "runtimeState");
     check::<wire::Health>("Workload", "health");
+    check::<wire::AgentHealth>("Status", "health");
+    check::<wire::ProblemType>("Problem", "type");
     check::<wire::RolloutPhase>("Rollout", "phase");
     check::<wire::Action>("Task", "action");
     check::<wire::TaskState>("Task", "state");

@@ -87,6 +87,7 @@ fn state_info_reports_how_long_engine_is_unreachable() {
     let test_server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     test_server.fake.set(|state| {
         state.status.engine_up = false;
+        state.status.engine_error = "no socket".into();
         state.status.unreachable_since = Some(BootInstant(NOW.instant.0 - 32_000));
     });
     let workload = get(&test_server.socket, "/v1/ms/web").json();
@@ -116,7 +117,7 @@ fn failing_workload_has_error_and_retry_fields() {
     let test_server = serve(FakeBackend::new().with([failing]));
     let workload = get(&test_server.socket, "/v1/ms/db").json();
     let expected = json!({
-        "stateInfo": "exitCode=1; restart 3 in 32s", "nextAttemptAt": NOW.wall_ms + 31_001,
+        "stateInfo": "exited with code 1; restart 3 in 32s", "nextAttemptAt": NOW.wall_ms + 31_001,
         "pullProgress": {"doneBytes": 1, "totalBytes": 2}, "exitCode": 0,
         "errorMessage": "boom", "lastError": "boom", "lastErrorAt": 5, "restartCount": 2,
         "failureCount": 3, "failedUpdate": {
@@ -172,7 +173,7 @@ fn overdue_retry_has_no_countdown() {
     };
     let test_server = serve(FakeBackend::new().with([due]));
     let workload = get(&test_server.socket, "/v1/ms/b").json();
-    assert_eq!(workload["stateInfo"], "exitCode=1; restart 3");
+    assert_eq!(workload["stateInfo"], "exited with code 1; restart 3");
     assert!(workload.get("nextAttemptAt").is_none());
 }
 
@@ -341,7 +342,10 @@ fn system_routes_report_status_version_and_config() {
         get(&test_server.socket, "/v1/system/status").json(),
         json!({
             "node": "gate-1", "storeId": "5707e", "version": "9.9.9", "ready": true,
-            "revision": 42,
+            "revision": 42, "health": "degraded",
+            "problems": [{
+                "type": "Condition", "subject": "ForeignContainers", "message": "another store",
+            }],
             "engine": {
                 "name": "docker", "version": "20.10.24", "apiVersion": "1.41", "up": true,
             },

@@ -19,7 +19,9 @@ use bargee::limits;
 use insta::assert_snapshot;
 
 use crate::cli::terminal::Terminal;
-use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, stopped, view};
+use crate::support::fake_backend::{
+    DB, FakeBackend, TestServer, WEB, crashed, serve, stopped, view,
+};
 use crate::support::pty::Pty;
 
 fn applied(name: &str, uid: &str, generation: u64, change: Change) -> Applied {
@@ -217,7 +219,7 @@ fn wait_draws_a_progress_bar_on_a_terminal() {
     command.env("TERM", "xterm").arg("--socket").arg(&server.socket);
     let mut pty = Pty::run(command.args(["deploy", "-f", "/dev/null", "--wait"]));
     pty.until("0 of 1 done");
-    pty.until("[==========>         ] shop/web: Pending(Starting): pulling nginx:1.27, 2.0 MiB of");
+    pty.until("[==========>         ] shop/web: PullingImage: pulling nginx:1.27, 2.0 MiB of");
     let succeeded = WorkloadStatus { state: State::SucceededOk, ..running() };
     server.fake.set(|state| state.views = vec![Arc::new(succeeded)]);
     pty.until("\x1b[2Kshop/web: succeeded");
@@ -227,16 +229,17 @@ fn wait_draws_a_progress_bar_on_a_terminal() {
 #[test]
 fn wait_fails_early_when_the_workload_fails() {
     assert_snapshot!(deploy_web("deploy -f - --wait", |_| modified(running(), |status| {
+        *status = crashed(status.clone(), 3);
         status.state = State::FailedExecFailed;
         status.runtime_state = RuntimeState::Failed;
-        status.failures.message = "exitCode=3".into();
+        status.reason = StatusReason::Failed(*status.container.last_exit.clone().unwrap());
     })));
 }
 
 #[test]
 fn wait_shows_the_output_of_a_failed_update() {
     assert_snapshot!(deploy_web("deploy -f - --wait", |_| modified(running(), |status| {
-        status.rollout.failed_update = Some((2, "exitCode=3".into()));
+        status.rollout.failed_update = Some((2, "exited with code 3".into()));
         status.rollout.phase = RolloutPhase::RolledBack;
         status.rollout.failed_output = "one\n\ttwo\x1b".into();
     })));
@@ -253,7 +256,7 @@ fn crashing_after_12_seconds(now_ms: u64) -> WorkloadStatus {
         0..12_000 => verifying(),
         _ => modified(running(), |status| {
             status.rollout.phase = RolloutPhase::RolledBack;
-            status.rollout.failed_update = Some((2, "exitCode=1 oomKilled=false".into()));
+            status.rollout.failed_update = Some((2, "exited with code 1".into()));
             status.observed_generation = 1;
         }),
     }
@@ -294,6 +297,7 @@ fn wait_timeout_mentions_an_unreachable_engine() {
     server.fake.set(|state| {
         state.views = vec![Arc::new(pulling(0))];
         state.status.engine_up = false;
+        state.status.engine_error = "connection refused".into();
     });
     assert_snapshot!(Terminal::of(&server).transcript(&["deploy -f - --wait"]));
 }

@@ -88,7 +88,7 @@ fn slow_task_can_still_succeed() {
             server.fake.set(|state| state.tasks.insert(1, [TaskState::Done].into()));
         }
     });
-    let note = "shop/web: stop in progress: Running(Ok): being stopped\n";
+    let note = "shop/web: stop in progress: Terminating: being stopped\n";
     assert_eq!(terminal.run("stop web"), CommandOutput::new(0, "shop/web stopped\n", note));
 }
 
@@ -172,6 +172,7 @@ fn does_not_retry_a_busy_agent_whose_engine_is_unreachable() {
     server.fake.set(|state| {
         state.action_error = Some(busy);
         state.status.engine_up = false;
+        state.status.engine_error = "connection refused".into();
     });
     assert_snapshot!(Terminal::of(&server).transcript(&["kill web"]));
 }

@@ -5,6 +5,7 @@ mod cluster;
 mod config;
 mod dependencies;
 mod deploy;
+mod describe;
 mod events;
 mod exec;
 mod images;

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use crate::support::fake_backend::{downloading, modified, restarting};
 use bargee::domain::ids::Source;
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::Health;
 use bargee::domain::status::{PullProgress, RuntimeState, State, StatusReason, WorkloadStatus};
 use bargee::domain::time::{BootInstant, Millis};
+use bargee::limits;
 use insta::assert_snapshot;
 
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{
-    DB, FakeBackend, JOB, NOW, TestServer, WEB, serve, stopped, view,
+    DB, FakeBackend, JOB, NOW, TestServer, WEB, crashed, downloading, modified, restarting,
+    rolled_back, serve, stopped, transition, view,
 };
 
 /// Starts a fake agent with three workloads: one running, one stopped, and one pulling its image.
@@ -30,8 +31,19 @@ fn agent() -> TestServer {
 }
 
 #[test]
-fn hides_stopped_workloads_unless_all_is_given() {
-    assert_snapshot!(Terminal::of(&agent()).transcript(&["ps", "ms ps -a"]));
+fn lists_all_workloads() {
+    let server = agent();
+    let terminal = Terminal::of(&server);
+    assert_snapshot!(terminal.transcript(&["ps", "ps -q", "ps -q -o json"]));
+    for command in ["ms ps -a", "ls"] {
+        assert_eq!(terminal.run(command), terminal.run("ps"));
+    }
+}
+
+#[test]
+fn application_selects_its_workloads() {
+    let server = serve(FakeBackend::new().with([view("shop", "web", WEB), view("lab", "db", DB)]));
+    assert_eq!(Terminal::of(&server).run("ps -q --application lab").out, "lab/db\n");
 }
 
 #[test]
@@ -60,20 +72,65 @@ fn environment_values_from_an_iofog_controller_are_masked() {
 }
 
 #[test]
-fn mentions_hidden_workloads_when_the_list_is_empty() {
-    let server = serve(FakeBackend::new().with([stopped("shop", "db", DB)]));
-    assert_snapshot!(Terminal::of(&server).transcript(&["ps", "ps -o yaml"]));
+fn fits_the_terminal_and_still_says_why_workloads_fail() {
+    let image = Some("registry.example.com/platform/team/database:16.4".to_owned());
+    let db = modified(crashed(view("shop", "db", DB), 1), |status| status.container.image = image);
+    let job = stopped("shop", "job", JOB);
+    let server = serve(FakeBackend::new().with([rolled_back(view("shop", "web", WEB)), db, job]));
+    let run =
+        |stdout_width, command| Terminal { stdout_width, ..Terminal::of(&server) }.run(command);
+    let outputs = [40, 80, 140].map(|width| {
+        let output = run(Some(width), "ps").out;
+        let mut table = output.lines().take(4);
+        assert!(table.all(|line| line.chars().count() <= width.into()), "{output}");
+        output
+    });
+    assert_snapshot!(outputs.join("\n"));
+    assert_eq!(run(Some(80), "ps --wide"), run(None, "ps"));
 }
 
 #[test]
-fn only_the_message_wraps_to_the_terminal() {
-    let server = agent();
-    let tables = [Some(125), Some(80), None]
-        .map(|stdout_width| Terminal { stdout_width, ..Terminal::of(&server) }.run("ps").out);
-    let [wide, narrow, piped] = tables;
-    assert!(wide.lines().all(|line| line.len() <= 125), "{wide}");
-    assert_eq!(narrow, piped);
-    assert_snapshot!(wide);
+fn color_needs_a_terminal_that_supports_it() {
+    let server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    for (is_terminal, variables, is_colored) in [
+        (true, &[("TERM", "xterm")][..], true),
+        (false, &[("TERM", "xterm")], false),
+        (true, &[("TERM", "dumb")], false),
+        (true, &[("TERM", "xterm"), ("NO_COLOR", "1")], false),
+    ] {
+        let terminal = Terminal {
+            stdout_width: is_terminal.then_some(80),
+            stderr_is_terminal: is_terminal,
+            env: variables.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
+            ..Terminal::of(&server)
+        };
+        assert_eq!(terminal.run("ps").out.contains("\x1b[32mRunning\x1b[0m"), is_colored);
+        for command in ["stats unknown", "ps --unknown"] {
+            let error = terminal.run(command).err;
+            assert_eq!(error.starts_with("\x1b[31merror:\x1b[0m "), is_colored, "{error}");
+        }
+    }
+}
+
+#[test]
+fn watch_prints_the_table_again_only_after_a_change() {
+    let server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
+    let event = || transition(None, State::PendingInitial, "");
+    server.fake.set(|state| state.transitions.push(event()));
+    // The command sleeps once after each event. The first and third events change nothing.
+    let terminal = Terminal::of(&server).on_sleep(|now_ms| {
+        server.fake.set(|state| {
+            match now_ms / limits::WATCH_SETTLE_MS {
+                2 => state.views = vec![Arc::new(stopped("shop", "web", WEB))],
+                3 => state.stopping = true,
+                _ => {}
+            }
+            state.transitions.push(event());
+        });
+    });
+    let output = terminal.run("ps --watch");
+    assert_eq!(output.exit, 1);
+    assert_snapshot!(output.out);
 }
 
 #[test]
@@ -101,14 +158,10 @@ fn shows_health_and_the_next_attempt() {
 #[test]
 fn json_output_lists_the_same_workloads() {
     let server = agent();
-    for (command, expected) in
-        [("ps -o json", &["web", "job"][..]), ("ps -a -o json", &["web", "db", "job"])]
-    {
-        let list = Terminal::of(&server).run(command).json();
-        let names: Vec<_> =
-            list["items"].as_array().unwrap().iter().map(|item| item["name"].clone()).collect();
-        assert_eq!(names, expected);
-    }
+    let list = Terminal::of(&server).run("ps -o json").json();
+    let names: Vec<_> =
+        list["items"].as_array().unwrap().iter().map(|item| &item["name"]).collect();
+    assert_eq!(names, ["web", "db", "job"]);
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn workloads_and_status_show_the_pause() {
     assert_eq!(web["quiesced"], true);
     assert_eq!(
         web["stateInfo"],
-        "reconciliation is paused for another 840s; exitCode=1; restart 1"
+        "reconciliation is paused for another 840s; exited with code 1; restart 1"
     );
     let db = get(&server.socket, "/v1/ms/db").json();
     assert_eq!((db.get("quiesced"), db.get("stateInfo")), (None, None));
@@ -99,6 +99,6 @@ fn workload_in_backoff_shows_the_pause() {
     let web = get(&server.socket, "/v1/ms/web").json();
     assert_eq!(
         web["stateInfo"],
-        "reconciliation is paused for another 840s; exitCode=1; restart 1"
+        "reconciliation is paused for another 840s; exited with code 1; restart 1"
     );
 }

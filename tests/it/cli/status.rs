@@ -2,12 +2,18 @@
 
 use std::sync::Arc;
 
-use bargee::domain::status::{ConditionType, JournalCounts, ManifestDirStatus, WorkloadStatus};
+use bargee::domain::message::Message;
+use bargee::domain::runtime::Health;
+use bargee::domain::status::{
+    ConditionType, JournalCounts, ManifestDirStatus, NodeStatus, StatusReason, WorkloadStatus,
+};
 use insta::assert_snapshot;
 use serde_json::json;
 
 use crate::cli::terminal::{CommandOutput, Terminal};
-use crate::support::fake_backend::{DB, FakeBackend, NOW, WEB, serve, stopped, view};
+use crate::support::fake_backend::{
+    DB, FakeBackend, JOB, NOW, WEB, crashed, modified, rolled_back, serve, stopped, view,
+};
 
 #[test]
 fn status_of_a_healthy_agent() {
@@ -44,6 +50,32 @@ fn status_of_a_degraded_agent() {
     assert_eq!(status["eventStream"], "down");
     assert_eq!(status["journal"], json!({"entries": 4, "failing": 2}));
     assert_eq!((status.get("recovering"), status.get("quiesced")), (None, None));
+}
+
+#[test]
+fn status_names_the_workloads_that_degrade_it() {
+    let unhealthy = modified(view("shop", "job", JOB), |status| {
+        let error = Message::from("unhealthy").with_probe_output("secret");
+        status.reason = StatusReason::Running { unhealthy: Some(error), crash_looping: false };
+        status.health = Some(Health::Unhealthy);
+    });
+    let one_off = WorkloadStatus { is_one_off: true, ..crashed(view("shop", "run", "4"), 1) };
+    let (web, db) = (rolled_back(view("shop", "web", WEB)), crashed(view("shop", "db", DB), 1));
+    let server = serve(FakeBackend::new().with([web, db, unhealthy, one_off]));
+    assert_snapshot!(Terminal::of(&server).transcript(&["status"]));
+    let status = Terminal::of(&server).run("status -o json").json();
+    let types = [0, 1, 2].map(|index| status["problems"][index]["type"].clone());
+    assert_eq!(types, ["WorkloadRolledBack", "WorkloadFailing", "WorkloadUnhealthy"]);
+}
+
+#[test]
+fn agent_that_has_just_started_is_not_degraded() {
+    let server = serve(FakeBackend::new());
+    server.fake.set(|state| state.status = NodeStatus::default());
+    let status = Terminal::of(&server).run("status -o json").json();
+    assert_eq!(status["health"], "starting");
+    assert_eq!(status["engine"], json!({"up": false, "connecting": true}));
+    assert!(Terminal::of(&server).run("status").out.contains("engine        connecting\n"));
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn unhealthy_workload_becomes_healthy_after_restart() {
     agent.deploy(&[Manifest::shell("web", line).fast_restart().with("healthCheck", check)]);
     let before =
         agent.until("web", "healthy", |workload| workload.health == Some(wire::Health::Healthy));
-    assert!(agent.ok(&["ps"]).contains("Running(Ok) healthy"));
+    assert!(agent.ok(&["ps"]).contains("Running (healthy)"));
 
     exec(agent.docker(), &before.container_id, "touch /bad");
     agent.until("web", "restarted", |workload| workload.restart_count == 1);

@@ -34,8 +34,7 @@ fn stop_sends_signal_then_kills_after_grace_period() {
         assert_eq!(agent.ok(&["logs", name]), "ready\ntold\n", "{name}");
         assert_eq!(workload.error_message, "", "a stop by the agent is not a failure");
     }
-    assert_eq!(agent.ok(&["ps"]).lines().count(), 1);
-    assert_eq!(agent.ok(&["ps", "-a"]).lines().count(), 3);
+    assert_eq!(agent.ok(&["ps"]).matches(" Stopped ").count(), 2);
 }
 
 #[test]

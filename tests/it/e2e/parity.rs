@@ -14,28 +14,29 @@ use crate::support::engine::TestEngine;
 use crate::support::manifest::Manifest;
 use crate::support::until;
 
-/// The expected `bargee ps -a` output once all workloads have reached a steady state: name, state,
+/// The expected `bargee ps` output once all workloads have reached a steady state: name, status,
 /// restart count, and the status message without its countdown.
-const STEADY_STATE: &str = "again     Pending(Starting)       0  exitCode=0; restart 1
-done      Succeeded(Ok)           0
-failed    Failed(ExecFailed)      0  exitCode=7 oomKilled=false
-fragile   Running(Ok)             0
-looping   Pending(Starting)       0  exitCode=3; restart 1
-once      Succeeded(Ok)           0
-pathless  Pending(WaitingToStart) 0  /nowhere: mount source is not available
-picky     Running(Ok)             0
-stopped-a Stopped(Ok)             0
-stopped-b Stopped(Ok)             0
-web-0     Running(Ok)             0
-web-1     Running(Ok)             0
-web-2     Running(Ok)             0
-web-3     Running(Ok)             0
-web-4     Running(Ok)             0
-web-5     Running(Ok)             0
-web-6     Running(Ok)             0
-web-7     Running(Ok)             0
-web-8     Running(Ok)             0
-web-9     Running(Ok)             0
+const STEADY_STATE: &str = "\
+again     CrashLoopBackOff    0  exited with code 0; restart 1
+done      Completed           0
+failed    Error (7)           0  exited with code 7
+fragile   Running             0
+looping   CrashLoopBackOff    0  exited with code 3; restart 1
+once      Completed           0
+pathless  HostPathUnavailable 0  /nowhere: mount source is not available
+picky     Running             0
+stopped-a Stopped             0
+stopped-b Stopped             0
+web-0     Running             0
+web-1     Running             0
+web-2     Running             0
+web-3     Running             0
+web-4     Running             0
+web-5     Running             0
+web-6     Running             0
+web-7     Running             0
+web-8     Running             0
+web-9     Running             0
 ";
 
 /// Returns the manifests of ten services on a bridge network, and of ten workloads that cover the
@@ -65,10 +66,10 @@ fn split_words(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
-/// Returns the name, state, restart count and status message of each workload, as shown by `bargee
-/// ps -a`.
+/// Returns the name, status, restart count and status message of each workload, as shown by `bargee
+/// ps`.
 fn ps_table(agent: &Agent) -> Table {
-    let text = agent.ok(&["ps", "-a"]);
+    let text = agent.ok(&["ps"]);
     let mut lines = text.lines();
     let head = lines.next().unwrap();
     let column = |line: &str, from: &str, to: &str| {
@@ -77,7 +78,7 @@ fn ps_table(agent: &Agent) -> Table {
         cells.take(width).collect::<String>()
     };
     let row = |line: &str| {
-        let (name, state) = (column(line, "NAME", "STATE"), column(line, "STATE", "UP"));
+        let (name, state) = (column(line, "NAME", "STATUS"), column(line, "STATUS", "UP"));
         let (restarts, info) = (column(line, "RESTARTS", "CPU"), column(line, "MESSAGE", "\n"));
         // Strip the parts of the status message that vary: the restart countdown and the operating
         // system's error text.
@@ -88,7 +89,7 @@ fn ps_table(agent: &Agent) -> Table {
     lines.map(row).collect()
 }
 
-/// The most recent `bargee ps -a` table, printed in the failure message if the wait for the
+/// The most recent `bargee ps` table, printed in the failure message if the wait for the
 /// expected table times out.
 struct LastTable(RefCell<Table>);
 
@@ -99,7 +100,7 @@ impl fmt::Display for &LastTable {
     }
 }
 
-/// Waits until `bargee ps -a` matches [`STEADY_STATE`], with the rows in `changed` replacing those
+/// Waits until `bargee ps` matches [`STEADY_STATE`], with the rows in `changed` replacing those
 /// of the same workloads.
 fn wait_for_table(agent: &Agent, changed: &[&str]) {
     let changed: Table = changed.iter().map(|line| split_words(line)).collect();
@@ -139,11 +140,11 @@ fn states_and_restart_counts_match_on_every_engine() {
     for name in ["web-0", "web-1", "picky", "fragile"] {
         kill9(pid(&agent, name));
     }
-    let fragile = "fragile Failed(ExecFailed) 0 exitCode=137 oomKilled=false";
-    let (web_1, picky) = ("web-1 Running(Ok) 1", "picky Running(Ok) 1");
-    wait_for_table(&agent, &["web-0 Running(Ok) 1", web_1, picky, fragile]);
+    let fragile = "fragile Error (137) 0 exited with code 137";
+    let (web_1, picky) = ("web-1 Running 1", "picky Running 1");
+    wait_for_table(&agent, &["web-0 Running 1", web_1, picky, fragile]);
     kill9(pid(&agent, "web-0"));
-    let counted = ["web-0 Running(Ok) 2", web_1, picky, fragile];
+    let counted = ["web-0 Running 2", web_1, picky, fragile];
     wait_for_table(&agent, &counted);
 
     agent.kill9_and_start();
@@ -166,5 +167,5 @@ fn states_and_restart_counts_match_on_every_engine() {
     kill9(supervisor);
     kill9(process);
     let [web_0, ..] = counted;
-    wait_for_table(&agent, &[web_0, web_1, picky, fragile, "web-2 Running(Ok) 1"]);
+    wait_for_table(&agent, &[web_0, web_1, picky, fragile, "web-2 Running 1"]);
 }

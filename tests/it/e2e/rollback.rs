@@ -158,7 +158,7 @@ fn assert_rolls_back_from(line: &str, deploy: impl FnOnce(&Agent, Manifest)) {
     let old = deploy_first(&agent, port);
     let load = LoadGenerator::start(port);
     deploy(&agent, web(port, line).with("restart.delay", "1m"));
-    assert_rolled_back(&agent, &old, "exitCode=3 oomKilled=false");
+    assert_rolled_back(&agent, &old, "exited with code 3");
     assert_ne!(agent.container("web").started_at, old.started_at);
     let (total, failed) = load.finish();
     let down = downtime(history.as_ref(), &agent);
@@ -179,7 +179,7 @@ fn b106_rolls_back_when_new_container_exits() {
         let output = agent.deploy_with(&["--wait"], &[revision]);
         assert_eq!(output.code, 1, "{output:?}");
         let message = "update to generation 2 failed and was rolled back: \
-                       exitCode=3 oomKilled=false (will be retried)";
+                       exited with code 3 (will be retried)";
         assert!(output.err.contains(message), "{output:?}");
     });
 }

@@ -38,7 +38,9 @@ use parking_lot::{Condvar, Mutex};
 
 use super::certificates::Certificates;
 
-pub use statuses::{downloading, modified, restarting, stopped, transition, view};
+pub use statuses::{
+    crashed, downloading, modified, restarting, rolled_back, stopped, transition, view,
+};
 
 /// The fake backend's fixed time, on both the boot clock and the wall clock.
 pub const NOW: Now = Now { instant: BootInstant(100_000), wall_ms: 1_796_040_184_000 };

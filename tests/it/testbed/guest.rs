@@ -150,7 +150,7 @@ impl Guest {
 impl Drop for Guest {
     fn drop(&mut self) {
         if thread::panicking() {
-            let report = self.exec("bargee status; bargee ps -a; journalctl -b -u bargee -n 150");
+            let report = self.exec("bargee status; bargee ps; journalctl -b -u bargee -n 150");
             eprintln!("{}", String::from_utf8_lossy(&report.stdout));
             if env::var_os("BARGEE_TEST_KEEP_GUEST").is_some() {
                 self.directory.disable_cleanup(true);

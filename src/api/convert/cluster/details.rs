@@ -8,6 +8,7 @@ use crate::api::convert::message::visible_text;
 use crate::api::convert::workload::{ResponseContext, workload};
 use crate::api::wire;
 use crate::domain::message::Message;
+use crate::domain::status::node::CONNECTING_MESSAGE;
 use crate::domain::status::{NodeStatus, WorkloadStatus};
 use crate::domain::time::Now;
 
@@ -35,6 +36,7 @@ pub fn cluster_details(
     let mut item = workload(status, context, None);
     item.quiesced = node.quiesced.is_some() && status.waits.awaits_resume;
     let hindrance = match (node.engine_up, item.quiesced) {
+        (false, _) if node.is_connecting() => CONNECTING_MESSAGE,
         (false, _) => "container engine is unreachable",
         (true, true) => "reconciliation is paused",
         (true, false) => "",
@@ -86,7 +88,8 @@ mod tests {
             ..new_status()
         };
         status.container.observed_at = Some(BootInstant(1));
-        let node = NodeStatus { unreachable_since: Some(BootInstant(1)), ..Default::default() };
+        let (unreachable_since, engine_error) = (Some(BootInstant(1)), "no socket".to_owned());
+        let node = NodeStatus { unreachable_since, engine_error, ..Default::default() };
         let at = |boot_ms, wall_ms| {
             cluster_details(&status, &[], &node, Now { instant: BootInstant(boot_ms), wall_ms })
         };

@@ -330,6 +330,9 @@ impl Workload {
 
 /// Describes why a container exit counts as a failed update.
 pub(super) fn update_failure(exit: &Exit, context: Context) -> UpdateFailure {
-    let exited_early = || format!("exitCode=0 before it had run for {}", context.timing.stable);
-    UpdateFailure::Retryable(exit.failure_message().unwrap_or_else(exited_early).into())
+    let mut cause = exit.description();
+    if exit.failure_message().is_none() {
+        cause += &format!(" before it had run for {}", context.timing.stable);
+    }
+    UpdateFailure::Retryable(cause.into())
 }

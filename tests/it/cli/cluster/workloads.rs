@@ -113,6 +113,8 @@ fn read_commands_show_each_instance() {
     assert_snapshot!(terminal.transcript(&[
         "ps --cluster",
         "ps --cluster --node n2",
+        "ps --cluster -q",
+        "describe --cluster web",
         "graph --cluster",
         "events --cluster --node n2 --since 1",
         "logs --cluster web",
@@ -138,7 +140,7 @@ fn actions_wait_for_each_instance() {
         "stop --cluster --no-wait web",
         "rm --cluster --node n1 web",
         "rm --cluster web",
-        "ps --cluster -a",
+        "ps --cluster",
     ]));
 }
 

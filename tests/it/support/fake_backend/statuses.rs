@@ -58,6 +58,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             anonymous_volumes: Vec::new(),
             exit_code: None,
             exit_error: String::new(),
+            last_exit: None,
         },
         pull: PullStatus::default(),
         waits: WaitStatus {
@@ -141,6 +142,45 @@ pub fn restarting(restart: u64) -> StatusReason {
     let reason = ExitReason::Exited { code: 1, error: String::new() };
     let exit = Exit::new(None, std::num::NonZeroU64::new(1), reason);
     StatusReason::Restarting { exit, restart }
+}
+
+/// Returns `status` after its container has exited with `code`, 5 s ago and 32 s before its third
+/// restart.
+pub fn crashed(status: WorkloadStatus, code: i32) -> WorkloadStatus {
+    let reason = ExitReason::Exited { code, error: String::new() };
+    let exit = Exit::new(None, std::num::NonZeroU64::new(1), reason);
+    let error = Message::from(format!("exitCode={code} oomKilled=false"));
+    modified(status, |status| {
+        (status.state, status.runtime_state) = (State::PendingStarting, RuntimeState::Exiting);
+        status.reason = StatusReason::Restarting { exit: exit.clone(), restart: 3 };
+        status.next_attempt = Some(BootInstant(NOW.instant.0 + 32_000));
+        (status.container.pid, status.container.ip) = (0, None);
+        status.container.ports.clear();
+        status.container.exit_code = Some(code);
+        status.container.last_exit = Some(Box::new(exit));
+        (status.failures.message, status.failures.last_error) = (error.clone(), error);
+        (status.failures.last_error_at_ms, status.failures.restart_count) =
+            (NOW.wall_ms - 5_000, 2);
+    })
+}
+
+/// Returns `status` after an update to generation 2 has failed and was rolled back.
+pub fn rolled_back(status: WorkloadStatus) -> WorkloadStatus {
+    let error = Message::from("exited with code 1");
+    modified(status, |status| {
+        let desired = &mut Arc::make_mut(&mut status.manifest).spec.image;
+        status.container.image = Some(std::mem::replace(desired, "nginx:1.28".into()));
+        (status.generation, status.rollout.phase) = (2, RolloutPhase::RolledBack);
+        (status.rollout.failed_update, status.rollout.will_retry) =
+            (Some((2, error.clone())), true);
+        status.next_attempt = Some(BootInstant(NOW.instant.0 + 300_000));
+        status.reason = StatusReason::RolledBack {
+            generation: 2,
+            error,
+            next_attempt: Some(2),
+            unhealthy: None,
+        };
+    })
 }
 
 /// Returns the status reason of a workload whose image is being downloaded.

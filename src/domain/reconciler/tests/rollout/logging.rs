@@ -13,8 +13,8 @@ fn failed_update_is_logged_once_with_cause_and_retry_time() {
     world.logs.clear();
     world.apply(&[&web_manifest(2)]);
     world.advance(3_000);
-    let failed = "default/web: update to generation 2 failed and was rolled back: exitCode=1 \
-             oomKilled=false; attempt 2 in 5m";
+    let failed = "default/web: update to generation 2 failed and was rolled back: exited with \
+             code 1; attempt 2 in 5m";
     assert_eq!(web_log_lines(&world), [failed]);
     world.advance(MINUTE);
     assert_eq!(web_log_lines(&world), [failed], "the failure should be logged only once");

@@ -103,6 +103,20 @@ fn status_shows_image_of_running_container() {
 }
 
 #[test]
+fn status_shows_image_of_running_container_after_two_failed_updates() {
+    let mut world = stable_world(3_000, 1);
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec]);
+    world.apply(&[&workload("web", |spec| {
+        spec.image = "image:1".to_owned();
+        spec.env.insert("A".to_owned(), "1".to_owned());
+    })]);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    let status_image = world.status_of("web").container.image.clone();
+    assert_eq!((running_image(&world), status_image.as_deref()), ("image:1", Some("image:1")));
+}
+
+#[test]
 fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
     for ms in [3_000, 29_000, 29_999] {
         let mut world = stable_world(ms, 1);
@@ -133,7 +147,7 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (2, 1));
         assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 0));
-        let cause = "exitCode=1 oomKilled=false";
+        let cause = "exited with code 1";
         assert_eq!(status.rollout.failed_update, Some((2, cause.into())));
         assert_eq!(
             (status.failures.message.full(), status.failures.last_error.full()),
@@ -186,7 +200,7 @@ fn rolls_back_when_new_service_exits_with_code_0() {
     world.apply(&[&web_manifest(2)]);
     world.advance(3_000);
     assert_eq!(running_image(&world), "image:1");
-    let cause = "exitCode=0 before it had run for 30s";
+    let cause = "exited with code 0 before it had run for 30s";
     assert_eq!(world.status_of("web").rollout.failed_update, Some((2, cause.into())));
 }
 

@@ -32,7 +32,7 @@ fn failed_rebuild_rolls_back_and_is_not_retried() {
     );
     let status = world.status_of("web");
     assert_eq!((status.rollout.failed_update.as_ref(), status.failures.restart_count), (None, 0));
-    assert_eq!(status.failures.message, "exitCode=1 oomKilled=false");
+    assert_eq!(status.failures.message, "exited with code 1");
     assert_eq!((status.next_attempt, &status.reason), (None, &RUNS_NORMALLY));
     world.advance(30_000);
     assert_eq!(world.status_of("web").failures.message, "");

@@ -148,7 +148,7 @@ fn rollback_recreates_container_of_old_revision() {
         let status = world.status_of("web");
         assert_eq!((status.generation, status.observed_generation), (2, 1));
         assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 0));
-        let cause = "exitCode=1 oomKilled=false";
+        let cause = "exited with code 1";
         assert_eq!(status.rollout.failed_update, Some((2, cause.into())));
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
         // After a rollback, the agent replaces each exited container with a new one created from

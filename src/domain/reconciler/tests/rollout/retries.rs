@@ -37,7 +37,7 @@ fn stable_retry_clears_failed_update() {
     world.advance(30_000);
     let status = world.status_of("web");
     assert_eq!((status.rollout.failed_update.as_ref(), status.failures.message.full()), (None, ""));
-    assert_eq!(status.failures.last_error, "exitCode=1 oomKilled=false");
+    assert_eq!(status.failures.last_error, "exited with code 1");
     assert_eq!(container_images(&world), ["image:2"]);
 }
 

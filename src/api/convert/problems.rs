@@ -1,0 +1,79 @@
+//! Finds the problems that make the agent's status `degraded`.
+
+use std::sync::Arc;
+
+use crate::api::backend::role::Role;
+use crate::api::cluster::ClusterOptions;
+use crate::api::convert::dependencies::DependencyIndex;
+use crate::api::convert::state::reason;
+use crate::api::convert::workload::{ResponseContext, workload};
+use crate::api::wire::{Health, Problem, ProblemType, Reason, Severity};
+use crate::cluster::coordinator::NotServing;
+use crate::domain::status::{ConditionType, NodeStatus, WorkloadStatus};
+use crate::domain::time::Now;
+use crate::util::text::count_of;
+
+/// The node conditions that only inform the user.
+const NOTICES: [ConditionType; 2] = [ConditionType::StoreNotice, ConditionType::Draining];
+
+/// Returns the problems of the agent and its engine.
+pub(super) fn of_node(status: &NodeStatus, cluster: Option<&ClusterOptions>) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let mut add = |kind, subject, message| problems.push(Problem { kind, subject, message });
+    let uses_engine = cluster.is_none_or(|cluster| cluster.is_node);
+    if uses_engine && !status.engine_up && !status.is_connecting() {
+        add(ProblemType::EngineUnreachable, String::new(), status.engine_error.clone());
+    }
+    let not_serving =
+        cluster.and_then(|cluster| cluster.coordinator.as_ref()?.status().not_serving);
+    if let Some(cause) = not_serving.filter(|cause| !matches!(cause, NotServing::Starting)) {
+        add(ProblemType::CoordinatorUnavailable, String::new(), cause.to_string());
+    }
+    if status.journal.failing > 0 {
+        let entries = count_of(status.journal.failing, "journal entry", "journal entries");
+        let message = format!("failed to replay {entries}; run `bargee journal ls` for details");
+        add(ProblemType::JournalFailing, String::new(), message);
+    }
+    for condition in status.conditions.iter().filter(|one| !NOTICES.contains(&one.kind)) {
+        add(ProblemType::Condition, condition.kind.to_string(), condition.message.clone());
+    }
+    problems
+}
+
+/// Returns one problem for each workload whose status is [`Severity::Failing`]. The jobs of
+/// `bargee run` are left out, because that command has reported their result.
+pub(super) fn of_workloads(
+    all: &[Arc<WorkloadStatus>],
+    node: &NodeStatus,
+    now: Now,
+) -> Vec<Problem> {
+    let candidates: Vec<_> = all
+        .iter()
+        .filter(|status| !status.is_one_off && reason(status) != Reason::Running)
+        .collect();
+    let context = ResponseContext {
+        node: "",
+        status: node,
+        now,
+        last_list: None,
+        dependency_index: &DependencyIndex::new(all, &candidates),
+        // Clients with a read-only token get the agent's status too.
+        role: Role::ReadOnly,
+    };
+    let problems = candidates.iter().filter_map(|status| {
+        let item = workload(status, context, None);
+        let summary = item.summary();
+        let kind = match (item.reason, item.health) {
+            _ if summary.severity != Severity::Failing => return None,
+            (Reason::Unhealthy, _) | (_, Some(Health::Unhealthy)) => ProblemType::WorkloadUnhealthy,
+            (Reason::RolledBack, _) => ProblemType::WorkloadRolledBack,
+            _ => ProblemType::WorkloadFailing,
+        };
+        let message = match item.state_info.as_str() {
+            "" => summary.text,
+            details => format!("{}: {details}", summary.text),
+        };
+        Some(Problem { kind, subject: item.key(), message })
+    });
+    problems.collect()
+}

@@ -1,0 +1,207 @@
+//! Summarizes a workload's status for people, as in the STATUS column of `bargee ps`. The summary
+//! is derived from typed fields only, so every client can show the same words.
+
+use super::enums::{Health, Reason, State};
+use super::workload::Workload;
+use crate::domain::status::RuntimeState;
+
+/// How a workload is doing, which decides the color of its status.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Severity {
+    /// The workload is running as desired.
+    Ok,
+    /// The workload was stopped on request, or has completed.
+    Inactive,
+    /// The workload is on its way to its desired state, and nothing has failed.
+    Progressing,
+    /// The workload has failed, is unhealthy, was rolled back, or cannot start without help.
+    Failing,
+}
+
+/// A workload's status in the words of `kubectl get pods`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StatusSummary {
+    /// The status, such as `Running (healthy)`, `CrashLoopBackOff` or `Error (1)`.
+    pub text: String,
+    /// Whether the status needs the user's attention.
+    pub severity: Severity,
+}
+
+impl Workload {
+    /// Summarizes the workload's status. `docs/states.md` lists the possible texts.
+    pub fn summary(&self) -> StatusSummary {
+        StatusSummary { text: self.status_text(), severity: self.severity() }
+    }
+
+    /// Returns the workload's status, such as `Running (healthy)`, `CrashLoopBackOff` or
+    /// `Error (1)`.
+    pub fn status_text(&self) -> String {
+        let reason = self.known_reason();
+        let is_running = self.state == State::Running;
+        let text = match reason {
+            Reason::Unknown | Reason::Running | Reason::VerifyingRollout | Reason::Unhealthy
+                if is_running =>
+            {
+                return self
+                    .health
+                    .map_or("Running".into(), |health| format!("Running ({health})"));
+            }
+            Reason::Unknown => return self.state.to_string(),
+            Reason::Error => {
+                return self.exit_code.map_or("Error".into(), |code| format!("Error ({code})"));
+            }
+            _ if is_failure(reason) => return reason.to_string(),
+            _ if self.is_blocked() => "Waiting (blocked)",
+            _ if is_running && self.runtime_state == RuntimeState::Updating => "Updating",
+            Reason::NotInspected => "Unknown",
+            Reason::Queued => "Pending",
+            Reason::WaitingForDependency
+            | Reason::WaitingForDependents
+            | Reason::WaitingForRemoval
+            | Reason::WaitingForHostPort
+            | Reason::WaitingForCatalogItem
+            | Reason::WaitingForNode
+            | Reason::ImagePullQueued => "Waiting",
+            _ => return reason.to_string(),
+        };
+        text.to_owned()
+    }
+
+    fn severity(&self) -> Severity {
+        let reason = self.known_reason();
+        let is_unhealthy = self.health == Some(Health::Unhealthy);
+        if is_failure(reason) || is_unhealthy || self.is_blocked() {
+            return Severity::Failing;
+        }
+        // A workload stays failing while it is tried again, so that it does not flap.
+        let is_retrying = !self.error_message.is_empty() && reason != Reason::NotInspected;
+        match self.state {
+            State::Failed => Severity::Failing,
+            State::Pending if is_retrying => Severity::Failing,
+            State::Stopped | State::Succeeded => Severity::Inactive,
+            State::Running if reason == Reason::Running => match self.health {
+                Some(Health::Starting) => Severity::Progressing,
+                _ => Severity::Ok,
+            },
+            _ => Severity::Progressing,
+        }
+    }
+
+    /// Returns the workload's reason, or `Unknown` if the reason contradicts the state. In a
+    /// cluster, the two come from different parts of a node's report.
+    fn known_reason(&self) -> Reason {
+        match self.reason {
+            Reason::Running if self.state != State::Running => Reason::Unknown,
+            reason => reason,
+        }
+    }
+
+    /// Returns true if the workload waits for a dependency that will not be met without the user.
+    fn is_blocked(&self) -> bool {
+        self.dependencies.iter().any(|dependency| !dependency.blocked_reason.is_empty())
+    }
+
+    /// Returns `last_error`, but in plain words if that error is the container's last exit, which
+    /// the API reports as `exitCode=1 oomKilled=false`.
+    pub fn last_error_text(&self) -> &str {
+        let exit = self.last_exit.as_ref().filter(|exit| exit.is_last_error);
+        exit.map_or(&self.last_error, |exit| &exit.message)
+    }
+
+    /// Returns `error_message` in plain words, like [`Self::last_error_text`].
+    pub fn error_text(&self) -> &str {
+        if self.error_message == self.last_error {
+            self.last_error_text()
+        } else {
+            &self.error_message
+        }
+    }
+}
+
+fn is_failure(reason: Reason) -> bool {
+    use Reason::*;
+    match reason {
+        HostPathUnavailable
+        | ForeignContainer
+        | EngineReplaced
+        | CatalogItemFailed
+        | ImagePullBackOff
+        | StartBackOff
+        | SpecRejected
+        | Unhealthy
+        | RolledBack
+        | CrashLoopBackOff
+        | BackoffLimitExceeded
+        | OomKilled
+        | Error
+        | ContainerLost
+        | Paused
+        | ContainerStatusUnknown
+        | RemovalFailed
+        | EngineError
+        | AgentDisconnected
+        | NotScheduled
+        | Unassigned
+        | RejectedByNode => true,
+        NotInspected
+        | Queued
+        | WaitingForDependency
+        | WaitingForDependents
+        | WaitingForRemoval
+        | WaitingForHostPort
+        | WaitingForCatalogItem
+        | WaitingForNode
+        | ImagePullQueued
+        | PullingImage
+        | ContainerCreating
+        | ContainerStarting
+        | Running
+        | Updating
+        | VerifyingRollout
+        | Restarting
+        | Completed
+        | Terminating
+        | Stopped
+        | Unknown => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::Severity::{Failing, Inactive, Ok, Progressing};
+    use super::*;
+
+    #[test]
+    fn summary_follows_the_typed_fields() {
+        let health = |health: &str| json!({"health": health});
+        let blocked = json!({"dependencies": [{"blockedReason": "deploy it"}]});
+        let (updating, error) = (json!({"runtimeState": "UPDATING"}), json!({"errorMessage": "x"}));
+        for (state, reason, mut fields, text, severity) in [
+            ("Running", "Running", Value::Null, "Running", Ok),
+            ("Running", "Running", health("healthy"), "Running (healthy)", Ok),
+            ("Running", "Running", health("starting"), "Running (starting)", Progressing),
+            ("Running", "Unhealthy", health("unhealthy"), "Running (unhealthy)", Failing),
+            ("Pending", "Unhealthy", Value::Null, "Unhealthy", Failing),
+            ("Running", "VerifyingRollout", Value::Null, "Running", Progressing),
+            ("Running", "PullingImage", updating.clone(), "Updating", Progressing),
+            ("Running", "CatalogItemFailed", updating, "CatalogItemFailed", Failing),
+            ("Running", "RolledBack", health("healthy"), "RolledBack", Failing),
+            ("Pending", "PullingImage", Value::Null, "PullingImage", Progressing),
+            ("Pending", "PullingImage", error.clone(), "PullingImage", Failing),
+            ("Pending", "NotInspected", error.clone(), "Unknown", Progressing),
+            ("Pending", "WaitingForDependency", Value::Null, "Waiting", Progressing),
+            ("Pending", "WaitingForDependency", blocked, "Waiting (blocked)", Failing),
+            ("Pending", "OOMKilled", Value::Null, "OOMKilled", Failing),
+            ("Failed", "Error", json!({"exitCode": 7}), "Error (7)", Failing),
+            ("Succeeded", "Completed", Value::Null, "Completed", Inactive),
+            ("Stopped", "Stopped", error, "Stopped", Inactive),
+            ("Failed", "FromANewerAgent", Value::Null, "Failed", Failing),
+        ] {
+            (fields["state"], fields["reason"]) = (state.into(), reason.into());
+            let workload: Workload = serde_json::from_str(&fields.to_string()).unwrap();
+            assert_eq!(workload.summary(), StatusSummary { text: text.into(), severity });
+        }
+    }
+}
