@@ -172,11 +172,12 @@ fn container(n: usize) -> Result<NewContainer> {
         former_tag: None,
         labels,
         env: env.into(),
-        network: Some(AppNetwork {
+        networks: vec![AppNetwork {
             name: NETWORK.to_owned(),
             labels: Some(network_labels.into()),
             aliases: vec![name.clone(), format!("{name}.deploy")],
-        }),
+            ..AppNetwork::default()
+        }],
         volume_prefix: "bench-deploy.".to_owned(),
         ports_to_check: Vec::new(),
     })

@@ -404,6 +404,7 @@ fn container_summary(record: &WorkloadRecord) -> ContainerSummary {
         spec_hash: current.spec_hash.clone(),
         store: StoreId::new(STORE),
         node: "bench".to_owned(),
+        network_owner: None,
     };
     let id = current.id.clone().expect("every container here has an id");
     ContainerSummary {
@@ -431,6 +432,7 @@ fn deep_copy(listed: &ContainerSummary) -> ContainerSummary {
         spec_hash: SpecHash::new(tags.spec_hash.as_str()),
         store: StoreId::new(tags.store.as_str()),
         node: tags.node.clone(),
+        network_owner: None,
         ..*tags
     };
     let (id, phase) = (ContainerId::new(id.as_str()), listed.state.clone());

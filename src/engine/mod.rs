@@ -12,7 +12,7 @@ use containerd::Containerd;
 use docker::{Docker, Flavor};
 use exec::Exec;
 
-use crate::domain::ids::{ContainerId, EngineId, EngineKind};
+use crate::domain::ids::{ContainerId, EngineId, EngineKind, StoreId};
 use crate::domain::protocol::{ContainerEvent, NewContainer};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
@@ -27,6 +27,7 @@ use crate::limits::SOCKET_PATH_BYTES;
 use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;
 use crate::os::{conntrack, sync, unix_socket};
+pub use docker::NetworkLease;
 pub use logs::entries::LogEntries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};
@@ -236,6 +237,21 @@ impl Engine {
         }
     }
 
+    /// Prepares the start of a container whose manifest has [customized] networks: creates those
+    /// that are missing, recreates those whose options have changed, and connects the container.
+    ///
+    /// # Errors
+    /// `ContainerNotFound`, `InvalidSpec`, or `Transient`, for example if an external network is
+    /// missing or a network with other options is in use.
+    ///
+    /// [customized]: crate::domain::spec::Network::is_customized
+    pub fn attach_networks(&self, id: &ContainerId) -> EngineResult<NetworkLease> {
+        match self {
+            Self::Docker(docker) => docker.attach_networks(id),
+            Self::Containerd(_) => Ok(NetworkLease::default()),
+        }
+    }
+
     /// Starts a container. Succeeds if it is already running. If the container's network is managed
     /// by bargee and has been removed, the network is recreated.
     ///
@@ -312,6 +328,15 @@ impl Engine {
     /// `Conflict` if the container is already being removed, or `Transient`.
     pub fn remove(&self, name_or_id: &str) -> EngineResult<()> {
         dispatch!(self, client => client.remove(name_or_id))
+    }
+
+    /// Removes the networks that the agent of `store` created for `spec.networks` and that no
+    /// container refers to, not even a stopped one.
+    pub fn prune_networks(&self, store: &StoreId) -> EngineResult<()> {
+        match self {
+            Self::Docker(docker) => docker.prune_networks(store.as_str()),
+            Self::Containerd(_) => Ok(()),
+        }
     }
 
     /// Removes a network. Also succeeds if the network does not exist, or is in use and therefore

@@ -44,6 +44,13 @@ pub const MIN_HEALTH_PERIOD_MS: u64 = 100;
 pub const HEALTH_RETRIES_MAX: u32 = 100;
 /// Maximum number of dependencies of one workload.
 pub const MAX_DEPENDENCIES: usize = 64;
+/// Maximum number of networks that one workload joins.
+pub const MAX_NETWORKS: usize = 32;
+/// Maximum number of ports that the ranges in one workload's `ports` or `expose` may stand for.
+/// Docker runs a proxy process for each published port.
+pub const MAX_RANGE_PORTS: usize = 1_024;
+/// Maximum number of ports that the ranges in all manifests of one apply may stand for.
+pub const MAX_RANGE_PORTS_PER_APPLY: usize = 16 * MAX_RANGE_PORTS;
 /// Maximum size of a stored manifest. It is larger than the limit for input, because defaults are
 /// filled in and JSON escaping turns one byte into up to six.
 pub const STORED_MANIFEST_BYTES: usize = 8 * BODY_BYTES;

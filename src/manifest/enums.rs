@@ -1,12 +1,8 @@
 //! Parses manifest fields whose value is one of a fixed set of keywords.
 
-use super::strings::is_object_name;
-use crate::domain::runtime::container::NETWORK_PREFIX;
 use crate::domain::spec::{
-    CrashLoopPolicy, Network, PullPolicy, RegistryKind, Rerun, RestartPolicy, UpdateStrategy,
-    engine_support,
+    CrashLoopPolicy, PullPolicy, RegistryKind, Rerun, RestartPolicy, UpdateStrategy, engine_support,
 };
-use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Decoder, Field};
 
 /// The allowed values of `spec.pull`.
@@ -65,25 +61,6 @@ pub fn choice<T: Copy>(names: &'static [(&str, T)]) -> impl Decoder<T> {
     }
 }
 
-/// Parses `spec.network`: `bridge`, `host`, `none`, or the name of an existing network.
-pub fn network(field: &Field) -> Option<Network> {
-    let expected = "bridge, host, none or the name of a network";
-    field.parse(expected, |text| match text {
-        "bridge" => Ok(Network::Bridge),
-        "host" => Ok(Network::Host),
-        "none" => Ok(Network::None),
-        // Engines treat the network name `default` as one of their built-in networks, so it cannot
-        // refer to a network that the user created.
-        "default" => Err(format!("must be {expected}, found \"default\"; use bridge instead")),
-        _ if text.starts_with(NETWORK_PREFIX) => Err(format!(
-            "{} is reserved for networks that bargee creates; use bridge",
-            quoted(text)
-        )),
-        _ if is_object_name(text) => Ok(Network::Named(text.to_owned())),
-        _ => Err(must_be(expected, text)),
-    })
-}
-
 /// Parses `spec.log.driver`. Whether the engine in use supports the driver is checked separately.
 pub fn log_driver(field: &Field) -> Option<String> {
     let all: Vec<&str> = engine_support::log_drivers().collect();
@@ -97,16 +74,6 @@ pub fn log_driver(field: &Field) -> Option<String> {
 pub fn name_of<T: PartialEq>(names: &[(&'static str, T)], value: &T) -> &'static str {
     let found = names.iter().find(|(_, known)| known == value);
     found.expect("every value has a name in the table").0
-}
-
-/// Formats a workload's network as the value of the manifest field `spec.network`.
-pub fn network_name(network: &Network) -> &str {
-    match network {
-        Network::Bridge => "bridge",
-        Network::Host => "host",
-        Network::None => "none",
-        Network::Named(name) => name,
-    }
 }
 
 /// Joins the allowed keywords for an error message, as in `a, b or c`.

@@ -31,15 +31,20 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "groupAdd",
         "env",
         "ports",
+        "expose",
         "volumes",
         "tmpfs",
         "devices",
         "cdiDevices",
         "deviceCgroupRules",
         "network",
+        "networks",
         "hostname",
+        "domainname",
         "extraHosts",
         "dns",
+        "dnsSearch",
+        "dnsOptions",
         "privileged",
         "readOnly",
         "capAdd",
@@ -76,6 +81,28 @@ pub const VOLUME: Schema =
 /// The keys of a `spec.devices` item that is given as a mapping.
 pub const DEVICE: Schema =
     Schema { path: "spec.devices[]", keys: &["source", "target", "permissions"] };
+
+/// The keys of an entry in `spec.networks`.
+pub const NETWORK: Schema = Schema {
+    path: "spec.networks.NAME",
+    keys: &[
+        "aliases",
+        "ipv4Address",
+        "ipv6Address",
+        "macAddress",
+        "external",
+        "engineName",
+        "driver",
+        "driverOptions",
+        "internal",
+        "ipv6",
+        "subnets",
+    ],
+};
+
+/// The keys of an item in a network's `subnets`.
+pub const SUBNET: Schema =
+    Schema { path: "spec.networks.NAME.subnets[]", keys: &["subnet", "gateway", "ipRange"] };
 
 /// The keys allowed under `spec.resources` in a workload manifest.
 pub const RESOURCES: Schema = Schema {
@@ -170,6 +197,8 @@ pub const ALL: &[&Schema] = &[
     &ENV_VALUE,
     &VOLUME,
     &DEVICE,
+    &NETWORK,
+    &SUBNET,
     &ULIMIT,
     &RESOURCES,
     &RESTART,

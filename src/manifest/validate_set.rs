@@ -1,5 +1,5 @@
-//! Checks that span all manifests that are applied together: duplicate names and duplicate host
-//! ports.
+//! Checks that span all manifests that are applied together: duplicate names, duplicate host ports
+//! and conflicting network options.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,7 +7,8 @@ use std::rc::Rc;
 
 use super::edgelet;
 use crate::domain::ids::{DnsLabel, EngineKind, NodeName, WorkloadKey};
-use crate::domain::spec::{ItemKey, Port, Protocol};
+use crate::domain::spec::{Attachment, ItemKey, NetworkOptions, Port, Protocol};
+use crate::limits::MAX_RANGE_PORTS_PER_APPLY;
 use crate::yaml::field::Field;
 
 /// The names and host ports seen so far while parsing manifests that are applied together, used to
@@ -32,6 +33,11 @@ pub struct ParseContext<'a> {
     /// The application and name of the workload being parsed, once they are known.
     current_workload: Option<Rc<WorkloadKey>>,
     ports: BTreeMap<PortKey, PortClaim<'a>>,
+    /// The number of ports that port ranges have been expanded to.
+    range_ports: usize,
+    /// The first definition of each network, by application and key. A network with an `engineName`
+    /// is listed under that name, without an application.
+    networks: BTreeMap<(Option<DnsLabel>, String), (NetworkOptions, Location<'a>)>,
 }
 
 #[derive(Clone, Copy)]
@@ -165,6 +171,41 @@ impl<'a> ParseContext<'a> {
     /// invalid.
     pub fn application(&self) -> Option<DnsLabel> {
         self.current_workload.as_ref().map(|key| key.application.clone())
+    }
+
+    /// Registers the options of the network that the workload being parsed lists under `key`.
+    /// Reports an error and returns false if another manifest being applied gives it other options.
+    pub fn claim_network(&mut self, field: &Field, key: &str, attachment: &Attachment) -> bool {
+        let id = match (&attachment.engine_name, self.application()) {
+            _ if attachment.external => return true,
+            (Some(name), _) => (None, name.clone()),
+            (None, Some(application)) => (Some(application), key.to_owned()),
+            (None, None) => return true,
+        };
+        let location = Location { file: self.file, line: field.line() };
+        let (options, Location { file, line }) =
+            self.networks.entry(id).or_insert_with(|| (attachment.options.clone(), location));
+        let agrees = *options == attachment.options;
+        if !agrees {
+            field.report(format_args!(
+                "the network {key} has other options in {file}:{line}; give it the same options \
+                 in every workload that joins it"
+            ));
+        }
+        agrees
+    }
+
+    /// Registers a range of `count` ports. Reports an error and returns false if the ranges in the
+    /// manifests being applied have too many ports.
+    pub fn claim_port_range(&mut self, field: &Field, count: usize) -> bool {
+        self.range_ports += count;
+        let fits = self.range_ports <= MAX_RANGE_PORTS_PER_APPLY;
+        if !fits {
+            field.report(format_args!(
+                "the port ranges of one deploy may have at most {MAX_RANGE_PORTS_PER_APPLY} ports"
+            ));
+        }
+        fits
     }
 
     /// Registers a published host port. Reports an error and returns false if it conflicts with

@@ -114,6 +114,6 @@ impl PreviousEngine {
             let labels = &summary.labels;
             engine.remove_network(&app_network_name(&labels.store, &labels.key.application))?;
         }
-        Ok(())
+        containers.first().map_or(Ok(()), |summary| engine.prune_networks(&summary.labels.store))
     }
 }

@@ -229,6 +229,8 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             if let Some(manifest) = manifest {
                 preflight::check(&manifest.spec)?;
             }
+            let is_customized = manifest.as_ref().is_some_and(|it| it.spec.network.is_customized());
+            let _lease = is_customized.then(|| engine.attach_networks(id)).transpose()?;
             let resize = |update| engine.update_resources_for_next_start(id, update);
             let limits = StartLimits::after_resize(update.as_deref().map_or(Ok(()), resize))?;
             engine.start(id)?;
@@ -256,7 +258,8 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             volume_cleanup::run(engine, owner, *cleanup).map(|()| OperationResult::VolumesRemoved)
         }
         OperationKind::RemoveNetwork(name) => {
-            engine.remove_network(name).map(|()| OperationResult::NetworkRemoved)
+            engine.remove_network(name)?;
+            engine.prune_networks(&context.store).map(|()| OperationResult::NetworkRemoved)
         }
     }
 }

@@ -3,12 +3,15 @@
 use crate::api::backend::{Changes, StatusReader};
 use crate::api::convert::node::total_usage;
 use crate::api::wire;
+use crate::domain::ids::EngineKind;
 use crate::domain::protocol::Applied;
 use crate::domain::spec::ItemKind;
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
 pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
-    let warnings = memory_overcommit_warning(backend, &changes.workloads).into_iter().collect();
+    let mut warnings: Vec<_> =
+        memory_overcommit_warning(backend, &changes.workloads).into_iter().collect();
+    warnings.extend(unresolved_aliases_warning(backend, &changes.workloads));
     wire::Applied { warnings, ..changes_to_wire(changes) }
 }
 
@@ -36,6 +39,16 @@ pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
     let (items, registries) = (items.collect(), registries.collect());
     let (nodes, warnings) = (Vec::new(), Vec::new());
     wire::Applied { revision, items, registries, models, knowledge, nodes, warnings }
+}
+
+/// Returns a warning if an applied workload has network aliases and the engine is containerd.
+fn unresolved_aliases_warning(backend: &dyn StatusReader, applied: &[Applied]) -> Option<String> {
+    backend.status().engine_kind.filter(|kind| *kind == EngineKind::Containerd)?;
+    let mut workloads = applied.iter().filter_map(|applied| backend.workload(&applied.uid));
+    workloads.find(|status| status.manifest.spec.network.attachments().next().is_some())?;
+    let text = "network aliases and workload names do not resolve on containerd; connect workloads \
+                through published ports";
+    Some(text.to_owned())
 }
 
 /// Returns a warning if the applied workloads have a memory limit and all limits together exceed

@@ -12,11 +12,13 @@ use crate::domain::spec::{Dependency, OnUpdate, UnmetDependency};
 use crate::domain::state::Cx;
 use crate::domain::workload::dependency_state::Readiness;
 use crate::domain::workload::{Deferral, Slot, Workload};
+use network_owners::NetworkOwners;
 use remote::RemoteDependencies;
 use removal::{blocked_dependencies, needs_dependencies, will_start};
 use update::awaited_updates;
 
 pub mod cycle;
+mod network_owners;
 mod remote;
 mod removal;
 pub(crate) mod unsatisfiable;
@@ -34,6 +36,7 @@ pub(crate) struct DependencyGraph {
     /// name exists. Only current manifests count, not earlier versions.
     dependents: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
     pub remote: RemoteDependencies,
+    pub network_owners: NetworkOwners,
 }
 
 impl DependencyGraph {
@@ -152,7 +155,12 @@ impl DependencyGraph {
             && (is_waiting || workload.is_pulling() || is_stopped_for_update);
         let waits_for = match wants_start {
             true if !workload.is_stopped_for_update() => {
-                unmet_dependencies(cx, &self.remote, workload).collect()
+                let unmet: Vec<_> = unmet_dependencies(cx, &self.remote, workload).collect();
+                if unmet.is_empty() && is_waiting {
+                    workload.stopped_network_owners()
+                } else {
+                    unmet
+                }
             }
             true => awaited_updates(cx, workload),
             false => Vec::new(),

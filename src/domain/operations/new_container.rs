@@ -1,16 +1,18 @@
 //! Builds the description of a container to create: its network, labels and environment.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::ids::{EngineKind, ImageId, Source};
+use crate::domain::ids::{EngineKind, ImageId, Source, StoreId, WorkloadKey};
 use crate::domain::ports;
 use crate::domain::protocol::{AppNetwork, NewContainer};
 use crate::domain::record::ContainerRecord;
 use crate::domain::runtime::container::{app_network_name, label};
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
-use crate::domain::spec::Network;
 use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::network::DEFAULT_NETWORK;
+use crate::domain::spec::{Attachment, Network, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
@@ -58,15 +60,9 @@ pub(crate) fn new_container(
     if workload.record().source == Source::ControlPlane {
         variables.extend(owned([("CONTROLLER_UUID", workload.uid().as_str())]));
     }
-    let aliases = vec![key.name.to_string(), format!("{}.{}", key.name, key.application)];
-    let network = match &manifest.spec.network {
-        Network::Bridge => {
-            let name = app_network_name(&env.store, &key.application);
-            Some(AppNetwork { name, labels: Some(owned(owner_labels).collect()), aliases })
-        }
-        Network::Named(name) => Some(AppNetwork { name: name.clone(), labels: None, aliases }),
-        Network::Host | Network::None => None,
-    };
+    let owner = manifest.spec.network.owner().and_then(|name| workload.running_network_owner(name));
+    labels.extend(owner.map(|owner| (label::NETWORK_OWNER.to_owned(), owner.to_label())));
+    let networks = networks(&env.store, &manifest, &owned(owner_labels).collect());
     let mut former_tag = None;
     if let Some(digest) = &container.repo_digest {
         former_tag = Some(manifest.spec.image.clone()).filter(|image| !image.contains('@'));
@@ -78,11 +74,47 @@ pub(crate) fn new_container(
         former_tag,
         labels,
         env: variables,
-        network,
+        networks,
         volume_prefix: volume_prefix(&key.application),
         ports_to_check: ports::ports_to_check(cx, workload),
         manifest,
     }
+}
+
+/// Returns the networks that a container for `manifest` joins. `labels` are for the networks that
+/// the agent creates.
+fn networks(
+    store: &StoreId,
+    manifest: &WorkloadManifest,
+    labels: &BTreeMap<String, String>,
+) -> Vec<AppNetwork> {
+    let WorkloadKey { application, name } = &manifest.key;
+    let own_network = app_network_name(store, application);
+    let own_aliases = [name.to_string(), format!("{name}.{application}")];
+    let join = |key: &str, attachment: &Attachment| {
+        let is_own = attachment.is_application_network(key);
+        let aliases = attachment.aliases.iter().filter(|alias| !own_aliases.contains(alias));
+        AppNetwork {
+            name: match attachment.fixed_name(key) {
+                Some(name) => name.to_owned(),
+                None if is_own => own_network.clone(),
+                None => format!("{own_network}.{key}"),
+            },
+            labels: (!attachment.external).then(|| labels.clone()),
+            aliases: own_aliases.iter().chain(aliases).cloned().collect(),
+            addresses: attachment.addresses.clone(),
+            options: (!attachment.external && !is_own).then(|| attachment.options.clone()),
+        }
+    };
+    let mut networks: Vec<AppNetwork> = match &manifest.spec.network {
+        Network::Bridge => vec![join(DEFAULT_NETWORK, &Attachment::default())],
+        Network::Named(name) => {
+            vec![join(name, &Attachment { external: true, ..Attachment::default() })]
+        }
+        other => other.attachments().map(|(key, attachment)| join(key, attachment)).collect(),
+    };
+    networks.sort_by_key(|network| network.addresses.mac.is_none());
+    networks
 }
 
 fn owned<const N: usize>(pairs: [(&str, &str); N]) -> impl Iterator<Item = (String, String)> {

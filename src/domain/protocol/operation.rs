@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId, WorkloadKey};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
 use crate::domain::runtime::{ContainerDetails, EngineError};
-use crate::domain::spec::{Port, WorkloadManifest};
+use crate::domain::spec::{NetworkOptions, Port, StaticAddresses, WorkloadManifest};
 
 /// One engine operation for one workload.
 #[derive(Clone, PartialEq, Debug)]
@@ -53,8 +55,9 @@ pub enum OperationKind {
     Remove(ContainerRef),
     /// Delete anonymous volumes of a workload whose containers have been removed.
     RemoveVolumes(VolumeOwner, VolumeCleanup),
-    /// Remove a network that the agent created. Succeeds if the network does not exist, and leaves
-    /// it alone if it is in use.
+    /// Remove an application's network, and all unused networks that the agent created for
+    /// `spec.networks`. Succeeds if the network does not exist, and leaves it alone if it is in
+    /// use.
     RemoveNetwork(String),
 }
 
@@ -159,9 +162,9 @@ pub struct NewContainer {
     pub labels: BTreeMap<String, String>,
     /// The container's environment, including the variables that the agent injects.
     pub env: BTreeMap<String, String>,
-    /// The network to join and the container's aliases on it. `None` for host networking or no
-    /// network.
-    pub network: Option<AppNetwork>,
+    /// The networks to join, beginning with those that give the container a static MAC address.
+    /// Empty if the container shares a network namespace or has no network.
+    pub networks: Vec<AppNetwork>,
     /// Prefix that turns a volume's name in the manifest into its name on the engine.
     pub volume_prefix: String,
     /// Host ports that an update needs and the old container does not already use. They are checked
@@ -170,8 +173,10 @@ pub struct NewContainer {
     pub ports_to_check: Vec<Port>,
 }
 
-/// The network that a container joins: its application's network or an external one.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// A network that a container joins, and the container's names and addresses on it. The JSON form
+/// is stored in a container label, so it must stay readable.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct AppNetwork {
     /// The network's name on the engine.
     pub name: String,
@@ -180,6 +185,11 @@ pub struct AppNetwork {
     pub labels: Option<BTreeMap<String, String>>,
     /// The workload's DNS names on the network.
     pub aliases: Vec<String>,
+    /// The container's fixed addresses on the network.
+    pub addresses: StaticAddresses,
+    /// The options to create the network with. `None` for the application's network and for an
+    /// external one.
+    pub options: Option<NetworkOptions>,
 }
 
 /// The result of a successful engine operation.

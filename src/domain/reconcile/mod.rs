@@ -2,6 +2,7 @@
 
 pub mod decision;
 pub mod drain;
+mod network_owner;
 pub mod plan;
 pub mod status_builder;
 pub mod stop;

@@ -4,7 +4,7 @@
 //! Planning has no side effects and yields at most one decision. A workload that needs no change
 //! yields [`Decision::Nothing`].
 
-use super::drain;
+use super::{drain, network_owner};
 use crate::domain::reconcile::decision::{Decision, begins_new_run, plan_inspect};
 use crate::domain::reconcile::stop::{
     is_removal_urgent, plan_previous, plan_retired, plan_stop, plan_stop_any, plan_stopped,
@@ -146,6 +146,7 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
         }
     };
     let decision = unless_waiting_for_catalog(workload, unless_in_backoff(workload, decision, now));
+    let decision = network_owner::adjust(workload, decision, now);
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
     if is_idle && removal != Decision::Nothing { removal } else { decision }
 }

@@ -103,10 +103,38 @@ pub struct OwnerLabels {
     pub store: StoreId,
     /// The name of the node that created the container, from the `bargee.node` label.
     pub node: String,
+    /// The container whose network namespace this one shares, from the `bargee.network-owner`
+    /// label.
+    pub network_owner: Option<Box<NetworkOwner>>,
 }
 
-/// Name prefix of the networks that the agent creates. The agent never modifies a network without
-/// this prefix.
+/// One run, from start to exit, of a container whose network namespace other containers share.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NetworkOwner {
+    /// The name of the container's workload.
+    pub name: DnsLabel,
+    /// The ID of the container that owns the network namespace.
+    pub container: ContainerId,
+    /// When that container started, in Unix nanoseconds on the engine's clock.
+    pub started_at_ns: u64,
+}
+
+impl NetworkOwner {
+    /// Returns the value of the `bargee.network-owner` label.
+    pub fn to_label(&self) -> String {
+        format!("{}/{}/{}", self.name, self.container.as_str(), self.started_at_ns)
+    }
+
+    /// Parses the value of the `bargee.network-owner` label. Returns `None` if it is malformed.
+    pub fn from_label(text: &str) -> Option<Self> {
+        let (name, rest) = text.split_once('/')?;
+        let (container, started_at_ns) = rest.split_once('/')?;
+        let (name, started_at_ns) = (DnsLabel::parse(name).ok()?, started_at_ns.parse().ok()?);
+        Some(Self { name, container: ContainerId::new(container), started_at_ns })
+    }
+}
+
+/// Name prefix of the networks whose names the agent chooses. Manifests may not use it.
 pub const NETWORK_PREFIX: &str = "bargee-";
 
 /// Returns the engine's name for the network of `application`.
@@ -145,6 +173,12 @@ pub mod label {
     pub const SECRETS: &str = "bargee.secrets";
     /// Container label that is present if the workload is a `bargee run --rm` job.
     pub const AUTO_REMOVE: &str = "bargee.auto-remove";
+    /// Container label that names the run of the container whose network namespace it shares.
+    pub const NETWORK_OWNER: &str = "bargee.network-owner";
+    /// Container label that lists, as JSON, the networks to connect it to before each start.
+    pub const NETWORKS: &str = "bargee.networks";
+    /// Label on a network of `spec.networks` that holds, as JSON, the options it was created with.
+    pub const NETWORK_OPTIONS: &str = "bargee.network-options";
     /// Label on an empty volume that names the legacy volume which holds the data in its place.
     pub const ALIAS_OF: &str = "bargee.alias-of";
     /// The prefix of all the agent's labels. Manifests may not use it.
@@ -166,6 +200,9 @@ impl OwnerLabels {
             spec_hash: SpecHash::new(get(label::SPEC_HASH)?),
             store: StoreId::new(get(label::STORE)?),
             node: get(label::NODE)?.to_owned(),
+            network_owner: get(label::NETWORK_OWNER)
+                .and_then(NetworkOwner::from_label)
+                .map(Box::new),
         })
     }
 }

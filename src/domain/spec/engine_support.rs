@@ -7,8 +7,9 @@
 
 use self::Support::{Emulated, Native, Unsupported};
 use super::health_check::{HealthCheck, Test};
+use super::network::Network;
 use super::security::SecurityOpt;
-use super::workload::{MountSource, Network, Spec};
+use super::workload::{MountSource, Spec};
 use crate::domain::ids::EngineKind;
 
 /// The characters that Podman takes for CSV syntax in the path of a mount.
@@ -163,6 +164,8 @@ pub const TABLE: &[FieldSupport] = &[
     for_values(("spec.ports", "a port without a host port"), AGENT_ON_CONTAINERD, |s| {
         s.ports.iter().any(|port| port.host_port.is_none())
     }),
+    // The CRI has no such list. As on the other engines, every port is reachable on the network.
+    unchecked("spec.expose", AGENT_ON_CONTAINERD),
     native("spec.volumes"),
     for_values(("spec.volumes", "a named volume"), AGENT_ON_CONTAINERD, |s| {
         s.mounts.iter().any(|mount| matches!(mount.source, MountSource::Volume(_)))
@@ -198,11 +201,55 @@ pub const TABLE: &[FieldSupport] = &[
     for_values(("spec.network", "an external network"), NOT_ON_CONTAINERD, |s| {
         matches!(s.network, Network::Named(_))
     }),
+    for_values(("spec.network", "the network of another workload"), NOT_ON_CONTAINERD, |s| {
+        s.network.owner().is_some()
+    }),
+    // On containerd, aliases are accepted although they do not resolve, like workload names.
+    unchecked("spec.networks", AGENT_ON_CONTAINERD),
+    for_values(("spec.networks", "anything but aliases on default"), NOT_ON_CONTAINERD, |s| {
+        s.network.is_customized()
+    }),
+    // Before API 1.44, Docker takes one MAC address for the whole container.
+    for_values(
+        ("spec.networks", "a second MAC address"),
+        [Unsupported, Native, Unsupported],
+        |s| s.network.attachments().filter(|(_, one)| one.addresses.mac.is_some()).count() > 1,
+    ),
+    // Podman's Docker-compatible API ignores the driver options that it does not know.
+    for_values(("spec.networks", "a Docker-only driver option"), ONLY_DOCKER, |s| {
+        let mut options = s.network.attachments().flat_map(|(_, one)| &one.options.driver_options);
+        options.any(|(name, _)| !PODMAN_NETWORK_OPTIONS.contains(&name.as_str()))
+    }),
+    unchecked("spec.networks.NAME.aliases", AGENT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.ipv4Address", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.ipv6Address", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.macAddress", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.external", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.engineName", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.driver", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.driverOptions", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.internal", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.ipv6", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.subnets", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.subnets[].subnet", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.subnets[].gateway", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.subnets[].ipRange", NOT_ON_CONTAINERD),
     native("spec.hostname"),
+    // Podman's Docker-compatible API ignores the domain name, and the CRI has no field for it.
+    checked("spec.domainname", ONLY_DOCKER, |s| s.security_context.domainname.is_some()),
     // `extraHosts` is unsupported on containerd, because the CRI expects its client to provide
     // `/etc/hosts`.
     checked("spec.extraHosts", NOT_ON_CONTAINERD, |s| !s.security_context.extra_hosts.is_empty()),
     native("spec.dns"),
+    // containerd writes a `resolv.conf` without name servers if only these settings are given.
+    native("spec.dnsSearch"),
+    for_values(("spec.dnsSearch", "a list without dns"), NOT_ON_CONTAINERD, |s| {
+        !s.security_context.dns_search.is_empty() && s.security_context.dns.is_empty()
+    }),
+    native("spec.dnsOptions"),
+    for_values(("spec.dnsOptions", "a list without dns"), NOT_ON_CONTAINERD, |s| {
+        !s.security_context.dns_options.is_empty() && s.security_context.dns.is_empty()
+    }),
     native("spec.privileged"),
     native("spec.readOnly"),
     native("spec.capAdd"),
@@ -304,6 +351,10 @@ pub const TABLE: &[FieldSupport] = &[
 
 /// The log options that Podman applies. It silently ignores those of Docker's log drivers.
 const PODMAN_LOG_OPTIONS: &[&str] = &["tag", "path"];
+
+/// The network driver options that Podman 4.3 supports.
+const PODMAN_NETWORK_OPTIONS: &[&str] =
+    &["com.docker.network.bridge.name", "com.docker.network.driver.mtu", "mode", "mtu", "parent"];
 
 /// Log drivers that only Docker supports.
 const DOCKER_ONLY_LOG_DRIVERS: &[&str] =

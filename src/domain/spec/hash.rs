@@ -7,8 +7,9 @@
 use sha2::{Digest, Sha256};
 
 use super::health_check::HealthCheck;
+use super::network::{Attachment, Network};
 use super::security::{SecurityContext, SecurityOpt, Ulimit};
-use super::workload::{MountSource, Network, WorkloadManifest};
+use super::workload::{MountSource, WorkloadManifest};
 use crate::domain::ids::SpecHash;
 
 /// Version of the rules for computing the spec hash. Change the version whenever the rules change.
@@ -50,15 +51,10 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
             }
         }
     }
-    hasher.field(
-        "network",
-        &[match &spec.network {
-            Network::Bridge => "bridge",
-            Network::Host => "host",
-            Network::None => "none",
-            Network::Named(name) => name,
-        }],
-    );
+    hasher.network(&spec.network);
+    for (port, protocol) in &spec.expose {
+        hasher.field("expose", &[&port.to_string(), protocol.as_str()]);
+    }
     let (size, files) = (spec.log.max_size_bytes.to_string(), spec.log.max_files.to_string());
     hasher.field("log", &[&spec.log.driver, &size, &files]);
     for (name, value) in &spec.log.options {
@@ -127,6 +123,39 @@ impl Hasher {
         self.list(name, Some(values).filter(|values| !values.is_empty()));
     }
 
+    fn network(&mut self, network: &Network) {
+        match network {
+            Network::Bridge => self.field("network", &["bridge"]),
+            Network::Host => self.field("network", &["host"]),
+            Network::None => self.field("network", &["none"]),
+            Network::Named(name) => self.field("network", &[name]),
+            Network::Workload(name) => self.field("networkOwner", &[name.as_str()]),
+            Network::Attached(all) => all.iter().for_each(|(key, one)| self.attachment(key, one)),
+        }
+    }
+
+    fn attachment(&mut self, key: &str, attachment: &Attachment) {
+        let Attachment { aliases, addresses, external, engine_name, options } = attachment;
+        self.field("networks", &[key]);
+        self.texts("aliases", aliases);
+        self.number("ipv4Address", addresses.ipv4);
+        self.number("ipv6Address", addresses.ipv6);
+        self.option("macAddress", addresses.mac.as_deref());
+        self.flag("externalNetwork", *external);
+        self.option("networkName", engine_name.as_deref());
+        self.option("networkDriver", options.driver.as_deref());
+        for (name, value) in &options.driver_options {
+            self.field("networkOption", &[name, value]);
+        }
+        self.flag("internal", options.internal);
+        self.flag("ipv6", options.ipv6);
+        for subnet in &options.subnets {
+            self.field("subnet", &[&subnet.subnet.to_string()]);
+            self.number("gateway", subnet.gateway);
+            self.number("ipRange", subnet.ip_range);
+        }
+    }
+
     fn security_context(&mut self, security: &SecurityContext) {
         self.texts("groupAdd", &security.groups);
         self.flag("privileged", security.privileged);
@@ -166,6 +195,9 @@ impl Hasher {
         for ip in &security.dns {
             self.field("dns", &[&ip.to_string()]);
         }
+        self.texts("dnsSearch", &security.dns_search);
+        self.texts("dnsOptions", &security.dns_options);
+        self.option("domainname", security.domainname.as_deref());
         for tmpfs in &security.tmpfs {
             let size = tmpfs.size_bytes.map(|n| n.to_string()).unwrap_or_default();
             let mode = tmpfs.mode.map(|n| n.to_string()).unwrap_or_default();

@@ -6,6 +6,7 @@ pub mod engine_support;
 pub mod hash;
 pub mod health_check;
 pub mod image_ref;
+pub mod network;
 mod registry;
 pub mod secret_digest;
 pub mod security;
@@ -15,11 +16,12 @@ pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, I
 pub use dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
 pub use engine_support::{FieldSupport, Support};
 pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};
+pub use network::{Attachment, HostAddress, Network, NetworkOptions, StaticAddresses};
 pub use registry::{CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret};
 pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
 pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use workload::{
-    CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Network, Port, Protocol,
-    PullPolicy, Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, UpdateStrategy,
-    ValidationError, WorkloadManifest,
+    CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Port, Protocol, PullPolicy,
+    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, UpdateStrategy, ValidationError,
+    WorkloadManifest,
 };

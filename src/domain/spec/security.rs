@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use super::network::HostAddress;
+
 /// A container's privileges, namespaces, host names and extra file systems. The fields are
 /// documented in `docs/manifest.md`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -37,10 +39,16 @@ pub struct SecurityContext {
     pub oom_score_adj: i16,
     /// The container's host name. `None` lets the engine choose.
     pub hostname: Option<String>,
+    /// The container's NIS domain name.
+    pub domainname: Option<String>,
     /// Additional entries for the container's `/etc/hosts`.
-    pub extra_hosts: BTreeMap<String, IpAddr>,
+    pub extra_hosts: BTreeMap<String, HostAddress>,
     /// The container's DNS servers. An empty list uses the engine's default.
     pub dns: Vec<IpAddr>,
+    /// The container's DNS search domains. An empty list uses the engine's default.
+    pub dns_search: Vec<String>,
+    /// The container's resolver options, such as `ndots:1`. An empty list uses the default.
+    pub dns_options: Vec<String>,
     /// In-memory file systems to mount in the container.
     pub tmpfs: Vec<Tmpfs>,
     /// Host devices to pass to the container. They must exist before it starts.

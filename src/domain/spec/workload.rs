@@ -1,7 +1,7 @@
 //! The validated contents of a workload manifest: the workload's desired state.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog::{CatalogMounts, ItemKey};
 use super::dependency::Dependency;
 use super::health_check::HealthCheck;
+use super::network::Network;
 use super::security::SecurityContext;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::time::Millis;
@@ -79,11 +80,13 @@ pub struct Spec {
     pub env_files: BTreeMap<String, EnvFile>,
     /// The container ports to publish on the host.
     pub ports: Vec<Port>,
+    /// The container ports that are declared to the engine without being published.
+    pub expose: BTreeSet<(u16, Protocol)>,
     /// The container's bind mounts and named volumes.
     pub mounts: Vec<Mount>,
     /// The models and knowledge bases that are mounted into the container.
     pub catalog: CatalogMounts,
-    /// The network that the container joins.
+    /// The network or networks that the container joins.
     pub network: Network,
     /// Whether and when the container is restarted after it exits.
     pub restart: RestartSpec,
@@ -238,21 +241,6 @@ pub enum MountSource {
     },
 }
 
-/// The network that a workload's container joins.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Network {
-    /// The bridge network that the agent creates for the application. Workloads on it can resolve
-    /// each other by name.
-    Bridge,
-    /// The container shares the host's network namespace.
-    Host,
-    /// The container has no network except loopback.
-    None,
-    /// An existing engine network with this name. The agent uses it but never creates or removes
-    /// it.
-    Named(String),
-}
-
 /// Whether and when a container is restarted after it exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RestartSpec {
@@ -398,6 +386,7 @@ impl Spec {
             env: BTreeMap::new(),
             env_files: BTreeMap::new(),
             ports: Vec::new(),
+            expose: BTreeSet::new(),
             mounts: Vec::new(),
             catalog: CatalogMounts::new(),
             network: Network::Bridge,

@@ -18,6 +18,7 @@ mod events;
 mod failure_log;
 pub mod health;
 mod names;
+pub mod network_owner;
 mod observe;
 mod one_off;
 mod operation;
@@ -32,9 +33,10 @@ mod schedule;
 mod start;
 mod stop;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::domain::ids::{ContainerId, Source, SpecHash, Uid, WorkloadKey};
+use crate::domain::ids::{ContainerId, DnsLabel, Source, SpecHash, Uid, WorkloadKey};
 use crate::domain::protocol::WorkloadAction;
 use crate::domain::record::{ContainerRecord, Desired, WorkloadRecord};
 use crate::domain::spec::WorkloadManifest;
@@ -96,6 +98,8 @@ pub struct Workload {
     catalog_gate: Option<Box<CatalogGate>>,
     /// The CPUs assigned to the workload while any workload has dedicated CPUs.
     assigned_cpus: Option<Arc<str>>,
+    /// The last known state of each workload whose network namespace this workload shares.
+    network_owners: BTreeMap<DnsLabel, network_owner::OwnerState>,
     /// The workload's last published status.
     status: Option<Arc<WorkloadStatus>>,
     persist: persist::PersistState,
@@ -123,6 +127,7 @@ impl Workload {
             blocked_on: None,
             catalog_gate: None,
             assigned_cpus: None,
+            network_owners: BTreeMap::new(),
             status: None,
             persist: Default::default(),
             observed: Default::default(),

@@ -103,9 +103,13 @@ impl Workload {
         self.pull.failed = false;
         self.blocked_on = None;
         self.persist.dirty = true;
-        let details = ContainerDetails::new(id, ContainerState::Created);
+        let details = ContainerDetails::new(id.clone(), ContainerState::Created);
         self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
         self.promote_if_created();
+        // Only the container's labels say which run of its network owner it was created for.
+        if let Some(slot) = self.slot_of(&id).filter(|_| !self.network_owners.is_empty()) {
+            self.mark_stale(slot);
+        }
     }
 
     /// Handles a failed container create, or the failure of a check that precedes it, such as of

@@ -182,11 +182,7 @@ mod tests {
             former_tag: None,
             labels: BTreeMap::from([("owner".to_owned(), "me".to_owned())]),
             env: BTreeMap::from([("A".to_owned(), "1".to_owned())]),
-            network: network.then(|| AppNetwork {
-                name: "n".into(),
-                labels: Some(BTreeMap::new()),
-                aliases: Vec::new(),
-            }),
+            networks: network.then(AppNetwork::default).into_iter().collect(),
             volume_prefix: "bargee-shop.".into(),
             ports_to_check: Vec::new(),
         }

@@ -132,7 +132,7 @@ fn prepare_inputs<'a>(
     cgroup_driver: convert::CgroupDriver,
 ) -> io::Result<CreateInputs<'a>> {
     let spec = &new.manifest.spec;
-    let ports = if new.network.is_some() { &spec.ports[..] } else { &[] };
+    let ports = if new.networks.is_empty() { &[] } else { &spec.ports[..] };
     Ok(CreateInputs {
         image,
         ports: ports::assign_host_ports(ports)?,

@@ -102,7 +102,8 @@ fn apparmor(option: &SecurityOpt) -> Option<SecurityProfile> {
 /// Returns the container's DNS configuration, or `None` to use the host's name servers.
 pub(super) fn dns(security: &SecurityContext) -> Option<DnsConfig> {
     let servers: Vec<String> = security.dns.iter().map(ToString::to_string).collect();
-    (!servers.is_empty()).then_some(DnsConfig { servers })
+    let (searches, options) = (security.dns_search.clone(), security.dns_options.clone());
+    (!servers.is_empty()).then_some(DnsConfig { servers, searches, options })
 }
 
 /// Returns the host devices to expose in the container, in CRI form.

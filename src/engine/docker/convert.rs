@@ -47,7 +47,7 @@ fn max_uptime(status: &str) -> Option<Millis> {
     Some(Millis::seconds((u64::from(number.parse::<u8>().ok()?) + 1) * unit_seconds))
 }
 
-fn parse_state(state: &str) -> ContainerState {
+pub(super) fn parse_state(state: &str) -> ContainerState {
     match state {
         "created" => ContainerState::Created,
         "running" => ContainerState::Running,

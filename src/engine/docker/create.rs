@@ -8,15 +8,24 @@ use super::resources::Limits;
 use super::wire::HostPort;
 use super::{health, security};
 use crate::domain::protocol::{AppNetwork, NewContainer};
-use crate::domain::runtime::container::label;
-use crate::domain::spec::{HealthCheck, LogSpec, Mount, MountSource, Network, Port, Spec};
+use crate::domain::runtime::container::{NetworkOwner, label};
+use crate::domain::spec::{
+    HealthCheck, LogSpec, Mount, MountSource, Network, Port, Protocol, Spec, StaticAddresses,
+};
 
 /// Returns the body of `POST /containers/create`. Null fields are omitted when it is sent.
 pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck>) -> Value {
     let spec = &new.manifest.spec;
     let env: Vec<_> = new.env.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let exposed_ports: Value = spec.ports.iter().map(|port| (port_key(port), json!({}))).collect();
-    let endpoint = |network: &AppNetwork| json!({&network.name: {"Aliases": network.aliases}});
+    let exposed = spec.ports.iter().map(|port| (port.container_port, port.protocol));
+    let exposed = exposed.chain(spec.expose.iter().copied());
+    let exposed_ports: Value = exposed.map(|port| (port_key(port), json!({}))).collect();
+    let mut labels = new.labels.clone();
+    if spec.network.is_customized() {
+        labels.insert(label::NETWORKS.to_owned(), json!(new.networks).to_string());
+    }
+    // Before API 1.44, Docker accepts only one network, and its MAC address in a separate field.
+    let first_network = new.networks.first();
     json!({
         "Image": spec.image,
         "Entrypoint": spec.entrypoint,
@@ -27,7 +36,9 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         "Tty": spec.tty.then_some(true),
         "OpenStdin": spec.stdin.then_some(true),
         "Hostname": spec.security_context.hostname,
-        "Labels": new.labels,
+        "Domainname": spec.security_context.domainname,
+        "MacAddress": first_network.and_then(|network| network.addresses.mac.as_ref()),
+        "Labels": labels,
         "ExposedPorts": exposed_ports,
         "StopSignal": spec.stop.signal,
         // `StopTimeout` is the container's grace period in seconds, which applies when the engine
@@ -35,7 +46,7 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         "StopTimeout": spec.stop.grace.0.div_ceil(1_000),
         "Healthcheck": health_check.map(health::request_field),
         "HostConfig": host_config(new, spec),
-        "NetworkingConfig": {"EndpointsConfig": new.network.as_ref().map_or(json!({}), endpoint)},
+        "NetworkingConfig": {"EndpointsConfig": endpoints(first_network)},
     })
 }
 
@@ -54,16 +65,31 @@ fn host_config(new: &NewContainer, spec: &Spec) -> Value {
     config
 }
 
-fn network_mode<'a>(new: &'a NewContainer, spec: &Spec) -> &'a str {
-    match (&new.network, &spec.network) {
-        (Some(network), _) => &network.name,
-        (None, Network::None) => "none",
-        (None, _) => "host",
+fn network_mode(new: &NewContainer, spec: &Spec) -> String {
+    let owner = new.labels.get(label::NETWORK_OWNER).and_then(|it| NetworkOwner::from_label(it));
+    match (new.networks.first(), owner, &spec.network) {
+        (Some(network), ..) => network.name.clone(),
+        (None, Some(owner), _) => format!("container:{}", owner.container.as_str()),
+        (None, None, Network::None | Network::Workload(_)) => "none".to_owned(),
+        (None, None, _) => "host".to_owned(),
     }
 }
 
-fn port_key(port: &Port) -> String {
-    format!("{}/{}", port.container_port, port.protocol.as_str())
+/// Returns Docker's `NetworkingConfig.EndpointsConfig`.
+pub(super) fn endpoints<'a>(networks: impl IntoIterator<Item = &'a AppNetwork>) -> Value {
+    networks.into_iter().map(|network| (network.name.as_str(), endpoint(network))).collect()
+}
+
+/// Returns a container's settings on one network, for a create or connect request.
+pub(super) fn endpoint(network: &AppNetwork) -> Value {
+    let StaticAddresses { ipv4, ipv6, mac } = &network.addresses;
+    let addresses = json!({"IPv4Address": ipv4, "IPv6Address": ipv6});
+    let addresses = (ipv4.is_some() || ipv6.is_some()).then_some(addresses);
+    json!({"Aliases": network.aliases, "IPAMConfig": addresses, "MacAddress": mac})
+}
+
+fn port_key((number, protocol): (u16, Protocol)) -> String {
+    format!("{number}/{}", protocol.as_str())
 }
 
 /// Returns Docker's `HostConfig.PortBindings`.
@@ -74,7 +100,7 @@ pub(super) fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
             host_ip: port.host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
             host_port: port.host_port.map(|number| number.to_string()).unwrap_or_default(),
         };
-        bindings.entry(port_key(port)).or_default().push(host);
+        bindings.entry(port_key((port.container_port, port.protocol))).or_default().push(host);
     }
     bindings
 }

@@ -2,6 +2,7 @@
 //! socket. Podman's differences are collected in the `podman` module.
 
 mod anonymous_volumes;
+mod attachments;
 mod convert;
 mod create;
 mod events;
@@ -34,9 +35,11 @@ use std::{io, thread};
 use parking_lot::Mutex;
 use podman::{conmon, damage};
 
+pub use attachments::NetworkLease;
 pub(super) use podman::Flavor;
 
 use self::anonymous_volumes::LegacyVolumes;
+use self::attachments::Leases;
 use self::events::Events;
 use self::lines::Lines;
 use self::logs::{Log, TerminalLog};
@@ -48,7 +51,7 @@ use super::host::{paths, ports};
 use super::timeouts::Timeouts;
 use super::{EventStream, LogReader, LogRequest};
 use crate::domain::ids::{ContainerId, EngineId, EngineKind};
-use crate::domain::protocol::{AppNetwork, NewContainer};
+use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{
     Conflict, ContainerNotFound, ImageNotFound, InvalidResponse, InvalidSpec, NameConflict,
     Timeout, Transient, Unreachable,
@@ -70,6 +73,7 @@ const PODMAN_CLEANUP_MS: u64 = 5_000;
 pub struct Docker {
     transport: Arc<Transport>,
     networks: Networks,
+    leases: Leases,
     legacy_volumes: LegacyVolumes,
     events: Mutex<EventSlot>,
     cancel_set: CancelSet,
@@ -83,6 +87,7 @@ impl Docker {
         Self {
             transport: Arc::new(Transport::new(flavor, socket.to_owned(), timeouts)),
             networks: Networks::default(),
+            leases: Leases::default(),
             legacy_volumes: LegacyVolumes::default(),
             events: Mutex::default(),
             cancel_set: CancelSet::default(),
@@ -156,9 +161,10 @@ impl Docker {
     }
 
     pub(super) fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
-        // Wait for Podman to release an exited container's host ports, because once the exit is
-        // reported the agent may start another container on the same ports.
-        let container = match self.inspect_after_cleanup(name_or_id, podman::awaits_port_cleanup) {
+        // Wait for Podman to release an exited container's host ports and IP addresses, because
+        // once the exit is reported the agent may start another container that needs them.
+        let container = match self.inspect_after_cleanup(name_or_id, podman::awaits_network_cleanup)
+        {
             Err(error) if self.is_damage(&error) => {
                 return damage::details(&self.transport, name_or_id, error).map(Some);
             }
@@ -209,14 +215,7 @@ impl Docker {
 
     pub(super) fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         let min_version = self.check_features(new)?;
-        let ensure_network = || match &new.network {
-            Some(AppNetwork { name, labels: Some(labels), .. }) => {
-                self.networks.ensure(&self.transport, name, labels)
-            }
-            Some(foreign) => networks::check_exists(&self.transport, &foreign.name),
-            None => Ok(()),
-        };
-        ensure_network().map_err(|error| self.detect_stale_state(error))?;
+        self.ensure_networks(new).map_err(|error| self.detect_stale_state(error))?;
         let is_podman = self.is_podman();
         if is_podman {
             paths::check(&new.manifest.spec)?;
@@ -235,6 +234,8 @@ impl Docker {
             body["HostConfig"]["PortBindings"] = serde_json::json!(create::port_bindings(&ports));
             podman::encode_empty_entrypoint(&mut body);
             podman::resolve_device_paths(&mut body)?;
+            body["NetworkingConfig"]["EndpointsConfig"] = create::endpoints(&new.networks);
+            self.resolve_host_gateway(new, &mut body)?;
             podman::move_special_mounts_to_binds(&mut body)?;
         }
         let request = ApiRequest::post("create container", name, target).json(body);
@@ -242,7 +243,7 @@ impl Docker {
         let mut reply = self.transport.call(&request)?;
         if is_podman && podman::is_network_not_found(&reply.body) {
             self.networks.clear_cache();
-            ensure_network()?;
+            self.ensure_networks(new)?;
             reply = self.transport.call(&request)?;
         }
         // On container create, status 404 always means a missing image. Docker only reports a
@@ -263,7 +264,10 @@ impl Docker {
             let Some(container) = self.transport.inspect(id.as_str())? else {
                 return Err(reply.to_error(ContainerNotFound, &request));
             };
-            if !is_builtin_network_mode(&container.host_config.network_mode) {
+            if attachments::listed_networks(&container).is_some() {
+                let _lease = self.attach_networks(id)?;
+                reply = self.transport.call(&request)?;
+            } else if !is_builtin_network_mode(&container.host_config.network_mode) {
                 self.networks.reconnect(&self.transport, &container)?;
                 reply = self.transport.call(&request)?;
             }
@@ -288,7 +292,11 @@ impl Docker {
         let Some(container) = self.transport.inspect(request.object)? else {
             return Err(reply.to_error(ContainerNotFound, request));
         };
-        self.networks.restore_all(&self.transport, &container)?;
+        if attachments::listed_networks(&container).is_some() {
+            self.attach_networks(&ContainerId::new(container.id))?;
+        } else {
+            self.networks.restore_all(&self.transport, &container)?;
+        }
         self.transport.call(request)
     }
 
@@ -429,5 +437,5 @@ fn has_exited(transport: &Transport, id: &ContainerId) -> io::Result<bool> {
 
 /// Returns true if a Docker network mode is built in, and so does not name a user-defined network.
 fn is_builtin_network_mode(mode: &str) -> bool {
-    matches!(mode, "" | "default" | "bridge" | "host" | "none")
+    matches!(mode, "" | "default" | "bridge" | "host" | "none") || mode.starts_with("container:")
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::transport::{ApiRequest, Transport};
 use super::{create, url, wire};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, NetworkNotFound, Transient};
-use crate::domain::runtime::EngineResult;
 use crate::domain::runtime::container::{NETWORK_PREFIX, label};
+use crate::domain::runtime::{EngineError, EngineResult};
 
 /// The maximum number of attempts to create a network. The engine scans the host's interfaces for a
 /// free subnet, and fails if one disappears during the scan, which happens whenever a container
@@ -35,17 +35,7 @@ impl Networks {
         if known.contains(name) {
             return Ok(());
         }
-        // Without `CheckDuplicate`, old Docker versions create a second network with the same name.
-        let body = json!({"Name": name, "CheckDuplicate": true, "Labels": labels});
-        let request = ApiRequest::post("create network", name, "/networks/create").json(body);
-        let mut reply = transport.call(&request)?;
-        for _ in 1..MAX_CREATE_ATTEMPTS {
-            if reply.status != 500 {
-                break;
-            }
-            reply = transport.call(&request)?;
-        }
-        reply.check(&request, &[201, 409], &[(400, InvalidSpec)])?;
+        create(transport, name, &create_body(name, labels))?;
         known.insert(name.to_owned());
         Ok(())
     }
@@ -120,13 +110,38 @@ impl Networks {
     }
 }
 
+/// Returns the body of a request that creates a network with the engine's default options.
+pub(super) fn create_body(name: &str, labels: impl Serialize) -> Value {
+    // Without `CheckDuplicate`, old Docker versions create a second network with the same name.
+    json!({"Name": name, "CheckDuplicate": true, "Labels": labels})
+}
+
+/// Creates a network. Succeeds if the engine reports that it already exists.
+pub(super) fn create(transport: &Transport, name: &str, body: &Value) -> EngineResult<()> {
+    let request = ApiRequest::post("create network", name, "/networks/create").json(body.clone());
+    let mut reply = transport.call(&request)?;
+    for _ in 1..MAX_CREATE_ATTEMPTS {
+        if reply.status != 500 {
+            break;
+        }
+        reply = transport.call(&request)?;
+    }
+    reply.check(&request, &[201, 409], &[(400, InvalidSpec)]).map(drop)
+}
+
+/// Returns the error for a missing external network. The error is `Transient`, so that the
+/// workload waits for the network.
+pub(super) fn not_found(name: &str) -> EngineError {
+    let text = "no such network; create it, or use another network in the manifest";
+    EngineError::new(Transient, "inspect network", name, text)
+}
+
 /// Checks that an external network, which bargee does not create, exists. Fails with a `Transient`
 /// error if it is missing or cannot be inspected.
 pub(super) fn check_exists(transport: &Transport, name: &str) -> EngineResult<()> {
     let request = ApiRequest::get("inspect network", name, url::network(name));
     if transport.call(&request)?.check(&request, &[200, 404], &[])?.status == 404 {
-        let text = "no such network; create it, or use another network in the manifest";
-        return Err(request.error(Transient, text));
+        return Err(not_found(name));
     }
     Ok(())
 }

@@ -32,6 +32,8 @@ pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static st
         ("OomScoreAdj", json!(security.oom_score_adj)),
         ("ExtraHosts", extra_hosts.collect()),
         ("Dns", security.dns.iter().map(ToString::to_string).collect()),
+        ("DnsSearch", json!(security.dns_search)),
+        ("DnsOptions", json!(security.dns_options)),
         ("Tmpfs", tmpfs.collect()),
         ("Devices", security.devices.iter().map(wire_device).collect()),
         ("DeviceRequests", json!((!security.cdi_devices.is_empty()).then_some(cdi_request))),

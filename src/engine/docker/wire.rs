@@ -177,18 +177,36 @@ pub(super) struct HostPort {
     pub host_port: String,
 }
 
-/// One entry in the response of `GET /networks`.
+/// A network in a list or inspect response of Docker, or of Podman's native API.
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Network {
+    #[serde(alias = "id")]
     pub id: String,
+    #[serde(alias = "name")]
     pub name: String,
+    #[serde(alias = "driver", deserialize_with = "lenient")]
+    pub driver: String,
+    #[serde(alias = "labels", deserialize_with = "labels")]
+    pub labels: BTreeMap<String, String>,
+    /// The network's subnets. Only Podman's native API has this field.
+    #[serde(rename = "subnets", deserialize_with = "lenient")]
+    pub subnets: Vec<Subnet>,
+}
+
+/// One subnet of a network in Podman's native API.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default)]
+pub(super) struct Subnet {
+    pub gateway: String,
 }
 
 /// A container's addresses and aliases on one network.
 #[derive(Deserialize, Debug, Default)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Endpoint {
+    #[serde(default, rename = "NetworkID", deserialize_with = "lenient")]
+    pub network_id: String,
     #[serde(default, rename = "IPAddress", deserialize_with = "lenient")]
     pub ip_address: String,
     #[serde(default, rename = "GlobalIPv6Address", deserialize_with = "lenient")]

@@ -264,7 +264,7 @@ fn validates_ports() {
         (":80", "; a port is a number from 1 to 65535"),
         ("", "; a port is a number from 1 to 65535"),
         ("80:80/sctp", "; a port's protocol must be tcp or udp"),
-        ("80-90:80-90", "; ranges are not supported, list each port"),
+        ("90-80:90-80", "; a range begins with its lowest port"),
         ("localhost:80:80", "; the host address must be an IP address"),
         ("[x]:80:80", "; an address in brackets must be an IPv6 address"),
         ("::1:80:80", "; write an IPv6 address in brackets"),

@@ -71,8 +71,8 @@ fn reports_all_errors_in_all_files() {
             "1.yaml:9: spec.pid: must be host, or \"\" for a private namespace, found \"own\"",
             "1.yaml:10: spec.stop.signal: must be a signal such as SIGTERM or a number from 1 to \
              64, found \"x\"",
-            "2.yaml:7: spec.network: must be bridge, host, none or the name of a network, found \
-             \"-\"",
+            "2.yaml:7: spec.network: must be bridge, host, none, workload:NAME or the name of a \
+             network, found \"-\"",
             "2.yaml:10: the file is not valid YAML: while parsing a node, did not find \
              expected node content",
         ]

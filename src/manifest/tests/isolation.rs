@@ -271,7 +271,7 @@ fn validates_sysctls_ulimits_and_namespaces() {
 
 #[test]
 fn validates_host_names_networks_and_platform() {
-    let network = "must be bridge, host, none or the name of a network, found";
+    let network = "must be bridge, host, none, workload:NAME or the name of a network, found";
     let long = "a".repeat(64);
     assert_each_rejected(&[
         (
@@ -285,7 +285,10 @@ fn validates_host_names_networks_and_platform() {
                 &long[..60]
             ),
         ),
-        ("  extraHosts: {a: b}\n", "7: spec.extraHosts.a: must be an IP address, found \"b\""),
+        (
+            "  extraHosts: {a: b}\n",
+            "7: spec.extraHosts.a: must be an IP address or host-gateway, found \"b\"",
+        ),
         (
             "  extraHosts: {\"a b\": ::1}\n",
             "7: spec.extraHosts.\"a b\": the key is not a valid host name; use only letters, \
@@ -468,6 +471,17 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.volumes", "a path with a comma, quote or line break", "volumes: ['/a,b:/c']"),
     ("spec.devices", "a target with a colon", "devices: [{source: '/dev/a:b'}]"),
     ("spec.network", "an external network", "network: lan"),
+    ("spec.network", "the network of another workload", "network: workload:vpn"),
+    ("spec.networks", "anything but aliases on default", "networks: {a: {}}"),
+    (
+        "spec.networks",
+        "a second MAC address",
+        "networks: {a: &mac {macAddress: '02:42:ac:11:00:02'}, b: *mac}",
+    ),
+    ("spec.networks", "a Docker-only driver option", "networks: {a: {driverOptions: {other: 1}}}"),
+    ("spec.domainname", "", "domainname: example.com"),
+    ("spec.dnsSearch", "a list without dns", "dnsSearch: [example.com]"),
+    ("spec.dnsOptions", "a list without dns", "dnsOptions: [rotate]"),
     ("spec.extraHosts", "", "extraHosts: {a: ::1}"),
     ("spec.securityOpt", "an SELinux label", "securityOpt: [label=disable]"),
     ("spec.init", "", "init: true"),
@@ -502,8 +516,10 @@ fn every_unsupported_field_is_rejected_on_apply() {
                 Err(errors) => errors.into_iter().map(|p| (p.field, p.message)).collect(),
             };
             let expected = (row.field.to_owned(), row.unsupported_message(engine));
-            let expected = if is_unsupported { vec![expected] } else { Vec::new() };
-            assert_eq!(messages, expected, "{engine:?}: {lines}");
+            // A sample can match several rows for the same field.
+            let is_expected = messages.contains(&expected) == is_unsupported
+                && messages.iter().all(|(field, _)| is_unsupported && field == row.field);
+            assert!(is_expected, "{engine:?}: {lines}: {messages:?}");
         }
     }
 }

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{catalog, depends, env, health, kernel, ports, render, security, volumes};
+use super::{catalog, depends, env, health, kernel, networks, ports, render, security, volumes};
 use crate::domain::cluster::desired::{NodeSettings, Placement};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
-    CatalogItem, ItemKind, LogSpec, Network, PullPolicy, Registry, Rerun, Resources, RestartPolicy,
+    CatalogItem, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources, RestartPolicy,
     RestartSpec, Spec, StopSpec, UpdateStrategy, WorkloadManifest, engine_support, image_ref,
 };
 use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
@@ -215,7 +215,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
     let restart =
         members.get("restart").map_or(Some(RestartSpec::default()), |field| restart(&field));
     let policy = restart.map(|restart| restart.policy);
-    let network = members.or("network", Network::Bridge, enums::network);
+    let network = networks::network(field, &members, context);
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
     let spec = Spec {
         registry: members.optional("registry", |field| registry_name(field, context)),
@@ -240,6 +240,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
         health_check: members.optional("healthCheck", |field| health::health_check(field, policy)),
         schedule: members.or("schedule", DEFAULT_SCHEDULE, number(0..=SCHEDULE_MAX)),
         ports: members.or_default("ports", |field| ports::ports(field, &network, context)),
+        expose: members.or_default("expose", |field| ports::expose(field, context)),
         depends_on: members.or_default("dependsOn", |field| depends::depends_on(field, context)),
         security_context: security::security_context(&members),
         network,
@@ -248,7 +249,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
         image: image?,
         restart: restart?,
     };
-    let spec = members.if_valid(spec)?;
+    let spec = networks::depend_on_owner(&members, members.if_valid(spec)?, context)?;
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     Some((spec, placement))
 }

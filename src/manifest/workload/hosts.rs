@@ -1,10 +1,12 @@
-//! Parses the name resolution fields: `hostname`, `extraHosts` and `dns`.
+//! Parses the name resolution fields: `hostname`, `domainname`, `extraHosts` and the DNS settings.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::capabilities::list;
+use crate::domain::spec::HostAddress;
 use crate::limits::MANIFEST_NAME_BYTES;
+use crate::manifest::strings::is_single_word;
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::Field;
 
@@ -12,7 +14,7 @@ use crate::yaml::field::Field;
 /// terminating NUL.
 const HOSTNAME_BYTES: usize = 63;
 
-/// Parses `spec.hostname`.
+/// Parses `spec.hostname` or `spec.domainname`.
 pub fn hostname(field: &Field) -> Option<String> {
     let expected = "a host name such as web or web.example";
     field.parse(expected, |text| {
@@ -28,19 +30,38 @@ pub fn hostname(field: &Field) -> Option<String> {
 }
 
 /// Parses `spec.extraHosts`, the additional entries for `/etc/hosts`.
-pub fn extra_hosts(field: &Field) -> Option<BTreeMap<String, IpAddr>> {
+pub fn extra_hosts(field: &Field) -> Option<BTreeMap<String, HostAddress>> {
     let expected = "a mapping such as {plc1: 10.20.0.11}";
     let name_error = |name: &str| {
         let message =
             "the key is not a valid host name; use only letters, digits, '-', '_' and '.'";
         (name.len() > MANIFEST_NAME_BYTES || !is_host_name(name)).then(|| message.to_owned())
     };
-    field.map_of(expected, name_error, |value| value.parse("an IP address", address))
+    field.map_of(expected, name_error, |value| {
+        value.parse_opt("an IP address or host-gateway", |text| text.parse().ok())
+    })
 }
 
 /// Parses `spec.dns`, the list of DNS servers.
 pub fn dns(field: &Field) -> Option<Vec<IpAddr>> {
     list(field, ("a list of DNS servers such as [10.0.0.1]", "an IP address"), address)
+}
+
+/// Parses `spec.dnsSearch`. As in Docker, `.` stands for no search domain.
+pub fn dns_search(field: &Field) -> Option<Vec<String>> {
+    let expected = "a domain such as example.com";
+    list(field, ("a list of domains such as [example.com]", expected), |text| {
+        let is_valid = text == "." || is_host_name(text.strip_suffix('.').unwrap_or(text));
+        is_valid.then(|| text.to_owned()).ok_or_else(|| must_be(expected, text))
+    })
+}
+
+/// Parses `spec.dnsOptions`, the `options` of `resolv.conf`.
+pub fn dns_options(field: &Field) -> Option<Vec<String>> {
+    let expected = "a resolver option such as ndots:1";
+    list(field, (r#"a list of resolver options such as ["ndots:1"]"#, expected), |text| {
+        is_single_word(text).then(|| text.to_owned()).ok_or_else(|| must_be(expected, text))
+    })
 }
 
 fn address(text: &str) -> Result<IpAddr, String> {

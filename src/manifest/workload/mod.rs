@@ -10,6 +10,7 @@ pub(crate) mod env;
 mod health;
 mod hosts;
 mod kernel;
+mod networks;
 mod ports;
 pub(crate) mod render;
 mod security;

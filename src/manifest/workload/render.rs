@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use super::{catalog, depends, devices, health, kernel, ports, volumes};
+use super::{catalog, depends, devices, health, kernel, networks, ports, volumes};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
     HealthCheck, ItemKind, Resources, SecurityContext, Spec, UpdateStrategy,
@@ -113,10 +113,12 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("runtime", &spec.runtime)
         .with("env", env_json(spec))
         .with_list("ports", &spec.ports, ports::format_port)
+        .with("expose", spec.expose.iter().map(ports::format_exposed).collect::<Vec<_>>())
         .with_list("volumes", &spec.mounts, volumes::render_mount)
         .with("models", spec.catalog.get(&ItemKind::Model).map(catalog::render))
         .with("knowledge", spec.catalog.get(&ItemKind::Knowledge).map(catalog::render))
-        .with("network", enums::network_name(&spec.network));
+        .with("network", networks::render_network(&spec.network))
+        .with("networks", networks::render_attachments(&spec.network));
     with_security(json, &spec.security_context)
         .with("resources", resources_json(&spec.resources))
         .with("restart", restart)
@@ -146,8 +148,11 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
         .with("cdiDevices", &security.cdi_devices)
         .with_list("deviceCgroupRules", &security.device_cgroup_rules, ToString::to_string)
         .with("hostname", &security.hostname)
+        .with("domainname", &security.domainname)
         .with("extraHosts", &security.extra_hosts)
         .with("dns", &security.dns)
+        .with("dnsSearch", &security.dns_search)
+        .with("dnsOptions", &security.dns_options)
         .with("privileged", security.privileged)
         .with("readOnly", security.read_only)
         .with("capAdd", &security.cap_add)

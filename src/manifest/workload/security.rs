@@ -19,8 +19,11 @@ pub fn security_context(members: &Members) -> SecurityContext {
         cdi_devices: members.or_default("cdiDevices", device_access::cdi_devices),
         device_cgroup_rules: members.or_default("deviceCgroupRules", device_access::cgroup_rules),
         hostname: members.optional("hostname", hosts::hostname),
+        domainname: members.optional("domainname", hosts::hostname),
         extra_hosts: members.or_default("extraHosts", hosts::extra_hosts),
         dns: members.or_default("dns", hosts::dns),
+        dns_search: members.or_default("dnsSearch", hosts::dns_search),
+        dns_options: members.or_default("dnsOptions", hosts::dns_options),
         privileged: members.or("privileged", false, enums::flag),
         read_only: members.or("readOnly", false, enums::flag),
         cap_drop: members.or_default("capDrop", |field| capabilities::dropped(field, &cap_add)),
@@ -64,8 +67,14 @@ pub fn check_conflicts(members: &Members, spec: &Spec) -> Option<()> {
             "shmSize has no effect with ipc host, which uses the host's /dev/shm; remove it",
         );
     }
-    if *network == Network::None && !security.dns.is_empty() {
-        reject("dns", "dns has no effect with network none; remove it");
+    for (key, is_empty) in [
+        ("dns", security.dns.is_empty()),
+        ("dnsSearch", security.dns_search.is_empty()),
+        ("dnsOptions", security.dns_options.is_empty()),
+    ] {
+        if *network == Network::None && !is_empty {
+            reject(key, &format!("{key} has no effect with network none; remove it"));
+        }
     }
     for name in security.sysctls.keys() {
         let message =

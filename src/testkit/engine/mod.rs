@@ -118,7 +118,7 @@ impl FakeEngine {
         let image = spec.image.as_str();
         self.check_image(image)?;
         let tags = OwnerLabels::read(|label| new.labels.get(label).map(String::as_str));
-        let network = new.network.as_ref().map(|network| network.name.clone());
+        let network = new.networks.first().map(|network| network.name.clone());
         self.networks.extend(network.clone());
         let id = self.add(new.name.as_str(), tags, image.into(), network)?;
         if let Some(container) = self.containers.get_mut(&id) {
@@ -366,7 +366,7 @@ impl FakeEngine {
     /// container.
     pub fn add_empty_sandbox(&mut self, new: &NewContainer) {
         let tags = OwnerLabels::read(|label| new.labels.get(label).map(String::as_str));
-        let network = new.network.as_ref().map(|network| network.name.clone());
+        let network = new.networks.first().map(|network| network.name.clone());
         if let Ok(id) = self.add(new.name.as_str(), tags, "".into(), network)
             && let Some(container) = self.containers.get_mut(&id)
         {

@@ -49,7 +49,7 @@ pub fn container(name: &str, command: &[&str]) -> NewContainer {
         former_tag: None,
         labels,
         env: BTreeMap::new(),
-        network: None,
+        networks: Vec::new(),
         volume_prefix: "bargee-conformance.".into(),
         ports_to_check: Vec::new(),
     }
@@ -83,8 +83,9 @@ pub fn on_network(new: NewContainer, network: &str, aliases: &[&str]) -> NewCont
         name: network.to_owned(),
         labels: Some(BTreeMap::from([(label::STORE.to_owned(), "store".to_owned())])),
         aliases: aliases.iter().map(|alias| (*alias).to_owned()).collect(),
+        ..AppNetwork::default()
     };
-    let new = NewContainer { network: Some(network), ..new };
+    let new = NewContainer { networks: vec![network], ..new };
     with_spec(new, |spec| spec.network = Network::Bridge)
 }
 

@@ -89,7 +89,7 @@ pub fn run(engine: &Engine, name: &str, labels: BTreeMap<String, String>) -> Str
         former_tag: None,
         labels,
         env: BTreeMap::new(),
-        network: None,
+        networks: Vec::new(),
         volume_prefix: String::new(),
         ports_to_check: Vec::new(),
     };

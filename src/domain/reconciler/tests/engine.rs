@@ -520,6 +520,7 @@ fn late_create_after_name_conflict_is_adopted() {
         spec_hash: spec_hash(&web),
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
+        network_owner: None,
     };
     let late = fake_container("late", labels, ContainerState::Created);
     world.engine.insert(name, late);
@@ -595,6 +596,7 @@ fn foreign_container_using_reserved_name_is_left_alone() {
         spec_hash: spec_hash(&workload("x", |_| {})),
         store: StoreId::new("other"),
         node: "node".to_owned(),
+        network_owner: None,
     };
     world.engine.insert(&name, fake_container("foreign", labels, ContainerState::Running));
     world.release_responses();

@@ -109,9 +109,8 @@ impl Workload {
         let has_stale_binding = context.engine.binds_host_at_create
             && (!spec.security_context.devices.is_empty()
                 || failed && spec.ports.iter().any(|port| port.host_port.is_none()));
-        (has_run || failed)
-            && (loses_tmpfs_mode || has_stale_binding)
-            && self.revision_of(container).is_some()
+        let differs = (has_run || failed) && (loses_tmpfs_mode || has_stale_binding);
+        (differs || self.has_lost_network(slot)) && self.revision_of(container).is_some()
     }
 
     /// Returns true if the next start of the workload must use a new container.
@@ -250,12 +249,13 @@ impl WorkloadRecord {
     /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
     /// is true or the manifest has a tmpfs, so that the containers can be recreated. A manifest
     /// that uses host ports is kept too, because it tells which ports the containers have. So is a
-    /// manifest that mounts models or knowledge bases.
+    /// manifest that mounts models or knowledge bases, or whose networks need work before a start.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
         let Spec { ports, network, security_context, .. } = &self.manifest.spec;
         let leaves_host_network = *network == Network::Host && !new.spec.ports.is_empty();
         let uses_ports = !ports.is_empty() || leaves_host_network;
         let uses_catalog = !self.manifest.spec.catalog.is_empty();
+        let keep_manifest = keep_manifest || network.is_customized() || network.owner().is_some();
         let keep_manifest =
             keep_manifest || uses_ports || uses_catalog || !security_context.tmpfs.is_empty();
         let old_image = &self.manifest.spec.image;

@@ -74,11 +74,15 @@ pub struct PodSandboxConfig {
     pub linux: Option<LinuxPodSandboxConfig>,
 }
 
-/// The DNS servers of a pod sandbox.
+/// The resolver settings of a pod sandbox.
 #[derive(Clone, PartialEq, Message)]
 pub struct DnsConfig {
     #[prost(string, repeated, tag = "1")]
     pub servers: Vec<String>,
+    #[prost(string, repeated, tag = "2")]
+    pub searches: Vec<String>,
+    #[prost(string, repeated, tag = "3")]
+    pub options: Vec<String>,
 }
 
 /// The Linux-specific configuration of a pod sandbox.

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use ureq::http::HeaderMap;
 
-use super::{url, wire};
+use super::{attachments, url, wire};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::HealthCheck;
@@ -209,13 +209,16 @@ pub(super) fn awaits_cleanup(container: &wire::Container) -> bool {
     container.state.status == "stopped"
 }
 
-/// Returns true if the container has exited but its port forwarding rules are still installed.
+/// Returns true if the container has exited but still has its port forwarding rules, or addresses
+/// on the networks of `spec.networks`.
 ///
 /// If another container is started on the same host port now, the cleanup also deletes the iptables
 /// rules that the two share (netavark 1.4), and the port stays unreachable from the host.
-pub(super) fn awaits_port_cleanup(container: &wire::Container) -> bool {
+pub(super) fn awaits_network_cleanup(container: &wire::Container) -> bool {
     let mut bindings = container.network_settings.ports.values().flatten();
-    awaits_cleanup(container) && bindings.any(|hosts| !hosts.is_empty())
+    awaits_cleanup(container)
+        && (bindings.any(|hosts| !hosts.is_empty())
+            || attachments::listed_networks(container).is_some())
 }
 
 /// Converts the stop signal in an inspect response to a name. Podman always reports the signal as a

@@ -88,7 +88,7 @@ fn maps_http_statuses_to_error_kinds() {
         [None, None, Some(InvalidSpec), Some(InvalidSpec), Some(Conflict), Some(Transient)]
     );
     let mut new = full_container();
-    new.network = None;
+    new.networks.clear();
     assert_eq!(
         error_kinds(&[400, 404, 409, 500, 503], |docker| docker.create(&new).map(drop)),
         [
@@ -212,7 +212,7 @@ fn cdi_devices_and_start_interval_are_sent_with_api_1_44() {
         let is_complete = expected.iter().all(|part| request.body.contains(part));
         send_response(stream, if is_complete { 201 } else { 400 }, r#"{"Id":"c1"}"#)
     });
-    let mut new = NewContainer { network: None, ..full_container() };
+    let mut new = NewContainer { networks: Vec::new(), ..full_container() };
     let spec = &mut Arc::make_mut(&mut new.manifest).spec;
     let check = Check { start_interval: Some(Millis(1_000)), ..Check::new(Test::Image) };
     spec.health_check = Some(HealthCheck::On(check));
@@ -224,7 +224,7 @@ fn cdi_devices_and_start_interval_are_sent_with_api_1_44() {
 #[test]
 fn create_request_omits_unset_fields() {
     let mut new = full_container();
-    new.network = None;
+    new.networks.clear();
     let manifest = Arc::make_mut(&mut new.manifest);
     let spec = &mut manifest.spec;
     (spec.entrypoint, spec.command, spec.working_dir, spec.user) = (None, None, None, None);

@@ -182,6 +182,7 @@ fn full_resources() -> Resources {
 
 fn full_isolation() -> SecurityContext {
     let ip = |text: &str| text.parse().unwrap();
+    let host = |text: &str| text.parse().unwrap();
     SecurityContext {
         groups: vec!["dialout".into(), "20".into()],
         privileged: true,
@@ -204,8 +205,11 @@ fn full_isolation() -> SecurityContext {
         cdi_devices: Vec::new(),
         device_cgroup_rules: Vec::new(),
         hostname: Some("till".into()),
-        extra_hosts: [("plc1".into(), ip("10.20.0.11")), ("plc2".into(), ip("::1"))].into(),
+        extra_hosts: [("plc1".into(), host("10.20.0.11")), ("plc2".into(), host("::1"))].into(),
         dns: vec![ip("10.0.0.1")],
+        dns_search: Vec::new(),
+        dns_options: Vec::new(),
+        domainname: None,
         tmpfs: vec![
             Tmpfs {
                 target: "/tmp".into(),
@@ -245,11 +249,12 @@ fn full_container() -> NewContainer {
             ("bargee.uid", "u1"),
         ]),
         env: labels(&[("A", "1"), ("B", "x=y z")]),
-        network: Some(AppNetwork {
+        networks: vec![AppNetwork {
             name: "bargee-s1-shop".into(),
             labels: Some(labels(&[("bargee.store", "s1")])),
             aliases: vec!["web".into(), "web.shop".into()],
-        }),
+            ..AppNetwork::default()
+        }],
         volume_prefix: "bargee-shop.".into(),
         ports_to_check: Vec::new(),
     }

@@ -225,7 +225,7 @@ fn recreates_missing_network_on_create_and_start() {
 fn rejects_missing_mount_source_before_podman_creates_it() {
     let (server, docker) = podman(Flavor::Podman, |_, stream| send_response(stream, 201, "{}"));
     let mut new = plain_container();
-    new.network = None;
+    new.networks.clear();
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("disk").display().to_string();
     Arc::make_mut(&mut new.manifest).spec.mounts = vec![Mount {
@@ -312,7 +312,7 @@ fn publishes_wildcard_addresses_as_one_binding_without_an_address() {
         container_port: 80,
         protocol: Protocol::Tcp,
     };
-    let mut new = NewContainer { network: None, ..plain_container() };
+    let mut new = NewContainer { networks: Vec::new(), ..plain_container() };
     Arc::make_mut(&mut new.manifest).spec.ports = vec![port("0.0.0.0"), port("::")];
     docker.create(&new).unwrap();
     let body: serde_json::Value = serde_json::from_str(&bodies.recv().unwrap()).unwrap();

@@ -285,8 +285,8 @@ pub fn uses_external_network_without_creating_it(engine: &EngineUnderTest) {
     let api = engine.api();
     let named = |name: &str| {
         let aliases = strings(&[name]);
-        let network = AppNetwork { name: "lan-1".into(), labels: None, aliases };
-        let new = NewContainer { network: Some(network), ..shell(name, "sleep 1000") };
+        let network = AppNetwork { name: "lan-1".into(), aliases, ..AppNetwork::default() };
+        let new = NewContainer { networks: vec![network], ..shell(name, "sleep 1000") };
         with_spec(new, |spec| spec.network = Network::Named("lan-1".into()))
     };
     let error = engine.create(&named("early")).and_then(|id| engine.start(&id)).unwrap_err();

@@ -1,5 +1,6 @@
 //! The engine conformance cases, grouped by topic.
 
+pub mod attachments;
 pub mod create;
 pub mod cri;
 pub mod exec;

@@ -182,6 +182,7 @@ pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
         spec_hash: spec_hash(&scenario_manifest("a:1")),
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
+        network_owner: None,
     };
     (name.to_owned(), fake_container("orphan", labels, phase))
 }

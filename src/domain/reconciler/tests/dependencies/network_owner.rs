@@ -1,0 +1,122 @@
+//! Tests that a workload with `network: workload:NAME` runs only in the network namespace of the
+//! current run of that workload, its network owner.
+
+use super::*;
+use crate::domain::spec::Network;
+
+/// Returns the workload `app` in the network namespace of `vpn`, as the manifest parser builds it.
+fn app(policy: RestartPolicy) -> Arc<WorkloadManifest> {
+    workload("app", |spec| {
+        spec.restart.policy = policy;
+        spec.network = Network::Workload(key("vpn").name);
+        let implied = Dependency { condition: Condition::Running, on_update: OnUpdate::Ignore };
+        spec.depends_on.insert(key("vpn"), implied);
+    })
+}
+
+/// Returns a world in which `vpn` and `app` have run for long enough to be stable.
+fn running_pair(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.apply(&[&app(policy), &standalone("vpn")]);
+    world.advance(60_000);
+    assert_shares_network(&world);
+    world
+}
+
+fn container<'a>(world: &'a World, name: &str) -> &'a FakeContainer {
+    &world.engine.model.containers[&world.container_id(name)]
+}
+
+#[track_caller]
+fn assert_shares_network(world: &World) {
+    let (vpn, app) = (container(world, "vpn"), container(world, "app"));
+    assert!(vpn.is_live() && app.is_live(), "{vpn:?} {app:?}");
+    let owner = app.labels().network_owner.as_deref().unwrap();
+    assert_eq!((&owner.container, owner.started_at_ns), (&vpn.id, vpn.started_at_ns));
+    assert_eq!(world.running_count(), 2);
+}
+
+#[track_caller]
+fn assert_waits_for_owner(world: &World) {
+    assert_reason!(
+        world.status_of("app"),
+        StatusReason::WaitingForDependencies(ref unmet) if unmet[0].key == key("vpn")
+    );
+    assert_eq!(world.running_count(), 0);
+}
+
+#[test]
+fn follows_its_owner_through_a_crash_an_update_and_a_rollback() {
+    for policy in [RestartPolicy::Always, RestartPolicy::Never] {
+        let mut world = running_pair(policy);
+        world.exit("vpn", 1);
+        assert_shares_network(&world);
+        world.advance(60_000);
+        world.apply(&[&with_image(&standalone("vpn"), 2)]);
+        assert_shares_network(&world);
+        world.exit("vpn", 1);
+        assert_eq!(&*container(&world, "vpn").image, "image:1");
+        assert_shares_network(&world);
+        assert_eq!(world.container_count(), 2);
+        assert_eq!(world.stored_record("app").runs.restart_count, 0);
+    }
+}
+
+#[test]
+fn stops_while_its_owner_is_stopped_and_keeps_its_log() {
+    let mut world = running_pair(RestartPolicy::Always);
+    world.request_action("vpn", WorkloadAction::Stop);
+    world.advance(600_000);
+    assert_waits_for_owner(&world);
+    assert_eq!(world.container_count(), 2);
+    world.request_action("vpn", WorkloadAction::Start);
+    assert_shares_network(&world);
+}
+
+#[test]
+fn keeps_its_container_across_its_own_crash_and_an_agent_restart() {
+    let mut world = running_pair(RestartPolicy::Always);
+    world.exit("app", 1);
+    world.advance(60_000);
+    world.crash_and_restart();
+    world.advance(60_000);
+    assert_shares_network(&world);
+    assert_eq!((world.call_count("create"), container(&world, "app").runs), (2, 2));
+}
+
+#[test]
+fn follows_its_owner_after_an_agent_outage_and_a_reboot() {
+    let mut world = running_pair(RestartPolicy::Always);
+    world.exit_silently("vpn", 1);
+    world.crash_and_restart();
+    world.advance(60_000);
+    assert_shares_network(&world);
+
+    world.cut_power();
+    world.crash_and_restart();
+    world.advance(1_000);
+    assert_shares_network(&world);
+}
+
+#[test]
+fn rolled_back_container_follows_an_owner_that_the_manifest_no_longer_names() {
+    let mut world = running_pair(RestartPolicy::Always);
+    world.apply(&[&standalone("app")]);
+    world.exit("app", 1);
+    assert_shares_network(&world);
+    world.request_action("vpn", WorkloadAction::Stop);
+    assert_waits_for_owner(&world);
+    world.request_action("vpn", WorkloadAction::Start);
+    assert_shares_network(&world);
+}
+
+/// Podman cannot remove the owner's container while another container refers to it.
+#[test]
+fn finished_container_is_removed_with_the_container_of_its_owner() {
+    let mut world = running_pair(RestartPolicy::Never);
+    world.exit("app", 0);
+    world.exit("vpn", 1);
+    assert_eq!(world.container_count(), 2);
+    world.request_action("vpn", WorkloadAction::Remove);
+    assert_eq!((world.state("app"), world.container_count()), (State::SucceededOk, 0));
+}

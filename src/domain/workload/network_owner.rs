@@ -1,0 +1,131 @@
+//! Tracks whether a container that shares another workload's network namespace still has a network.
+//!
+//! A network namespace loses its interfaces when the container that owns it exits, and the owner
+//! gets a new namespace at each start. A container that shares it is therefore labeled with one run
+//! of the owner, and is replaced when that run is over. The label survives agent restarts and
+//! reboots, and no clock is involved.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::domain::ids::{ContainerId, DnsLabel, WorkloadKey};
+use crate::domain::record::ContainerRecord;
+use crate::domain::runtime::ContainerState;
+use crate::domain::runtime::container::NetworkOwner;
+use crate::domain::spec::{Condition, UnmetDependency};
+use crate::domain::workload::{Slot, Workload};
+
+/// The state of a workload, as seen by the workloads that share its network namespace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum OwnerState {
+    /// The network owner's container is about to stop, or has to be inspected first.
+    Unknown,
+    /// The network owner's container is running.
+    Running(NetworkOwner),
+    /// The network owner is not running. Holds the ID of its container, if it has one.
+    Stopped(Option<ContainerId>),
+}
+
+impl Workload {
+    /// Returns this workload's state for the workloads that share its network namespace.
+    pub fn owner_state(&self) -> OwnerState {
+        if self.needs_inspect(Slot::Current) || self.is_being_stopped() {
+            return OwnerState::Unknown;
+        }
+        let Some(details) = self.details(Slot::Current) else { return OwnerState::Stopped(None) };
+        match &details.state {
+            ContainerState::Running | ContainerState::Paused => OwnerState::Running(NetworkOwner {
+                name: self.key().name.clone(),
+                container: details.id.clone(),
+                started_at_ns: details.started_at_ns,
+            }),
+            state if state.is_live() => OwnerState::Unknown,
+            _ => OwnerState::Stopped(Some(details.id.clone())),
+        }
+    }
+
+    /// Returns the workloads whose network namespace one of this workload's containers shares, or
+    /// will share once it is created.
+    pub fn network_owner_names(&self) -> BTreeSet<DnsLabel> {
+        let record = &self.record;
+        let previous = record.previous.iter().map(|previous| &previous.container);
+        let containers = record.current.iter().chain(&record.next).chain(previous);
+        let older = containers.filter_map(|one: &ContainerRecord| one.manifest.as_ref());
+        let declared = older.chain([&record.manifest]).filter_map(|one| one.spec.network.owner());
+        let joined = Slot::IN_USE.into_iter().filter_map(|slot| self.joined_owner(slot));
+        declared.chain(joined.map(|owner| &owner.name)).cloned().collect()
+    }
+
+    /// Returns the last known state of the network owner `name`, if this workload has that owner.
+    pub fn network_owner_state(&self, name: &DnsLabel) -> Option<&OwnerState> {
+        self.network_owners.get(name)
+    }
+
+    /// Stores the states of the workloads that [`Self::network_owner_names`] returned.
+    pub fn set_network_owners(&mut self, states: BTreeMap<DnsLabel, OwnerState>) {
+        self.network_owners = states;
+        if self.has_lost_network(Slot::Current) {
+            // The workload may need more than a running owner, such as a healthy VPN tunnel.
+            self.dependencies.revoke_admission();
+        }
+    }
+
+    /// Returns the run of the network owner whose namespace the container in `slot` shares.
+    fn joined_owner(&self, slot: Slot) -> Option<&NetworkOwner> {
+        let owner = self.details(slot)?.labels.as_ref()?.network_owner.as_deref()?;
+        // A container can also inherit the label from an image that `docker commit` made.
+        let is_declared = self.manifest_of(slot).is_none_or(|it| it.spec.network.owner().is_some());
+        is_declared.then_some(owner)
+    }
+
+    /// Returns true if the container in `slot` shares the network namespace of a run that is over.
+    pub fn has_lost_network(&self, slot: Slot) -> bool {
+        self.joined_owner(slot).is_some_and(|joined| match self.network_owners.get(&joined.name) {
+            Some(OwnerState::Running(owner)) => owner != joined,
+            Some(OwnerState::Stopped(_)) => true,
+            Some(OwnerState::Unknown) | None => false,
+        })
+    }
+
+    /// Returns true if the current container refers to a container that its network owner no
+    /// longer uses.
+    pub fn is_network_owner_replaced(&self) -> bool {
+        let Some(joined) = self.joined_owner(Slot::Current) else { return false };
+        match self.network_owners.get(&joined.name) {
+            Some(OwnerState::Running(owner)) => owner.container != joined.container,
+            Some(OwnerState::Stopped(container)) => container.as_ref() != Some(&joined.container),
+            Some(OwnerState::Unknown) | None => false,
+        }
+    }
+
+    /// Returns the run of the workload `name`, if that is a network owner which is running.
+    pub fn running_network_owner(&self, name: &DnsLabel) -> Option<&NetworkOwner> {
+        match self.network_owners.get(name)? {
+            OwnerState::Running(owner) => Some(owner),
+            OwnerState::Stopped(_) | OwnerState::Unknown => None,
+        }
+    }
+
+    /// Returns true if the container in `slot` has a network owner that is not known to be running.
+    pub fn start_awaits_network_owner(&self, slot: Slot) -> bool {
+        self.joined_owner(slot).is_some_and(|it| self.running_network_owner(&it.name).is_none())
+    }
+
+    /// Returns true if the next container to be created needs a network owner that is not known to
+    /// be running.
+    pub fn create_awaits_network_owner(&self) -> bool {
+        let name = self.next_manifest().spec.network.owner();
+        name.is_some_and(|name| self.running_network_owner(name).is_none())
+    }
+
+    /// Returns the workload's network owners that are not running, for display in its status.
+    pub fn stopped_network_owners(&self) -> Vec<UnmetDependency> {
+        let owners = self.network_owners.iter();
+        let stopped = owners.filter(|(_, state)| matches!(state, OwnerState::Stopped(_)));
+        let unmet = stopped.map(|(name, _)| UnmetDependency {
+            key: WorkloadKey { application: self.key().application.clone(), name: name.clone() },
+            condition: Condition::Running,
+            is_being_replaced: false,
+        });
+        unmet.collect()
+    }
+}

@@ -1,0 +1,277 @@
+//! Provides the networks of `spec.networks` on Docker and Podman, and connects containers to them.
+//!
+//! Docker before API 1.44 accepts only one network in a create request. The container therefore
+//! gets a label that lists all its networks, and is connected to the missing ones before every
+//! start. A crash between two of these calls leaves nothing to repair.
+//!
+//! A network cannot be modified, so one whose options have changed is removed and created again.
+//! That also happens before the start, when an update has already stopped the old container.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::transport::ApiRequest;
+use super::{Docker, convert, create, networks, url, wire};
+use crate::domain::ids::ContainerId;
+use crate::domain::protocol::{AppNetwork, NewContainer};
+use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::{EngineError, EngineResult};
+use crate::domain::spec::network::HOST_GATEWAY;
+use crate::domain::spec::{HostAddress, Network, NetworkOptions};
+
+/// Keeps a container's networks from being recreated until it is dropped. Hold it until the
+/// container has started.
+#[derive(Debug, Default)]
+pub struct NetworkLease {
+    _container: Option<Arc<str>>,
+}
+
+/// The IDs of the containers for which a [`NetworkLease`] exists. The lock is held while a network
+/// of `spec.networks` is created, removed or connected to.
+#[derive(Debug, Default)]
+pub(super) struct Leases(Mutex<Vec<Weak<str>>>);
+
+/// The container for which networks are provided, and the containers that are about to start.
+#[derive(Clone, Copy)]
+struct Requester<'a> {
+    /// All networks of the requesting container.
+    networks: &'a [AppNetwork],
+    /// The UID of the container's workload, if the container is only being created. The workload's
+    /// old container is then stopped before the new one starts.
+    updated_workload: Option<&'a String>,
+    leases: &'a [Weak<str>],
+}
+
+impl Docker {
+    /// Creates the missing networks of a container that is about to be created.
+    pub(super) fn ensure_networks(&self, new: &NewContainer) -> EngineResult<()> {
+        if !new.manifest.spec.network.is_customized() {
+            return new.networks.iter().try_for_each(|network| match &network.labels {
+                Some(labels) => self.networks.ensure(&self.transport, &network.name, labels),
+                None => networks::check_exists(&self.transport, &network.name),
+            });
+        }
+        let leases = self.leases.0.lock();
+        let updated_workload = new.labels.get(label::UID);
+        let requester = Requester { networks: &new.networks, updated_workload, leases: &leases };
+        new.networks.iter().try_for_each(|network| self.provide(network, requester).map(drop))
+    }
+
+    pub(in crate::engine) fn attach_networks(
+        &self,
+        id: &ContainerId,
+    ) -> EngineResult<NetworkLease> {
+        let inspect = || {
+            let missing = "no such container";
+            let error =
+                EngineError::new(ContainerNotFound, "start container", id.as_str(), missing);
+            self.transport.inspect(id.as_str())?.ok_or(error)
+        };
+        let Some(networks) = listed_networks(&inspect()?) else {
+            return Ok(NetworkLease::default());
+        };
+        let mut leases = self.leases.0.lock();
+        leases.retain(|lease| lease.strong_count() > 0);
+        let requester = Requester { networks: &networks, updated_workload: None, leases: &leases };
+        let provided = networks.iter().map(|network| self.provide(network, requester));
+        let provided: Vec<wire::Network> = provided.collect::<EngineResult<_>>()?;
+        // Inspect again, because recreating a network on Podman disconnects its containers.
+        let endpoints = inspect()?.network_settings.networks;
+        for (network, found) in networks.iter().zip(provided) {
+            // Once a container has run, Docker refers to its networks by ID. Podman uses names.
+            let is_connected = endpoints.get(&network.name).is_some_and(|endpoint| {
+                self.is_podman() || ["", found.id.as_str()].contains(&endpoint.network_id.as_str())
+            });
+            if !is_connected {
+                let endpoint = create::endpoint(network);
+                let body = json!({"Container": id.as_str(), "EndpointConfig": endpoint});
+                self.post_to_network("connect to network", &network.name, "connect", body)?;
+            }
+        }
+        let lease: Arc<str> = id.as_str().into();
+        leases.push(Arc::downgrade(&lease));
+        Ok(NetworkLease { _container: Some(lease) })
+    }
+
+    /// Returns the engine's description of `network`, after creating or recreating it if necessary.
+    fn provide(&self, network: &AppNetwork, requester: Requester) -> EngineResult<wire::Network> {
+        let name = network.name.as_str();
+        if let Some(found) = self.find_network(name)?
+            && !(is_outdated(&found, network) && self.remove_outdated(name, requester)?)
+        {
+            return Ok(found);
+        }
+        if let Some(labels) = &network.labels {
+            let body = create_body(network, labels);
+            match networks::create(&self.transport, name, &body) {
+                Err(error) if !error.kind.is_result_unknown() => {
+                    // A network that an update left unused may occupy the subnet.
+                    let store = labels.get(label::STORE).map_or("", String::as_str);
+                    self.remove_unused(store, requester.networks)?;
+                    networks::create(&self.transport, name, &body)?;
+                }
+                other => other?,
+            }
+        }
+        self.find_network(name)?.ok_or_else(|| networks::not_found(name))
+    }
+
+    /// Removes a network whose options have changed. Returns false if that has to wait until the
+    /// requesting workload's old container has stopped, and fails if other containers need it.
+    fn remove_outdated(&self, name: &str, requester: Requester) -> EngineResult<bool> {
+        let users = self.containers_on(name)?;
+        let is_leased =
+            |id: &str| requester.leases.iter().any(|it| it.upgrade().as_deref() == Some(id));
+        // Only a container whose label lists its networks can be connected to the new network.
+        let mut blockers = users.iter().filter(|user| {
+            convert::parse_state(&user.state).is_live()
+                || is_leased(&user.id)
+                || !user.labels.contains_key(label::NETWORKS)
+        });
+        if blockers.clone().next().is_some() {
+            let is_own = |uid| requester.updated_workload == Some(uid);
+            let other = blockers.find(|user| !user.labels.get(label::UID).is_some_and(is_own));
+            let Some(other) = other else { return Ok(false) };
+            let container = other.names.first().map_or("", |name| name.trim_start_matches('/'));
+            let message = format!(
+                "the network exists with other options, and container {container} still uses it; \
+                 remove the workloads on the network, then deploy them again"
+            );
+            return Err(EngineError::new(Transient, "recreate network", name, message));
+        }
+        // Podman refuses to remove a network that a stopped container refers to.
+        for user in users.iter().filter(|_| self.is_podman()) {
+            let body = json!({"Container": user.id});
+            self.post_to_network("disconnect from network", name, "disconnect", body)?;
+        }
+        let request = ApiRequest::delete("recreate network", name, url::network(name));
+        self.transport.call(&request)?.check(&request, &[200, 204, 404], &[]).map(|_| true)
+    }
+
+    pub(in crate::engine) fn prune_networks(&self, store: &str) -> EngineResult<()> {
+        let _leases = self.leases.0.lock();
+        self.remove_unused(store, &[])
+    }
+
+    /// Removes the networks that the agent of `store` created for `spec.networks` and that no
+    /// container refers to, except those in `keep`.
+    fn remove_unused(&self, store: &str, keep: &[AppNetwork]) -> EngineResult<()> {
+        let filter =
+            url::escape(&json!({"label": [format!("{}={store}", label::STORE)]}).to_string());
+        let path = if self.is_podman() { "/libpod/networks/json" } else { "/networks" };
+        let request = ApiRequest::get("list networks", "", format!("{path}?filters={filter}"));
+        let listed: Option<Vec<wire::Network>> = self.transport.get_json(&request)?;
+        for network in listed.into_iter().flatten() {
+            if network.labels.get(label::STORE).is_some_and(|owner| owner == store)
+                && network.labels.contains_key(label::NETWORK_OPTIONS)
+                && keep.iter().all(|kept| kept.name != network.name)
+                && self.containers_on(&network.name)?.is_empty()
+            {
+                self.networks.remove(&self.transport, &network.name)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces `host-gateway` in the body of a create request with the host's address on the
+    /// container's first bridge network, because Podman 4 does not know that keyword.
+    pub(super) fn resolve_host_gateway(
+        &self,
+        new: &NewContainer,
+        body: &mut Value,
+    ) -> EngineResult<()> {
+        let hosts = &new.manifest.spec.security_context.extra_hosts;
+        if !hosts.values().any(|address| *address == HostAddress::Gateway) {
+            return Ok(());
+        }
+        let mut gateway = (new.manifest.spec.network == Network::Host).then(|| "127.0.0.1".into());
+        for network in &new.networks {
+            let found = self.find_network(&network.name)?;
+            let found = found.filter(|it| it.driver == "bridge" && !is_outdated(it, network));
+            let mut gateways = found.into_iter().flat_map(|it| it.subnets).map(|it| it.gateway);
+            gateway = gateway.or_else(|| gateways.find(|address| !address.is_empty()));
+        }
+        let gateway: String = gateway.ok_or_else(|| {
+            let message = format!(
+                "on Podman, {HOST_GATEWAY} requires the host network, or a bridge network whose \
+                 options this update does not change"
+            );
+            EngineError::new(InvalidSpec, "create container", new.name.as_str(), message)
+        })?;
+        let entries = hosts.iter().map(|(name, address)| match address {
+            HostAddress::Ip(address) => format!("{name}:{address}"),
+            HostAddress::Gateway => format!("{name}:{gateway}"),
+        });
+        body["HostConfig"]["ExtraHosts"] = entries.collect();
+        Ok(())
+    }
+
+    fn find_network(&self, name: &str) -> EngineResult<Option<wire::Network>> {
+        // Podman's Docker-compatible endpoint inspects every container, and fails if one is removed
+        // meanwhile.
+        let path = url::network(name);
+        let path = if self.is_podman() { format!("/libpod{path}/json") } else { path };
+        let request = ApiRequest::get("inspect network", name, path);
+        let mut reply = self.transport.call(&request)?;
+        if reply.status == 400 && networks::remove_duplicates(&self.transport, name)? {
+            reply = self.transport.call(&request)?;
+        }
+        // The engine also takes the name for the beginning of another network's ID.
+        Ok(reply.json_if_found::<wire::Network>(&request)?.filter(|found| found.name == name))
+    }
+
+    /// Returns all containers that refer to a network, including stopped ones.
+    fn containers_on(&self, name: &str) -> EngineResult<Vec<wire::ListedContainer>> {
+        let filter = url::escape(&json!({"network": [name]}).to_string());
+        let target = format!("/containers/json?all=1&filters={filter}");
+        self.transport.get_json(&ApiRequest::get("list the containers on network", name, target))
+    }
+
+    fn post_to_network(
+        &self,
+        call: &'static str,
+        name: &str,
+        action: &str,
+        body: Value,
+    ) -> EngineResult<()> {
+        let target = format!("{}/{action}", url::network(name));
+        let request = ApiRequest::post(call, name, target).json(body);
+        self.transport.call(&request)?.check(&request, &[200], &[]).map(drop)
+    }
+}
+
+/// Returns the networks that a container's label lists, or `None` if it has no such label.
+pub(super) fn listed_networks(container: &wire::Container) -> Option<Vec<AppNetwork>> {
+    serde_json::from_str(container.config.as_ref()?.labels.get(label::NETWORKS)?).ok()
+}
+
+/// Returns true if this agent created the network `found` with other options than `wanted` has.
+fn is_outdated(found: &wire::Network, wanted: &AppNetwork) -> bool {
+    let (Some(labels), Some(options)) = (&wanted.labels, &wanted.options) else { return false };
+    let actual = found.labels.get(label::NETWORK_OPTIONS);
+    let actual: Option<NetworkOptions> = actual.and_then(|text| serde_json::from_str(text).ok());
+    found.labels.get(label::STORE) == labels.get(label::STORE) && actual.as_ref() != Some(options)
+}
+
+/// Returns the body of `POST /networks/create`.
+fn create_body(network: &AppNetwork, labels: &BTreeMap<String, String>) -> Value {
+    let mut body = networks::create_body(&network.name, labels);
+    let Some(options) = &network.options else { return body };
+    let subnets = options.subnets.iter().map(|one| {
+        let range = one.ip_range.map(|range| range.to_string());
+        json!({"Subnet": one.subnet.to_string(), "Gateway": one.gateway, "IPRange": range})
+    });
+    body["Labels"][label::NETWORK_OPTIONS] = json!(options).to_string().into();
+    body["Driver"] = json!(options.driver);
+    body["Options"] = json!(options.driver_options);
+    body["Internal"] = options.internal.into();
+    body["EnableIPv6"] = options.ipv6.into();
+    if !options.subnets.is_empty() {
+        body["IPAM"] = json!({"Driver": "default", "Config": subnets.collect::<Vec<_>>()});
+    }
+    body
+}
