@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::transport::ApiRequest;
+use super::version::ApiVersion;
 use super::{Docker, convert, create, networks, url, wire};
 use crate::domain::ids::ContainerId;
 use crate::domain::protocol::{AppNetwork, NewContainer};
@@ -22,6 +23,9 @@ use crate::domain::runtime::container::label;
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::network::HOST_GATEWAY;
 use crate::domain::spec::{HostAddress, Network, NetworkOptions};
+
+/// The oldest version of Podman's native API whose network endpoints current releases serve.
+const PODMAN_NETWORK_API: ApiVersion = ApiVersion::new(4, 0);
 
 /// Keeps a container's networks from being recreated until it is dropped. Hold it until the
 /// container has started.
@@ -163,7 +167,7 @@ impl Docker {
         let filter =
             url::escape(&json!({"label": [format!("{}={store}", label::STORE)]}).to_string());
         let path = if self.is_podman() { "/libpod/networks/json" } else { "/networks" };
-        let request = ApiRequest::get("list networks", "", format!("{path}?filters={filter}"));
+        let request = self.network_query("list networks", "", format!("{path}?filters={filter}"));
         let listed: Option<Vec<wire::Network>> = self.transport.get_json(&request)?;
         for network in listed.into_iter().flatten() {
             if network.labels.get(label::STORE).is_some_and(|owner| owner == store)
@@ -211,17 +215,23 @@ impl Docker {
     }
 
     fn find_network(&self, name: &str) -> EngineResult<Option<wire::Network>> {
-        // Podman's Docker-compatible endpoint inspects every container, and fails if one is removed
-        // meanwhile.
         let path = url::network(name);
         let path = if self.is_podman() { format!("/libpod{path}/json") } else { path };
-        let request = ApiRequest::get("inspect network", name, path);
+        let request = self.network_query("inspect network", name, path);
         let mut reply = self.transport.call(&request)?;
         if reply.status == 400 && networks::remove_duplicates(&self.transport, name)? {
             reply = self.transport.call(&request)?;
         }
         // The engine also takes the name for the beginning of another network's ID.
         Ok(reply.json_if_found::<wire::Network>(&request)?.filter(|found| found.name == name))
+    }
+
+    /// Returns a request that lists or inspects networks. On Podman, `path` must belong to the
+    /// native API, because the Docker-compatible one inspects every container and fails if one is
+    /// removed meanwhile.
+    fn network_query<'a>(&self, call: &'static str, name: &'a str, path: String) -> ApiRequest<'a> {
+        let min_version = self.is_podman().then_some(PODMAN_NETWORK_API);
+        ApiRequest { min_version, ..ApiRequest::get(call, name, path) }
     }
 
     /// Returns all containers that refer to a network, including stopped ones.
