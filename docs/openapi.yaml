@@ -2672,8 +2672,8 @@ components:
         reason:
           type: string
           enum: [NotInspected, Queued, WaitingForDependency, WaitingForDependents,
-            WaitingForRemoval, WaitingForHostPort, HostPathUnavailable, ForeignContainer,
-            EngineReplaced, WaitingForCatalogItem, CatalogItemFailed,
+            WaitingForRemoval, WaitingForHostPort, HostPathUnavailable, VolumeNotFound,
+            ForeignContainer, EngineReplaced, WaitingForCatalogItem, CatalogItemFailed,
             ImagePullQueued, PullingImage, ImagePullBackOff, ContainerCreating, ContainerStarting,
             StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
             Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
@@ -2690,6 +2690,7 @@ components:
             - `WaitingForRemoval`: A previous workload with this name is still being removed.
             - `WaitingForHostPort`: Another workload has not released a host port yet.
             - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
+            - `VolumeNotFound`: An external volume does not exist.
             - `ForeignContainer`: The workload's container was created by an agent with a different database.
             - `EngineReplaced`: The engine was replaced and does not have the workload's container.
             - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
@@ -3694,7 +3695,7 @@ components:
       additionalProperties: false
       required: [application, name, engineName, usedBy]
       properties:
-        application: {type: string, description: "The application that owns the volume."}
+        application: {type: string, description: "The application that owns the volume. Empty for a volume that is mounted by `engineName`."}
         name: {type: string, description: "The volume's name in manifests, or a generated name."}
         engineName: {type: string, description: "The volume's name in the container engine."}
         workload: {type: string, description: "The workload that an anonymous volume was created for."}

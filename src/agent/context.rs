@@ -9,9 +9,11 @@ use crossbeam_channel::{Sender, bounded};
 use super::credentials::registry_auth::RegistryCredentials;
 use super::credentials::secret_files::Secrets;
 use super::engine::detect::EngineHandle;
+use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
 use super::monitor::message::Message;
 use super::status_cache::StatusCache;
+use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::RowCheck;
 use crate::catalog::Catalog;
 use crate::domain::ids::StoreId;
@@ -34,6 +36,8 @@ pub struct AgentContext {
     pub credentials: Arc<RegistryCredentials>,
     /// The downloaded models and knowledge bases, in the data directory.
     pub catalog: Arc<Catalog>,
+    pub inline_configs: Arc<InlineConfigs>,
+    pub volume_names: Arc<VolumeNames>,
     pub pull_journals: Arc<PullJournals>,
     pub removal_reserve: Arc<RemovalReserve>,
     /// Asks the store writer to check the database for damaged rows.

@@ -16,6 +16,7 @@ use super::engine::events;
 use super::engine::migration::PendingMigration;
 use super::engine::previous::{self, PreviousEngine};
 use super::engine::recovery::RecoveryCommand;
+use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
 use super::iofog::ControllerLink;
 use super::monitor::message::Message;
@@ -26,6 +27,7 @@ use super::shutdown::threads::Threads;
 use super::sources::directory;
 use super::stats::{statsd, usage};
 use super::status_cache::StatusCache;
+use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::RowCheck;
 use super::workers::{operation, prober, puller, store_writer};
 use super::{AgentContext, AgentError, now};
@@ -171,6 +173,8 @@ fn create_context(
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
         catalog: Arc::new(Catalog::new(config.data_dir.value.join("catalog"))),
+        inline_configs: Arc::new(InlineConfigs::new(&config.data_dir.value)),
+        volume_names: Arc::new(VolumeNames::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         row_checks,

@@ -460,6 +460,12 @@ impl Engine {
         dispatch!(self, client => client.volumes())
     }
 
+    /// Looks up a named volume by its name on the engine, whether or not bargee created it. Returns
+    /// `None` if the volume does not exist.
+    pub fn find_volume(&self, name: &str) -> EngineResult<Option<StoredVolume>> {
+        dispatch!(self, client => client.find_volume(name))
+    }
+
     /// Removes a volume and its contents. Succeeds if the volume does not exist. The caller
     /// must check that the volume is unused.
     ///

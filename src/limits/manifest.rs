@@ -16,6 +16,12 @@ pub const MANIFEST_NAME_BYTES: usize = 128;
 /// Maximum size of a secret value read from a host file. The kernel allows 128 KiB per environment
 /// string.
 pub const SECRET_BYTES: usize = 64 << 10;
+/// Maximum number of files in a workload's `envFile`.
+pub const MAX_ENV_FILES: usize = 16;
+/// Maximum number of inline config files of one workload.
+pub const MAX_CONFIGS: usize = 64;
+/// Maximum total size of the inline config files of one workload.
+pub const CONFIGS_BYTES: usize = 512 << 10;
 /// Maximum size of the container label that lists the secret variables. containerd allows 4,096
 /// bytes including the label's key.
 pub const SECRET_NAMES_BYTES: usize = 4_000;

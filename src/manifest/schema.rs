@@ -30,9 +30,11 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "runtime",
         "groupAdd",
         "env",
+        "envFile",
         "ports",
         "expose",
         "volumes",
+        "configs",
         "tmpfs",
         "devices",
         "cdiDevices",
@@ -75,8 +77,27 @@ pub const CLUSTER_SPEC: Schema = Schema {
 pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"] };
 
 /// The keys of a `spec.volumes` item that is given as a mapping.
-pub const VOLUME: Schema =
-    Schema { path: "spec.volumes[]", keys: &["source", "target", "readOnly", "mounted"] };
+pub const VOLUME: Schema = Schema {
+    path: "spec.volumes[]",
+    keys: &[
+        "source",
+        "target",
+        "readOnly",
+        "mounted",
+        "create",
+        "selinux",
+        "propagation",
+        "external",
+        "engineName",
+        "noCopy",
+        "driver",
+        "driverOptions",
+    ],
+};
+
+/// The keys of a `spec.configs` item.
+pub const CONFIG: Schema =
+    Schema { path: "spec.configs[]", keys: &["target", "content", "mode", "uid", "gid"] };
 
 /// The keys of a `spec.devices` item that is given as a mapping.
 pub const DEVICE: Schema =
@@ -196,6 +217,7 @@ pub const ALL: &[&Schema] = &[
     &SPEC,
     &ENV_VALUE,
     &VOLUME,
+    &CONFIG,
     &DEVICE,
     &NETWORK,
     &SUBNET,

@@ -109,9 +109,11 @@ impl<'a> Field<'a> {
     }
 
     /// Reports an error for the nested field at `path`, such as `spec.log.driver`, or for its
-    /// closest ancestor that exists.
+    /// closest ancestor that exists. A path into a list, such as `spec.volumes[].driver`, ends at
+    /// the list.
     pub fn report_at(&self, path: &str, message: impl Display) {
         let (key, rest) = path.split_once('.').unwrap_or((path, ""));
+        let key = key.trim_end_matches("[]");
         let entries = match &self.node.value {
             Value::Mapping(entries) => entries.as_slice(),
             _ => &[],

@@ -49,6 +49,7 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
             source: MountSource::Host { path: "/mnt/disk".to_owned(), mounted: true },
             target: "/data".to_owned(),
             read_only: false,
+            options: Default::default(),
         });
     }
     if workload.rerun {
@@ -59,7 +60,7 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
         spec.ports.push(Port { host_ip: None, host_port, container_port: 80, protocol });
     }
     if workload.tmpfs {
-        let tmpfs = Tmpfs { target: "/tmp".to_owned(), size_bytes: None, mode: None, exec: false };
+        let tmpfs = Tmpfs { target: "/tmp".to_owned(), ..Tmpfs::default() };
         spec.security_context.tmpfs.push(tmpfs);
     }
     if workload.remove_first {

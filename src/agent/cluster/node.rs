@@ -85,7 +85,7 @@ impl LocalNode for LocalAgent<'_> {
     fn assign(&mut self, mut snapshot: AssignmentSnapshot) {
         for assignment in snapshot.assignments.values_mut() {
             if let Ok(manifest) = &mut assignment.manifest
-                && !manifest.spec.env_files.is_empty()
+                && manifest.spec.secret_files().next().is_some()
                 && let Err(error) = self.context.secrets.add_digests(Arc::make_mut(manifest))
             {
                 assignment.manifest = Err(error);

@@ -10,13 +10,16 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 
 use crate::domain::ids::EngineKind;
-use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::protocol::NewContainer;
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, redact};
 use crate::domain::spec::secret_digest::{KEY_BYTES, secret_digest};
 use crate::domain::spec::{Spec, ValidationError, WorkloadManifest};
 use crate::domain::status::RegistryStatus;
 use crate::limits::SECRET_BYTES;
 use crate::manifest::{self, Documents};
 use crate::os::{atomic_file, open, random};
+use crate::util::dotenv;
 
 /// Holds the key for secret digests, the keyed hashes that detect a changed secret file. The key is
 /// generated when the first secret is applied.
@@ -55,21 +58,30 @@ impl Secrets {
     /// Adds a digest of the current contents of each of the manifest's secret files. Fails if the
     /// digest key can be neither read nor created.
     pub fn add_digests(&self, manifest: &mut WorkloadManifest) -> Result<(), String> {
-        for (name, file) in &mut manifest.spec.env_files {
-            // If a secret file is unreadable, the manifest is still applied, but without a hash of
-            // that file. The agent creates the container once the file can be read.
-            let Ok(value) = read(&file.path) else { continue };
+        let owner = manifest.key.to_string();
+        let digest = |name: &str, value: &str| {
             let key = self.key().map_err(|error| {
+                let file = self.file.display();
                 format!(
-                    "{}: failed to load the key for detecting changed secret files, {}: {error}",
-                    manifest.key,
-                    self.file.display()
+                    "{owner}: failed to load the key for detecting changed secret files, {file}: \
+                     {error}"
                 )
             })?;
             // Include the workload key and variable name in the secret's digest, so that the same
             // value has a different digest in another workload or variable.
-            let owner = manifest.key.to_string();
-            file.secret_digest = Some(secret_digest(&key, &[&owner, name, &value]));
+            Ok::<_, String>(Some(secret_digest(&key, &[&owner, name, value])))
+        };
+        // If a secret file is unreadable, the manifest is still applied, but without a hash of that
+        // file. The agent creates the container once the file can be read.
+        for (name, file) in &mut manifest.spec.env_files {
+            let Ok(value) = read(&file.path) else { continue };
+            file.secret_digest = digest(name, &value)?;
+        }
+        for file in &mut manifest.spec.dotenv_files {
+            // Hash the variables and not the file's text, so that an edited comment is no change.
+            let Ok(variables) = read_dotenv(&file.path) else { continue };
+            let entries = variables.iter().map(|(name, value)| format!("{name}={value}\0"));
+            file.secret_digest = digest("", &entries.collect::<String>())?;
         }
         Ok(())
     }
@@ -101,9 +113,52 @@ impl Secrets {
     }
 }
 
-/// Reads the current values of the environment variables that `spec` takes from files. Fails with a
-/// `HostPath` error naming the first file that cannot be used.
-pub fn values(spec: &Spec) -> EngineResult<BTreeMap<String, String>> {
+/// The environment variables that a workload takes from host files.
+pub struct FileValues {
+    /// The variables from `envFile`.
+    dotenv: BTreeMap<String, String>,
+    /// The variables from `env.NAME.file`.
+    single: BTreeMap<String, String>,
+}
+
+impl FileValues {
+    /// Reads the current values for `spec`. Fails with a `HostPath` error naming the first file
+    /// that cannot be used.
+    pub fn read(spec: &Spec) -> EngineResult<Self> {
+        let mut dotenv = BTreeMap::new();
+        for file in &spec.dotenv_files {
+            dotenv.extend(read_dotenv(&file.path).map_err(|error| {
+                let text = format!(
+                    "failed to read the environment file: {error}; the workload starts once the \
+                     file is usable"
+                );
+                EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
+            })?);
+        }
+        Ok(Self { dotenv, single: values(spec)? })
+    }
+
+    /// Adds the variables to a new container's environment, and marks the secret ones in its
+    /// labels. A variable from `envFile` never overrides one that is set in another way.
+    pub fn add_to(mut self, new: &mut NewContainer) {
+        new.env.extend(self.single);
+        self.dotenv.retain(|name, _| !new.env.contains_key(name));
+        let marked = new.labels.get(label::SECRETS).map(String::as_str);
+        if let Some(names) = redact::with_dotenv_names(marked, &self.dotenv) {
+            new.labels.insert(label::SECRETS.to_owned(), names);
+        }
+        new.env.extend(self.dotenv);
+    }
+}
+
+/// Reads a file with `NAME=value` lines. The error message never contains a value.
+fn read_dotenv(path: &str) -> Result<BTreeMap<String, String>, String> {
+    let text = read(path).map_err(|error| error.to_string())?;
+    dotenv::parse(&text, &|_| None).map_err(|error| error.to_string())
+}
+
+/// Reads the current values of the variables that `spec` sets with `env.NAME.file`.
+fn values(spec: &Spec) -> EngineResult<BTreeMap<String, String>> {
     let mut values = BTreeMap::new();
     for (name, file) in &spec.env_files {
         let value = read(&file.path).map_err(|error| {

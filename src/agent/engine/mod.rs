@@ -6,3 +6,4 @@ pub(crate) mod events;
 pub(crate) mod migration;
 pub(crate) mod previous;
 pub mod recovery;
+pub(crate) mod volume_names;

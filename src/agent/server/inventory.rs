@@ -37,7 +37,7 @@ impl Inventory for AgentBackend {
     /// Lists the volumes. Their sizes are computed only until a limit on the total number of files
     /// visited is reached.
     fn volumes(&self) -> BackendResult<Vec<WithUsers<StoredVolume>>> {
-        let volumes = self.context.engine.get()?.volumes()?;
+        let volumes = self.context.volume_names.list_volumes(self.context.engine.get()?)?;
         let resource_users = list_users(&self.context, &volumes)?;
         let mut file_budget = limits::MAX_VOLUME_SCAN_ENTRIES;
         let items = volumes.into_iter().map(|item| {
@@ -98,7 +98,7 @@ impl Inventory for AgentBackend {
         let _lock = lock_for_removal(self)?;
         let engine = self.context.engine.get()?;
         let full_name = volume_name(name);
-        let volumes = engine.volumes()?;
+        let volumes = self.context.volume_names.list_volumes(engine)?;
         if !volumes.iter().any(|volume| volume.name == full_name) {
             let text = format!("volume {name} not found among the volumes managed by bargee");
             return Err(Rejection::NotFound(text).into());
@@ -106,6 +106,7 @@ impl Inventory for AgentBackend {
         let users = users_of_volume(&full_name, &list_users(&self.context, &volumes)?);
         reject_if_in_use("volume", name, &users)?;
         engine.remove_volume(&full_name)?;
+        self.context.volume_names.forget(&full_name);
         log::info!("removed volume {full_name} and its data");
         Ok(())
     }

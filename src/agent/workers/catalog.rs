@@ -111,7 +111,7 @@ pub fn bind_mounts(catalog: &Catalog, uid: &Uid, mounts: &CatalogMounts) -> Vec<
     let bind_mounts = mounts.iter().map(|(kind, mount)| {
         let path = catalog.mount_path(&(uid.clone(), *kind)).display().to_string();
         let source = MountSource::Host { path, mounted: false };
-        Mount { source, target: mount.bind_path.clone(), read_only: mount.read_only }
+        Mount { read_only: mount.read_only, ..Mount::new(source, &mount.bind_path) }
     });
     bind_mounts.collect()
 }

@@ -4,6 +4,7 @@
 pub(crate) mod catalog;
 pub(crate) mod failure_output;
 mod image_swap;
+pub(crate) mod inline_configs;
 pub(crate) mod operation;
 pub(crate) mod preflight;
 pub(crate) mod prober;

@@ -1,14 +1,14 @@
 //! The worker threads. A worker runs one engine operation at a time and sends its result to the
 //! monitor thread. A panic is reported as an error result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{catalog, failure_output, image_swap, preflight, volume_cleanup};
 use crate::agent::AgentContext;
-use crate::agent::credentials::secret_files;
+use crate::agent::credentials::secret_files::FileValues;
 use crate::agent::images::gc;
 use crate::agent::images::journaled_pull::Puller;
 use crate::domain::ids::{ListId, StoreId, Uid};
@@ -94,11 +94,31 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
         engine.list()
     })?;
     context.removal_reserve.replenish();
+    context.inline_configs.delete_unused(|| manifests_in_use(context, &items));
     gc::report_disk_usage(context, engine);
     if let Some(peers) = peer_agents(&items, &context.store) {
         context.send(Event::PeerAgents(peers));
     }
     Ok(items)
+}
+
+/// Returns every manifest that a container runs or may be started from. Returns `None` if one of
+/// this agent's containers among `items` belongs to no known workload, because the manifest of that
+/// container is unknown.
+fn manifests_in_use(
+    context: &AgentContext,
+    items: &[ContainerSummary],
+) -> Option<Vec<Arc<WorkloadManifest>>> {
+    let mut own = items.iter().filter(|item| item.labels.store == context.store);
+    if own.any(|item| context.status_cache.workload(&item.labels.uid).is_none()) {
+        return None;
+    }
+    let mut manifests = Vec::new();
+    for status in context.status_cache.workloads() {
+        manifests
+            .extend(status.rollout.rollback_manifests.iter().chain([&status.manifest]).cloned());
+    }
+    Some(manifests)
 }
 
 /// Returns the store IDs of the other agents that are running on this host and own a container in
@@ -147,10 +167,11 @@ fn check_image_is_synced(
 /// Checks that a container can be created from `spec` and that `ports` are free. Returns the
 /// environment variables that come from secret files.
 fn check_preconditions(
-    engine: &Engine,
+    context: &AgentContext,
     spec: &Spec,
     ports: &[Port],
-) -> EngineResult<BTreeMap<String, String>> {
+) -> EngineResult<FileValues> {
+    let engine = context.engine.get()?;
     // Check again that the engine supports every field of the spec. When the manifest was applied,
     // the engine may not have been detected yet, or a different engine may have been in use.
     if let Some(support) = engine_support::unsupported(spec, engine.kind()).next() {
@@ -159,8 +180,23 @@ fn check_preconditions(
         return Err(EngineError::new(kind, "create container", support.field, text));
     }
     preflight::check(spec)?;
+    preflight::check_external_volumes(engine, spec)?;
+    context.inline_configs.write(&spec.configs)?;
     ports::check(ports).map_err(|error| engine.explain_port_conflict(ports, error))?;
-    secret_files::values(spec)
+    FileValues::read(spec)
+}
+
+/// Checks the preconditions of a new container, adds the mounts and environment variables that the
+/// agent provides, and creates the container.
+fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<OperationResult> {
+    add_catalog_mounts(context, &mut new);
+    check_preconditions(context, &new.manifest.spec, &new.ports_to_check)?.add_to(&mut new);
+    if !new.manifest.spec.configs.is_empty() {
+        let Spec { mounts, configs, .. } = &mut Arc::make_mut(&mut new.manifest).spec;
+        mounts.extend(configs.iter().map(|config| context.inline_configs.bind_mount(config)));
+    }
+    context.volume_names.record(&new.manifest.spec);
+    context.engine.get()?.create(&new).map(OperationResult::Created)
 }
 
 /// Turns a new container's `spec.models` and `spec.knowledge` into ordinary bind mounts.
@@ -200,10 +236,12 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         }),
         OperationKind::CheckPaths(manifest) => {
             check_host_paths(context, manifest)?;
-            secret_files::values(&manifest.spec).map(|_| OperationResult::HostPathsOk)
+            preflight::check_external_volumes(engine, &manifest.spec)?;
+            context.inline_configs.write(&manifest.spec.configs)?;
+            FileValues::read(&manifest.spec).map(|_| OperationResult::HostPathsOk)
         }
         OperationKind::Preflight(manifest, ports) => {
-            check_preconditions(engine, &manifest.spec, ports)?;
+            check_preconditions(context, &manifest.spec, ports)?;
             let image = manifest.spec.image.as_str();
             if engine.has_image(image)? {
                 return Ok(OperationResult::PreflightOk);
@@ -212,22 +250,19 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, text))
         }
         OperationKind::FindRepoDigest(manifest, ports, swap) => {
-            check_preconditions(engine, &manifest.spec, ports)?;
+            check_preconditions(context, &manifest.spec, ports)?;
             let removable = image_swap::find_removable(context, swap)?;
             Ok(OperationResult::RepoDigest(removable.map(|(_, digest)| digest)))
         }
         OperationKind::EvictImage(swap) => {
             image_swap::evict(context, swap).map(|()| OperationResult::Removed)
         }
-        OperationKind::Create(new) => {
-            let mut new = new.clone();
-            add_catalog_mounts(context, &mut new);
-            new.env.extend(check_preconditions(engine, &new.manifest.spec, &new.ports_to_check)?);
-            engine.create(&new).map(OperationResult::Created)
-        }
+        OperationKind::Create(new) => create(context, NewContainer::clone(new)),
         OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
                 preflight::check(&manifest.spec)?;
+                context.inline_configs.write(&manifest.spec.configs)?;
+                context.volume_names.record(&manifest.spec);
             }
             let is_customized = manifest.as_ref().is_some_and(|it| it.spec.network.is_customized());
             let _lease = is_customized.then(|| engine.attach_networks(id)).transpose()?;

@@ -1,11 +1,13 @@
-//! Checks that the host paths a container needs, its mount sources and devices, exist before it
-//! starts.
+//! Checks that the mount sources, devices and external volumes of a container exist before it
+//! starts, and creates the mount sources that have the option `create`.
 
-use std::fs;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::fs::{self, DirBuilder};
+use std::io::ErrorKind;
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
 
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::Spec;
+use crate::domain::spec::{MountSource, Spec, VolumeNaming};
+use crate::engine::Engine;
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
 /// empty directory, which would hide a missing disk.
@@ -14,10 +16,50 @@ use crate::domain::spec::Spec;
 /// A `HostPath` error naming the first path that is missing, or that must be on a mounted file
 /// system but is on the root file system.
 pub fn check(spec: &Spec) -> EngineResult<()> {
-    for (path, must_be_mounted) in spec.host_paths() {
-        check_mount(path, must_be_mounted).map_err(|text| host_path_error("mount", path, text))?;
+    // Create directories last, because they may lie on a disk that another mount still waits for.
+    let mut to_create = Vec::new();
+    for mount in &spec.mounts {
+        match &mount.source {
+            MountSource::Host { path, .. } if mount.options.create => to_create.push(path),
+            MountSource::Host { path, mounted } => {
+                check_mount(path, *mounted).map_err(|text| host_path_error("mount", path, text))?;
+            }
+            MountSource::Volume(_) => {}
+        }
     }
-    spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))
+    spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))?;
+    to_create.into_iter().try_for_each(|path| create_if_missing(path))
+}
+
+/// Checks that the external volumes of `spec` exist. Engines would create a missing one.
+///
+/// # Errors
+/// `VolumeNotFound`, or the error of the engine call that looks up a volume.
+pub fn check_external_volumes(engine: &Engine, spec: &Spec) -> EngineResult<()> {
+    let external = spec.mounts.iter().filter(|m| m.options.naming == VolumeNaming::External);
+    for name in external.filter_map(|mount| mount.volume_name("")) {
+        if engine.find_volume(&name)?.is_none() {
+            let text = "the external volume does not exist; create it";
+            return Err(EngineError::new(EngineErrorKind::VolumeNotFound, "mount", name, text));
+        }
+    }
+    Ok(())
+}
+
+/// Creates a mount source as a directory, unless a file or directory exists at `path`.
+fn create_if_missing(path: &str) -> EngineResult<()> {
+    if fs::metadata(path).is_ok() {
+        return Ok(());
+    }
+    let Err(error) = DirBuilder::new().recursive(true).mode(0o755).create(path) else {
+        return Ok(());
+    };
+    // Leave the directory to the engine if the agent may not write there. The agent's systemd unit
+    // makes `/home` and `/etc` read-only.
+    if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) {
+        return Ok(());
+    }
+    Err(host_path_error("mount", path, format!("failed to create the mount source: {error}")))
 }
 
 fn check_mount(path: &str, must_be_mounted: bool) -> Result<(), String> {
@@ -51,6 +93,25 @@ fn host_path_error(call: &'static str, path: &str, text: String) -> EngineError 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn creates_mount_source_only_on_request_and_after_other_checks() {
+        use crate::domain::spec::Mount;
+        let root = tempfile::tempdir().unwrap();
+        let mount = |name: &str, create| {
+            let path = root.path().join(name).display().to_string();
+            let mut mount = Mount::new(MountSource::Host { path, mounted: false }, "/in");
+            mount.options.create = create;
+            mount
+        };
+        let mounts = vec![mount("a/b", true), mount("file", true), mount("file", false)];
+        let spec = Spec { mounts, ..Spec::new("image") };
+        assert_eq!(check(&spec).unwrap_err().kind, EngineErrorKind::HostPath);
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
+        fs::File::create(root.path().join("file")).unwrap();
+        check(&spec).unwrap();
+        assert!(root.path().join("a/b").is_dir() && root.path().join("file").is_file());
+    }
 
     #[test]
     fn accepts_devices_and_symlinks_but_not_regular_files() {

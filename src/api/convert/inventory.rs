@@ -21,7 +21,7 @@ pub fn image(entry: WithUsers<StoredImage>) -> wire::Image {
 
 /// Converts a volume to its JSON form.
 pub fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
-    let (application, name) = volume_parts(&entry.item.name).unwrap_or_default();
+    let (application, name) = volume_parts(&entry.item.name).unwrap_or(("", &entry.item.name));
     let origin = VolumeOrigin::parse(&entry.item.name);
     let (workload, path) = origin.map(|origin| (origin.workload, origin.path)).unzip();
     wire::Volume {

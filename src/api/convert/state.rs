@@ -54,6 +54,7 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
             }
         }
         Detail::HostPathUnavailable(_) => Reason::HostPathUnavailable,
+        Detail::VolumeNotFound(_) => Reason::VolumeNotFound,
         Detail::ForeignContainer(_) => Reason::ForeignContainer,
         Detail::EngineLost { .. } => Reason::EngineReplaced,
         Detail::Pulling(pull) | Detail::Updating(_, UpdateStep::Pulling(pull)) => pull_reason(pull),

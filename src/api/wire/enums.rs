@@ -68,7 +68,7 @@ api_enum! {
     /// Why a workload is in its state. `docs/openapi.yaml` explains each value.
     Reason {
         NotInspected, Queued, WaitingForDependency, WaitingForDependents, WaitingForRemoval,
-        WaitingForHostPort, HostPathUnavailable, ForeignContainer, EngineReplaced,
+        WaitingForHostPort, HostPathUnavailable, VolumeNotFound, ForeignContainer, EngineReplaced,
         WaitingForCatalogItem, CatalogItemFailed,
         ImagePullQueued, PullingImage, ImagePullBackOff,
         ContainerCreating, ContainerStarting, StartBackOff, SpecRejected,

@@ -37,7 +37,7 @@ pub struct PrunedImages {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {
-    /// The application that owns the volume.
+    /// The application that owns the volume. Empty for a volume that is mounted by `engineName`.
     pub application: String,
     /// The volume's name as used in manifests. An anonymous volume has a generated name.
     pub name: String,

@@ -122,6 +122,7 @@ fn is_failure(reason: Reason) -> bool {
     use Reason::*;
     match reason {
         HostPathUnavailable
+        | VolumeNotFound
         | ForeignContainer
         | EngineReplaced
         | CatalogItemFailed

@@ -24,7 +24,7 @@ pub(crate) enum Command {
     /// Remove volumes and their data
     #[command(after_help = "Fails if a workload or container uses the volume.")]
     Rm {
-        /// Volumes to remove
+        /// Volumes to remove, as `bargee volume ls` shows them
         #[arg(value_name = "APPLICATION/NAME", required = true)]
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
@@ -53,7 +53,10 @@ fn list(cx: &mut Context) -> Result {
         let origin = volume.workload.as_ref().zip(volume.path.as_ref());
         let origin = origin.map(|(name, path)| format!("{}/{name}:{path}", volume.application));
         [
-            format!("{}/{}", volume.application, volume.name),
+            match volume.application.as_str() {
+                "" => volume.name.clone(),
+                application => format!("{application}/{}", volume.name),
+            },
             volume.size.map_or_else(|| "-".to_owned(), text::bytes),
             volume.used_by.join(", "),
             origin.unwrap_or_default(),

@@ -27,7 +27,8 @@ pub struct Operation {
 pub enum OperationKind {
     /// Inspect one container.
     Inspect(ContainerRef),
-    /// Check that the host paths mounted by this manifest exist, without touching any container.
+    /// Check that the host paths and external volumes mounted by this manifest exist, without
+    /// touching any container.
     CheckPaths(Arc<WorkloadManifest>),
     /// Check the preconditions of an update while the old container is still running: the host
     /// paths exist, these ports are free, and the image is on the device.

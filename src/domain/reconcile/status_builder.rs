@@ -350,6 +350,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     if let Some(blocked_on) = workload.blocked_on() {
         let reason = match blocked_on {
             BlockedOn::HostPath(error) => StatusReason::HostPathUnavailable(error.clone()),
+            BlockedOn::Volume(name) => StatusReason::VolumeNotFound(name.clone()),
             BlockedOn::OldWorkloadRemoval => StatusReason::WaitingForOldWorkload,
             BlockedOn::ForeignContainer(name) => StatusReason::ForeignContainer(name.clone()),
         };

@@ -98,6 +98,17 @@ impl VolumeOrigin {
     }
 }
 
+/// Returns true if a volume's name on the engine is that of an anonymous volume, whether bargee or
+/// the engine chose the name.
+pub fn is_anonymous(name: &str) -> bool {
+    has_random_name(name) || VolumeOrigin::parse(name).is_some()
+}
+
+/// Returns true if a volume has a name that Docker or Podman generated.
+pub fn has_random_name(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// Which of a workload's anonymous volumes are deleted along with the workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VolumeCleanup {

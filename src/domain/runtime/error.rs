@@ -56,6 +56,8 @@ pub enum EngineErrorKind {
     /// A host path to mount does not exist, or is not on a separate file system although the
     /// manifest requires that.
     HostPath,
+    /// An external volume that the manifest mounts does not exist.
+    VolumeNotFound,
     /// The code that ran the engine operation panicked. This is a bug in the agent.
     Panicked,
 }

@@ -4,6 +4,7 @@
 //! The values come from the engine, because the secret files and the manifest may have changed
 //! since the container was created.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::domain::ids::Source;
@@ -47,6 +48,24 @@ pub fn secret_names(spec: &Spec, source: Source) -> Option<String> {
         (source.masks_env() && value.len() >= MIN_UNMARKED_SECRET_BYTES).then_some(name)
     });
     let names = spec.env_files.keys().chain(unmarked).map(String::as_str);
+    label_value(names)
+}
+
+/// Returns `label`, the result of [`secret_names`], extended with the `variables` that were read
+/// from `envFile`. Such a file mixes secrets with other settings, so only values of at least
+/// `MIN_UNMARKED_SECRET_BYTES` bytes count as secret.
+pub fn with_dotenv_names(
+    label: Option<&str>,
+    variables: &BTreeMap<String, String>,
+) -> Option<String> {
+    if label == Some(ALL) {
+        return Some(ALL.to_owned());
+    }
+    let secrets = variables.iter().filter(|(_, value)| value.len() >= MIN_UNMARKED_SECRET_BYTES);
+    label_value(label.into_iter().chain(secrets.map(|(name, _)| name.as_str())))
+}
+
+fn label_value<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
     let names = names.collect::<Vec<_>>().join(",");
     match names.len() {
         0 => None,
@@ -126,6 +145,15 @@ mod tests {
         let spec = Spec { env: env.into(), ..Spec::new("image") };
         assert_eq!(secret_names(&spec, Source::Managed).as_deref(), Some("PW"));
         assert_eq!(secret_names(&spec, Source::Local), None);
+    }
+
+    #[test]
+    fn longer_values_from_env_file_are_secret() {
+        let variables = [("DEBUG", "true"), ("KEY", "hunter2")];
+        let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        for (label, extended) in [(None, "KEY"), (Some("PW"), "PW,KEY"), (Some(ALL), ALL)] {
+            assert_eq!(with_dotenv_names(label, &variables).as_deref(), Some(extended));
+        }
     }
 
     #[test]

@@ -160,6 +160,7 @@ pub const TABLE: &[FieldSupport] = &[
     }),
     native("spec.env"),
     emulated("spec.env.NAME.file"),
+    emulated("spec.envFile"),
     native("spec.ports"),
     for_values(("spec.ports", "a port without a host port"), AGENT_ON_CONTAINERD, |s| {
         s.ports.iter().any(|port| port.host_port.is_none())
@@ -181,7 +182,40 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.volumes[].target"),
     native("spec.volumes[].readOnly"),
     emulated("spec.volumes[].mounted"),
+    emulated("spec.volumes[].create"),
+    native("spec.volumes[].selinux"),
+    native("spec.volumes[].propagation"),
+    // The CRI has only the recursive propagation modes.
+    for_values(
+        ("spec.volumes[].propagation", "non-recursive propagation"),
+        NOT_ON_CONTAINERD,
+        |s| s.mounts.iter().any(|m| m.options.propagation.is_some_and(|mode| !mode.is_recursive())),
+    ),
+    unchecked("spec.volumes[].external", AGENT_ON_CONTAINERD),
+    unchecked("spec.volumes[].engineName", AGENT_ON_CONTAINERD),
+    unchecked("spec.volumes[].noCopy", AGENT_ON_CONTAINERD),
+    // On containerd, a volume is a plain directory.
+    unchecked("spec.volumes[].driver", AGENT_ON_CONTAINERD),
+    for_values(("spec.volumes[].driver", "a volume plugin"), NOT_ON_CONTAINERD, |s| {
+        s.mounts.iter().any(|mount| mount.options.driver.is_some())
+    }),
+    unchecked("spec.volumes[].driverOptions", AGENT_ON_CONTAINERD),
+    for_values(
+        ("spec.volumes[].driverOptions", "a volume driver option"),
+        NOT_ON_CONTAINERD,
+        |s| s.mounts.iter().any(|mount| !mount.options.driver_options.is_empty()),
+    ),
+    emulated("spec.configs"),
+    emulated("spec.configs[].target"),
+    emulated("spec.configs[].content"),
+    emulated("spec.configs[].mode"),
+    emulated("spec.configs[].uid"),
+    emulated("spec.configs[].gid"),
     native("spec.tmpfs"),
+    // Podman rejects `uid` and `gid` as unknown mount options.
+    for_values(("spec.tmpfs", "the option uid or gid"), NOT_ON_PODMAN, |s| {
+        s.security_context.tmpfs.iter().any(|tmpfs| tmpfs.uid.or(tmpfs.gid).is_some())
+    }),
     native("spec.devices"),
     // Podman cannot take a colon in a device's container path, because it joins the device's fields
     // with colons and splits them again. For the host path, the agent avoids colons by resolving

@@ -7,6 +7,7 @@
 use sha2::{Digest, Sha256};
 
 use super::health_check::HealthCheck;
+use super::mount::{MountOptions, Propagation, Relabel, VolumeNaming};
 use super::network::{Attachment, Network};
 use super::security::{SecurityContext, SecurityOpt, Ulimit};
 use super::workload::{MountSource, WorkloadManifest};
@@ -50,6 +51,11 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
                 hasher.field("bind", &[path, &mount.target, read_only])
             }
         }
+        hasher.mount_options(&mount.options);
+    }
+    for config in &spec.configs {
+        let access = format!("{:o} {} {}", config.mode, config.uid, config.gid);
+        hasher.field("config", &[&config.target, &config.content, &access]);
     }
     hasher.network(&spec.network);
     for (port, protocol) in &spec.expose {
@@ -68,6 +74,9 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         // For an environment variable read from a secret file, the spec hash covers the digest of
         // the value and not the path of the file.
         hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
+    }
+    for file in &spec.dotenv_files {
+        hasher.field("dotenvFile", &[file.secret_digest.as_deref().unwrap_or_default()]);
     }
     // The hash leaves out which models and knowledge bases are mounted, because they can change in
     // a running container.
@@ -121,6 +130,22 @@ impl Hasher {
     /// Adds a list of strings to the spec hash, treating an empty list like an absent one.
     fn texts(&mut self, name: &str, values: &[String]) {
         self.list(name, Some(values).filter(|values| !values.is_empty()));
+    }
+
+    fn mount_options(&mut self, options: &MountOptions) {
+        self.option("selinux", options.selinux.map(Relabel::as_str));
+        self.option("propagation", options.propagation.map(Propagation::as_str));
+        self.flag("create", options.create);
+        match &options.naming {
+            VolumeNaming::Prefixed => {}
+            VolumeNaming::EngineName(name) => self.field("volumeEngineName", &[name]),
+            VolumeNaming::External => self.field("externalVolume", &[]),
+        }
+        self.flag("noCopy", options.no_copy);
+        self.option("volumeDriver", options.driver.as_deref());
+        for (name, value) in &options.driver_options {
+            self.field("volumeDriverOption", &[name, value]);
+        }
     }
 
     fn network(&mut self, network: &Network) {
@@ -203,6 +228,7 @@ impl Hasher {
             let mode = tmpfs.mode.map(|n| n.to_string()).unwrap_or_default();
             let exec = if tmpfs.exec { "exec" } else { "" };
             self.field("tmpfs", &[&tmpfs.target, &size, &mode, exec]);
+            self.texts("tmpfsOptions", &tmpfs.access_options());
         }
         for device in &security.devices {
             self.field("device", &[&device.path, &device.target, &device.permissions]);

@@ -6,6 +6,7 @@ pub mod engine_support;
 pub mod hash;
 pub mod health_check;
 pub mod image_ref;
+mod mount;
 pub mod network;
 mod registry;
 pub mod secret_digest;
@@ -16,6 +17,7 @@ pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, I
 pub use dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
 pub use engine_support::{FieldSupport, Support};
 pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};
+pub use mount::{InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
 pub use network::{Attachment, HostAddress, Network, NetworkOptions, StaticAddresses};
 pub use registry::{CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret};
 pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};

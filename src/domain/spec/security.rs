@@ -94,7 +94,7 @@ pub struct Ulimit {
 }
 
 /// An in-memory file system mounted in the container.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Tmpfs {
     /// Absolute path of the mount point in the container.
     pub target: String,
@@ -104,6 +104,28 @@ pub struct Tmpfs {
     pub mode: Option<u32>,
     /// If true, programs on the tmpfs mount may be executed.
     pub exec: bool,
+    /// The user who owns the tmpfs mount's root directory. `None` means root.
+    pub uid: Option<u32>,
+    /// The group that owns the tmpfs mount's root directory. `None` means root.
+    pub gid: Option<u32>,
+    /// If true, set-user-ID and set-group-ID bits take effect on the tmpfs mount.
+    pub suid: bool,
+    /// If true, device files on the tmpfs mount can be opened.
+    pub dev: bool,
+    /// If true, the container may not write to the tmpfs mount.
+    pub read_only: bool,
+}
+
+impl Tmpfs {
+    /// Returns those of the options `uid=`, `gid=`, `suid`, `dev` and `ro` that are set, in the
+    /// syntax of mount(8).
+    pub fn access_options(&self) -> Vec<String> {
+        let ids = [("uid", self.uid), ("gid", self.gid)];
+        let ids = ids.into_iter().filter_map(|(name, id)| Some(format!("{name}={}", id?)));
+        let flags = [("suid", self.suid), ("dev", self.dev), ("ro", self.read_only)];
+        let flags = flags.into_iter().filter(|(_, is_set)| *is_set);
+        ids.chain(flags.map(|(name, _)| name.to_owned())).collect()
+    }
 }
 
 /// A host device passed to the container.

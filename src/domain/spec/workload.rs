@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog::{CatalogMounts, ItemKey};
 use super::dependency::Dependency;
 use super::health_check::HealthCheck;
+use super::mount::{InlineConfig, MountOptions, VolumeNaming};
 use super::network::Network;
 use super::security::SecurityContext;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
@@ -31,16 +32,16 @@ pub struct WorkloadManifest {
 }
 
 impl WorkloadManifest {
-    /// Returns this manifest with the hashes of secret values taken from `other`, for each
-    /// environment variable that both manifests read from the same file.
+    /// Returns this manifest with the hashes of secret values taken from `other`, for each secret
+    /// file that both manifests read in the same way.
     pub fn with_secret_digests_from(&self, other: &Self) -> Cow<'_, Self> {
-        if self.spec.env_files.is_empty() {
+        if self.spec.secret_files().next().is_none() {
             return Cow::Borrowed(self);
         }
+        let known: BTreeMap<_, _> = other.spec.secret_files().collect();
         let mut merged = self.clone();
-        for (name, file) in &mut merged.spec.env_files {
-            let known = other.spec.env_files.get(name).filter(|known| known.path == file.path);
-            if let Some(known) = known {
+        for (key, file) in merged.spec.secret_files_mut() {
+            if let Some(known) = known.get(&key).filter(|known| known.path == file.path) {
                 file.secret_digest.clone_from(&known.secret_digest);
             }
         }
@@ -78,12 +79,17 @@ pub struct Spec {
     pub env: BTreeMap<String, String>,
     /// Environment variables whose values are read from host files when a container is created.
     pub env_files: BTreeMap<String, EnvFile>,
+    /// Host files with `NAME=value` lines, which are read when a container is created. A later file
+    /// overrides an earlier one, and `env` and `env_files` override them all.
+    pub dotenv_files: Vec<EnvFile>,
     /// The container ports to publish on the host.
     pub ports: Vec<Port>,
     /// The container ports that are declared to the engine without being published.
     pub expose: BTreeSet<(u16, Protocol)>,
     /// The container's bind mounts and named volumes.
     pub mounts: Vec<Mount>,
+    /// The files that the manifest defines inline.
+    pub configs: Vec<InlineConfig>,
     /// The models and knowledge bases that are mounted into the container.
     pub catalog: CatalogMounts,
     /// The network or networks that the container joins.
@@ -143,10 +149,10 @@ pub enum PullPolicy {
     Never,
 }
 
-/// An environment variable whose value is read from a host file. The agent never stores the value.
+/// A host file from which environment values are read. The agent never stores the values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EnvFile {
-    /// Absolute path of the host file that holds the environment variable's value.
+    /// Absolute path of the host file that holds the environment values.
     pub path: String,
     /// Keyed hash of the secret file's contents when the manifest was applied, used to detect
     /// changes. `None` if the file was unreadable then.
@@ -224,6 +230,26 @@ pub struct Mount {
     pub target: String,
     /// True if the container may not write to the mount.
     pub read_only: bool,
+    /// The mount's other settings, such as its SELinux label and propagation mode.
+    pub options: MountOptions,
+}
+
+impl Mount {
+    /// Returns a writable mount of `source` at `target`, without options.
+    pub fn new(source: MountSource, target: impl Into<String>) -> Self {
+        Self { source, target: target.into(), read_only: false, options: MountOptions::default() }
+    }
+
+    /// Returns the engine's name for the mounted volume, or `None` for a bind mount. `prefix` is
+    /// the prefix of the volumes of the workload's application.
+    pub fn volume_name(&self, prefix: &str) -> Option<String> {
+        let MountSource::Volume(name) = &self.source else { return None };
+        Some(match &self.options.naming {
+            VolumeNaming::Prefixed => format!("{prefix}{name}"),
+            VolumeNaming::EngineName(engine_name) => engine_name.clone(),
+            VolumeNaming::External => name.clone(),
+        })
+    }
 }
 
 /// The source of a mount: a named volume or a host path.
@@ -385,9 +411,11 @@ impl Spec {
             runtime: None,
             env: BTreeMap::new(),
             env_files: BTreeMap::new(),
+            dotenv_files: Vec::new(),
             ports: Vec::new(),
             expose: BTreeSet::new(),
             mounts: Vec::new(),
+            configs: Vec::new(),
             catalog: CatalogMounts::new(),
             network: Network::Bridge,
             restart: RestartSpec::default(),
@@ -414,6 +442,20 @@ impl Spec {
         self.catalog.iter().flat_map(|(&kind, mount)| {
             mount.items.iter().map(move |name| ItemKey { kind, name: name.clone() })
         })
+    }
+
+    /// Returns the files that environment values are read from, each with the key under which its
+    /// digest is stored. The key is the variable's name, or `=` and the path for a file with
+    /// `NAME=value` lines. A variable name cannot contain `=`.
+    pub fn secret_files(&self) -> impl Iterator<Item = (String, &EnvFile)> {
+        let variables = self.env_files.iter().map(|(name, file)| (name.clone(), file));
+        variables.chain(self.dotenv_files.iter().map(|file| (format!("={}", file.path), file)))
+    }
+
+    /// Like [`Self::secret_files`], but allows changing the digests of the files.
+    pub fn secret_files_mut(&mut self) -> impl Iterator<Item = (String, &mut EnvFile)> {
+        let keys: Vec<String> = self.secret_files().map(|(key, _)| key).collect();
+        keys.into_iter().zip(self.env_files.values_mut().chain(&mut self.dotenv_files))
     }
 
     /// Returns the host paths that must exist before the container starts, each with a flag that is

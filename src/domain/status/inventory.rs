@@ -3,7 +3,6 @@
 use crate::domain::runtime::anonymous_volume::VolumeOwner;
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::{ResourceUser, StoredVolume};
-use crate::domain::spec::MountSource;
 use crate::domain::status::workload::WorkloadStatus;
 
 /// Returns the images and volumes that a workload needs, for its desired manifest and for any older
@@ -17,10 +16,7 @@ pub fn workload_usage<E>(
     let prefix = volume_prefix(&status.manifest.key.application);
     let mut all_users = Vec::new();
     for manifest in status.rollout.rollback_manifests.iter().chain([&status.manifest]) {
-        let volumes = manifest.spec.mounts.iter().filter_map(|mount| match &mount.source {
-            MountSource::Volume(volume) => Some(format!("{prefix}{volume}")),
-            MountSource::Host { .. } => None,
-        });
+        let volumes = manifest.spec.mounts.iter().filter_map(|mount| mount.volume_name(&prefix));
         let image = image_id(&manifest.spec.image)?;
         all_users.push(ResourceUser { name: name.clone(), image, volumes: volumes.collect() });
     }

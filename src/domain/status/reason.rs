@@ -27,6 +27,8 @@ pub enum StatusReason {
     WaitingForDependencies(Vec<UnmetDependency>),
     /// A host path that the workload mounts is missing. The string contains the path and the error.
     HostPathUnavailable(String),
+    /// The external volume with this name does not exist.
+    VolumeNotFound(String),
     /// A workload with the same name is being removed and still has a container, so the new
     /// workload cannot start yet.
     WaitingForOldWorkload,
@@ -269,6 +271,9 @@ impl StatusReason {
             Self::NotInspected => "not inspected yet".into(),
             Self::WaitingForDependencies(unmet) => waiting_for_dependencies(unmet).into(),
             Self::HostPathUnavailable(error) => error.as_str().into(),
+            Self::VolumeNotFound(name) => {
+                format!("external volume {name} does not exist; create it").into()
+            }
             Self::WaitingForOldWorkload => {
                 "the previous workload with this name is still being removed".into()
             }

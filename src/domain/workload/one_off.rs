@@ -66,7 +66,10 @@ impl Workload {
     pub(super) fn finish_failed_one_off(&mut self, slot: Slot, error: &EngineError) -> bool {
         let is_final = matches!(
             error.kind,
-            EngineErrorKind::InvalidSpec | EngineErrorKind::Pull(_) | EngineErrorKind::HostPath
+            EngineErrorKind::InvalidSpec
+                | EngineErrorKind::Pull(_)
+                | EngineErrorKind::HostPath
+                | EngineErrorKind::VolumeNotFound
         );
         let is_last = is_final || self.record.backoff.failures >= limits::MAX_ONE_OFF_ATTEMPTS;
         if self.record.one_off.is_none() || !is_last {

@@ -19,6 +19,8 @@ use crate::limits;
 pub enum BlockedOn {
     /// A host path that the container needs is missing. The string is the status message.
     HostPath(String),
+    /// An external volume that the container mounts is missing. The string is the volume's name.
+    Volume(String),
     /// An earlier workload with the same `application/name` is still being removed.
     OldWorkloadRemoval,
     /// The container with this name is labeled with the workload's `application/name`, but was
@@ -42,9 +44,9 @@ impl Workload {
         self.blocked_on.as_ref()
     }
 
-    /// Returns true if the workload is waiting for a host path to appear.
+    /// Returns true if the workload is waiting for a host path or an external volume to appear.
     pub fn awaits_host_path(&self) -> bool {
-        matches!(self.blocked_on, Some(BlockedOn::HostPath(_)))
+        matches!(self.blocked_on, Some(BlockedOn::HostPath(_) | BlockedOn::Volume(_)))
     }
 
     /// Records that the workload cannot start until `condition` has cleared.
@@ -127,7 +129,9 @@ impl Workload {
             _ if self.is_superseded(Slot::Next) => self.mark_stale(Slot::Next),
             EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
             EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
-            EngineErrorKind::HostPath => self.on_host_path_missing(error, context),
+            EngineErrorKind::HostPath | EngineErrorKind::VolumeNotFound => {
+                self.on_host_path_missing(error, context)
+            }
             // The create failed because the engine needs a restart, so an update waits for that
             // restart instead of failing.
             EngineErrorKind::RestartRequired if self.record.one_off.is_none() => {
@@ -149,8 +153,8 @@ impl Workload {
         self.on_attempt_failed(Slot::Next, error, context);
     }
 
-    /// Handles a missing host path, such as a mount source. A workload normally waits for the path
-    /// to appear. An update fails instead, because the old revision can keep the service running.
+    /// Handles a missing host path or external volume. A workload normally waits for it to appear.
+    /// An update fails instead, because the old revision can keep the service running.
     fn on_host_path_missing(&mut self, error: &EngineError, context: Context) {
         if self.record.one_off.is_some() && !self.ran_before() {
             return self.fail_before_create(error, context);
@@ -162,7 +166,10 @@ impl Workload {
             return self.fail_verification(error.into(), context);
         }
         self.release_reserved_name();
-        self.block(BlockedOn::HostPath(format!("{}: {}", error.object, error.message)));
+        self.block(match error.kind {
+            EngineErrorKind::VolumeNotFound => BlockedOn::Volume(error.object.clone()),
+            _ => BlockedOn::HostPath(format!("{}: {}", error.object, error.message)),
+        });
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
     }
 

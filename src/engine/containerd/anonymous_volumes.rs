@@ -122,7 +122,7 @@ impl Containerd {
             let failed =
                 |error| rpc.error(Transient, format!("failed to read {host_path}: {error}"));
             if dir.try_exists().map_err(failed)? {
-                mounts.push(cri::Mount { container_path, host_path, readonly: false });
+                mounts.push(cri::Mount { container_path, host_path, ..Default::default() });
             }
         }
         Ok(mounts)

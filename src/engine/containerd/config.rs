@@ -10,7 +10,7 @@ use super::wire::cri::{
 };
 use super::{resources, runtime_spec, security};
 use crate::domain::protocol::NewContainer;
-use crate::domain::spec::{MountSource, Network, Port, Protocol, Spec, workload};
+use crate::domain::spec::{MountSource, Network, Port, Propagation, Protocol, Spec, workload};
 
 /// The name of the current log file in a container's log directory.
 pub(super) const LOG_FILE: &str = "log";
@@ -31,7 +31,7 @@ pub(super) struct CreateInputs<'a> {
     pub ports: Vec<Port>,
     /// The directory in which containerd writes the container's log.
     pub log_directory: String,
-    /// The host path of each named volume, keyed by the volume's name in the manifest.
+    /// The host path of each named volume, keyed by its path in the container.
     pub volumes: BTreeMap<String, String>,
     /// Whether the kernel supports seccomp. If it does not, containerd rejects any seccomp profile.
     pub has_seccomp: bool,
@@ -142,9 +142,21 @@ fn mounts(spec: &Spec, inputs: &CreateInputs<'_>) -> Vec<Mount> {
     let mount = |mount: &workload::Mount| {
         let host_path = match &mount.source {
             MountSource::Host { path, .. } => path.clone(),
-            MountSource::Volume(name) => inputs.volumes.get(name).cloned().unwrap_or_default(),
+            MountSource::Volume(_) => {
+                inputs.volumes.get(&mount.target).cloned().unwrap_or_default()
+            }
         };
-        Mount { container_path: mount.target.clone(), host_path, readonly: mount.read_only }
+        Mount {
+            container_path: mount.target.clone(),
+            host_path,
+            readonly: mount.read_only,
+            selinux_relabel: mount.options.selinux.is_some(),
+            propagation: match mount.options.propagation {
+                None | Some(Propagation::Private | Propagation::Rprivate) => 0,
+                Some(Propagation::Slave | Propagation::Rslave) => 1,
+                Some(Propagation::Shared | Propagation::Rshared) => 2,
+            },
+        }
     };
     spec.mounts.iter().map(mount).collect()
 }
@@ -210,7 +222,7 @@ mod tests {
             image: &image,
             ports,
             log_directory: "/d/logs/bargee-web-1".into(),
-            volumes: BTreeMap::from([("data".to_owned(), "/d/volumes/x".to_owned())]),
+            volumes: BTreeMap::from([("/data".to_owned(), "/d/volumes/x".to_owned())]),
             has_seccomp: true,
             cgroup_driver,
         };
@@ -229,8 +241,13 @@ mod tests {
         let volume = MountSource::Volume("data".into());
         let host = MountSource::Host { path: "/etc/x".into(), mounted: false };
         spec.mounts = vec![
-            workload::Mount { source: volume, target: "/data".into(), read_only: false },
-            workload::Mount { source: host, target: "/x".into(), read_only: true },
+            workload::Mount::new(volume, "/data"),
+            workload::Mount {
+                source: host,
+                target: "/x".into(),
+                read_only: true,
+                options: Default::default(),
+            },
         ];
         let (sandbox, container) = build(spec, true);
         assert_eq!(container.command, ["/entry"]);

@@ -161,6 +161,10 @@ impl Containerd {
         Ok(volumes)
     }
 
+    pub(super) fn find_volume(&self, name: &str) -> EngineResult<Option<StoredVolume>> {
+        self.dirs.find_volume(name)
+    }
+
     pub(super) fn remove_volume(&self, name: &str) -> EngineResult<()> {
         if VolumeOrigin::parse(name).is_none() {
             return self.dirs.remove_volume(name);

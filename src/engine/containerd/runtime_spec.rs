@@ -86,7 +86,9 @@ fn device_rule(rule: &DeviceCgroupRule) -> Value {
 }
 
 fn tmpfs(tmpfs: &Tmpfs) -> Value {
-    let mut options = vec!["nosuid".to_owned(), "nodev".to_owned()];
+    let mut options = tmpfs.access_options();
+    options.extend((!tmpfs.suid).then(|| "nosuid".to_owned()));
+    options.extend((!tmpfs.dev).then(|| "nodev".to_owned()));
     options.push(if tmpfs.exec { "exec" } else { "noexec" }.to_owned());
     options.extend(tmpfs.size_bytes.map(|bytes| format!("size={bytes}")));
     options.extend(tmpfs.mode.map(|mode| format!("mode={mode:o}")));
@@ -205,12 +207,8 @@ mod tests {
         let mut spec = Spec { network: Network::None, ..Spec::new("a") };
         spec.security_context.ulimits.insert("core".into(), Ulimit { soft: Some(0), hard: None });
         spec.security_context.shm_bytes = Some(4096);
-        let tmpfs = |target: &str| Tmpfs {
-            target: target.into(),
-            size_bytes: None,
-            mode: Some(0o700),
-            exec: false,
-        };
+        let tmpfs =
+            |target: &str| Tmpfs { target: target.into(), mode: Some(0o700), ..Tmpfs::default() };
         spec.security_context.tmpfs = vec![tmpfs("/run")];
         spec.resources.memory_reservation_bytes = Some(1 << 20);
         let patch = build_patch(&spec, "web").unwrap();

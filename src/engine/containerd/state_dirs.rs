@@ -10,7 +10,7 @@ use super::config::LOG_FILE;
 use crate::domain::runtime::EngineErrorKind::Transient;
 use crate::domain::runtime::inventory::volume_parts;
 use crate::domain::runtime::{EngineError, EngineResult, StoredVolume};
-use crate::domain::spec::{MountSource, Spec};
+use crate::domain::spec::{Spec, VolumeNaming};
 use crate::limits::LOG_ORPHAN_MS;
 use crate::os::{atomic_file, clock};
 
@@ -88,8 +88,8 @@ impl StateDirs {
         }
     }
 
-    /// Creates any missing directories for a workload's named volumes. Returns each volume's host
-    /// path, keyed by its name in the manifest.
+    /// Creates any missing directories for a workload's named volumes, except external ones.
+    /// Returns each volume's host path, keyed by its path in the container.
     pub fn create_volumes(
         &self,
         spec: &Spec,
@@ -97,11 +97,15 @@ impl StateDirs {
     ) -> io::Result<BTreeMap<String, String>> {
         let mut paths = BTreeMap::new();
         for mount in &spec.mounts {
-            if let MountSource::Volume(name) = &mount.source {
-                let dir = self.volumes.join(format!("{prefix}{name}"));
+            let Some(name) = mount.volume_name(prefix) else { continue };
+            let dir = self.volume_dir(&name);
+            if mount.options.naming == VolumeNaming::External {
+                // containerd would create the missing directory.
+                fs::metadata(&dir)?;
+            } else {
                 fs::create_dir_all(&dir)?;
-                paths.insert(name.clone(), path_to_string(&dir)?);
             }
+            paths.insert(mount.target.clone(), path_to_string(&dir)?);
         }
         Ok(paths)
     }
@@ -111,7 +115,16 @@ impl StateDirs {
         self.volumes.join(name)
     }
 
-    /// Lists the volumes. Disk errors are reported as `Transient`.
+    /// Returns the volume `name`, if its directory exists. Disk errors are reported as `Transient`.
+    pub fn find_volume(&self, name: &str) -> EngineResult<Option<StoredVolume>> {
+        let dir = self.volume_dir(name);
+        let exists = dir.try_exists().map_err(|error| {
+            EngineError::new(Transient, "inspect volume", name, error.to_string())
+        })?;
+        Ok(exists.then(|| StoredVolume { name: name.to_owned(), path: dir.display().to_string() }))
+    }
+
+    /// Lists the volumes that have bargee's naming scheme. Disk errors are reported as `Transient`.
     pub fn volumes(&self) -> EngineResult<Vec<StoredVolume>> {
         let dir = self.volumes.display().to_string();
         let failed = |error: io::Error| {
@@ -144,8 +157,8 @@ impl StateDirs {
     pub fn remove_volume(&self, name: &str) -> EngineResult<()> {
         let failed = |message: String| EngineError::new(Transient, "remove volume", name, message);
         // Reject any volume name that could refer to a path outside the volumes directory.
-        if volume_parts(name).is_none() || name.contains(['/', '\0']) {
-            return Err(failed("not a volume managed by bargee".into()));
+        if name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']) {
+            return Err(failed("invalid volume name".into()));
         }
         match self.rename_and_delete(name) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(error.to_string())),
@@ -210,7 +223,7 @@ mod tests {
             assert_eq!(dirs.log_dir(invalid), None, "{invalid:?}");
         }
         assert_eq!(dirs.log_dir("bargee-web-1"), Some("/d/logs/bargee-web-1".into()));
-        for invalid in ["", "..", "bargee-shop", "bargee-shop.", "bargee-shop./../../x", "x"] {
+        for invalid in ["", ".", "..", "bargee-shop./../../x"] {
             assert!(dirs.remove_volume(invalid).is_err(), "{invalid:?}");
         }
     }

@@ -22,7 +22,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{ImageNotFound, InvalidSpec};
 use crate::domain::runtime::anonymous_volume::{
-    VolumeOrigin, VolumeOwner, normalize, uncovered_paths,
+    VolumeOrigin, VolumeOwner, has_random_name, is_anonymous, normalize, uncovered_paths,
 };
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineResult};
@@ -106,15 +106,15 @@ impl Docker {
         let spec = &mut Arc::make_mut(&mut resolved.manifest).spec;
         spec.image = reference;
         for mount in &mut spec.mounts {
-            if let MountSource::Volume(name) = &mut mount.source {
-                name.insert_str(0, &new.volume_prefix);
+            if let Some(name) = mount.volume_name(&new.volume_prefix) {
+                mount.source = MountSource::Volume(name);
             }
         }
         let Some(owner) = VolumeOwner::from_labels(&new.labels) else { return Ok(resolved) };
         let declared = image.config.and_then(|config| config.volumes).unwrap_or_default();
         for target in uncovered_paths(spec, declared.keys()) {
             let source = MountSource::Volume(self.volume_to_mount(owner.volume_name(&target))?);
-            spec.mounts.push(Mount { source, target, read_only: false });
+            spec.mounts.push(Mount::new(source, target));
         }
         Ok(resolved)
     }
@@ -269,7 +269,7 @@ impl Docker {
         Ok(())
     }
 
-    fn inspect_volume(&self, name: &str) -> EngineResult<Option<Volume>> {
+    pub(super) fn inspect_volume(&self, name: &str) -> EngineResult<Option<Volume>> {
         let target = format!("/volumes/{}", url::escape(name));
         let request = ApiRequest::get("inspect volume", name, target);
         self.transport.call(&request)?.json_if_found(&request)
@@ -283,8 +283,7 @@ impl Docker {
 
 /// Returns the paths at which a container has an anonymous volume or a legacy volume.
 pub(super) fn paths(mounts: &[MountPoint]) -> Vec<String> {
-    let is_for_image = |name: &str| has_random_name(name) || VolumeOrigin::parse(name).is_some();
-    let mounts = mounts.iter().filter(|mount| is_for_image(&mount.name));
+    let mounts = mounts.iter().filter(|mount| is_anonymous(&mount.name));
     mounts.map(|mount| normalize(&mount.destination)).collect()
 }
 
@@ -306,9 +305,4 @@ pub(super) fn legacy_mounts(
         Some((name, mount.name.clone()))
     };
     legacy.filter_map(with_name).collect()
-}
-
-/// Returns true if a volume has a name that the engine generated.
-fn has_random_name(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

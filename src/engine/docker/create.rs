@@ -6,12 +6,10 @@ use serde_json::{Value, json};
 
 use super::resources::Limits;
 use super::wire::HostPort;
-use super::{health, security};
+use super::{health, mounts, security};
 use crate::domain::protocol::{AppNetwork, NewContainer};
 use crate::domain::runtime::container::{NetworkOwner, label};
-use crate::domain::spec::{
-    HealthCheck, LogSpec, Mount, MountSource, Network, Port, Protocol, Spec, StaticAddresses,
-};
+use crate::domain::spec::{HealthCheck, LogSpec, Network, Port, Protocol, Spec, StaticAddresses};
 
 /// Returns the body of `POST /containers/create`. Null fields are omitted when it is sent.
 pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck>) -> Value {
@@ -53,7 +51,7 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
 fn host_config(new: &NewContainer, spec: &Spec) -> Value {
     let mut config = json!(Limits::new(&spec.resources));
     config["PortBindings"] = json!(port_bindings(&spec.ports));
-    config["Mounts"] = spec.mounts.iter().map(|mount| wire_mount(new, mount)).collect();
+    mounts::add_to_host_config(&mut config, new);
     config["NetworkMode"] = network_mode(new, spec).into();
     // Disable the engine's restart policy, because bargee restarts containers itself.
     config["RestartPolicy"] = json!({"Name": "no"});
@@ -103,22 +101,6 @@ pub(super) fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
         bindings.entry(port_key((port.container_port, port.protocol))).or_default().push(host);
     }
     bindings
-}
-
-/// Returns an entry of Docker's `HostConfig.Mounts`. With `Mounts`, Docker fails if a bind source
-/// is missing, whereas with the older `Binds` field it creates the source.
-fn wire_mount(new: &NewContainer, mount: &Mount) -> Value {
-    let mut entry = match &mount.source {
-        MountSource::Host { path, .. } => json!({"Type": "bind", "Source": path}),
-        MountSource::Volume(name) => json!({
-            "Type": "volume",
-            "Source": format!("{}{name}", new.volume_prefix),
-            "VolumeOptions": {"Labels": shared_resource_labels(&new.labels)},
-        }),
-    };
-    entry["Target"] = json!(mount.target);
-    entry["ReadOnly"] = json!(mount.read_only);
-    entry
 }
 
 /// Returns the subset of a container's labels that also applies to shared resources, namely its

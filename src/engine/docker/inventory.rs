@@ -122,6 +122,13 @@ impl Docker {
         Ok(ours.map(stored).collect())
     }
 
+    /// Returns the engine's volume with exactly this name, if there is one.
+    pub(crate) fn find_volume(&self, name: &str) -> EngineResult<Option<StoredVolume>> {
+        // Podman also returns a volume whose name merely starts with the requested name.
+        let volume = self.inspect_volume(name)?.filter(|volume| volume.name == name);
+        Ok(volume.map(|volume| StoredVolume { name: volume.name, path: volume.mountpoint }))
+    }
+
     /// Removes a volume. Succeeds if the volume does not exist, and fails with `Conflict` if it is
     /// in use.
     pub(crate) fn remove_volume(&self, name: &str) -> EngineResult<()> {

@@ -13,6 +13,7 @@ mod inventory;
 mod json_file;
 mod lines;
 mod logs;
+mod mounts;
 mod networks;
 mod podman;
 mod published_ports;
@@ -220,6 +221,7 @@ impl Docker {
         if is_podman {
             paths::check(&new.manifest.spec)?;
         }
+        self.create_driver_volumes(new)?;
         let name = new.name.as_str();
         let mut target = format!("/containers/create?name={}", url::escape(name));
         if let Some(platform) = &new.manifest.spec.platform {

@@ -57,5 +57,6 @@ fn tmpfs_options(tmpfs: &Tmpfs) -> String {
     let mode = tmpfs.mode.map(|mode| format!("mode={mode:o}"));
     // Always set `exec` or `noexec`, because Docker defaults to `noexec` and Podman does not.
     let exec = Some(if tmpfs.exec { "exec" } else { "noexec" }.to_owned());
-    [size, mode, exec].into_iter().flatten().collect::<Vec<_>>().join(",")
+    let options = [size, mode, exec].into_iter().flatten().chain(tmpfs.access_options());
+    options.collect::<Vec<_>>().join(",")
 }

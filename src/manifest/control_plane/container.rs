@@ -70,7 +70,12 @@ pub fn build(key: &WorkloadKey, settings: Settings) -> Spec {
     spec.mounts = vec![volume(DATABASE_VOLUME, &database_path), volume(LOG_VOLUME, LOG_PATH)];
     if let Some(path) = tls_path {
         let source = MountSource::Host { path, mounted: false };
-        spec.mounts.push(Mount { source, target: TLS_PATH.to_owned(), read_only: true });
+        spec.mounts.push(Mount {
+            source,
+            target: TLS_PATH.to_owned(),
+            read_only: true,
+            options: Default::default(),
+        });
         variables
             .extend(TLS_FILES.iter().map(|(name, file)| (*name, format!("{TLS_PATH}/{file}"))));
     }
@@ -102,5 +107,5 @@ fn port(env: &BTreeMap<String, String>, variable: &str, default: u16, host: Host
 
 fn volume(name: &str, target: &str) -> Mount {
     let source = MountSource::Volume(name.to_owned());
-    Mount { source, target: target.to_owned(), read_only: false }
+    Mount::new(source, target)
 }

@@ -327,10 +327,10 @@ fn validates_volumes() {
         ("a:/b:ro:x", "; for a path with a colon, write {source: ..., target: ...}"),
         ("a:b", "; a mount target must be an absolute path"),
         ("a:/", "; a mount target must not be /"),
-        ("a:/b:xx", "; the mount options \"xx\" are not a valid combination of ro, rw and mounted"),
         (
             "a:/b:ro,rw",
-            "; the mount options \"ro,rw\" are not a valid combination of ro, rw and mounted",
+            "; the mount options \"ro,rw\" are not a valid combination of ro, rw, z, Z, mounted, \
+             create, nocopy, external and a propagation mode such as rslave",
         ),
         ("a:/b:mounted", "; the 'mounted' option is only allowed for host paths"),
         ("./a:/b", "; a mount source must be an absolute path or a volume name"),

@@ -140,12 +140,13 @@ fn parses_security_fields() {
     assert_eq!(
         security("tmpfs: [/run, \"/tmp:mode=755,exec,size=1Mi\"]").tmpfs,
         [
-            Tmpfs { target: "/run".into(), size_bytes: None, mode: None, exec: false },
+            Tmpfs { target: "/run".into(), ..Tmpfs::default() },
             Tmpfs {
                 target: "/tmp".into(),
                 size_bytes: Some(1 << 20),
                 mode: Some(0o755),
-                exec: true
+                exec: true,
+                ..Tmpfs::default()
             },
         ]
     );
@@ -349,8 +350,11 @@ fn validates_tmpfs_and_devices() {
     for (input, detail) in [
         ("tmp", "; a tmpfs path must be absolute and must not be /"),
         ("/", "; a tmpfs path must be absolute and must not be /"),
-        ("/tmp:", "; the option \"\" is repeated or is not size, mode or exec"),
-        ("/tmp:ro", "; the option \"ro\" is repeated or is not size, mode or exec"),
+        (
+            "/tmp:exec,noexec",
+            "; the option \"noexec\" is repeated or is not size, mode, uid, gid, ro, rw, [no]exec, \
+             [no]suid or [no]dev",
+        ),
         ("/tmp:mode=9", "; a tmpfs mode must be an octal number such as 1777"),
         ("/tmp:mode=+7", "; a tmpfs mode must be an octal number such as 1777"),
     ] {
@@ -469,6 +473,18 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.runtime", "", "runtime: runsc"),
     ("spec.groupAdd", "a group name", "groupAdd: [20, dialout]"),
     ("spec.volumes", "a path with a comma, quote or line break", "volumes: ['/a,b:/c']"),
+    ("spec.volumes[].propagation", "non-recursive propagation", "volumes: ['/a:/b:shared']"),
+    (
+        "spec.volumes[].driver",
+        "a volume plugin",
+        "volumes: [{source: a, target: /b, driver: rclone}]",
+    ),
+    (
+        "spec.volumes[].driverOptions",
+        "a volume driver option",
+        "volumes: [{source: a, target: /b, driverOptions: {a: b}}]",
+    ),
+    ("spec.tmpfs", "the option uid or gid", "tmpfs: ['/a:gid=1']"),
     ("spec.devices", "a target with a colon", "devices: [{source: '/dev/a:b'}]"),
     ("spec.network", "an external network", "network: lan"),
     ("spec.network", "the network of another workload", "network: workload:vpn"),
@@ -515,10 +531,11 @@ fn every_unsupported_field_is_rejected_on_apply() {
                 Ok(_) => Vec::new(),
                 Err(errors) => errors.into_iter().map(|p| (p.field, p.message)).collect(),
             };
-            let expected = (row.field.to_owned(), row.unsupported_message(engine));
+            let path = row.field.split("[]").next().unwrap();
+            let expected = (path.to_owned(), row.unsupported_message(engine));
             // A sample can match several rows for the same field.
             let is_expected = messages.contains(&expected) == is_unsupported
-                && messages.iter().all(|(field, _)| is_unsupported && field == row.field);
+                && messages.iter().all(|(field, _)| is_unsupported && field == path);
             assert!(is_expected, "{engine:?}: {lines}: {messages:?}");
         }
     }

@@ -14,6 +14,7 @@ mod files;
 mod health;
 mod iofog;
 mod isolation;
+mod mounts;
 mod networks;
 mod registry;
 mod round_trip;

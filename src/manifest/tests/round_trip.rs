@@ -69,6 +69,7 @@ fn mounts() -> impl Strategy<Value = Vec<Mount>> {
             source,
             target: format!("/{index}{end}"),
             read_only,
+            options: Default::default(),
         };
         mounts.into_iter().enumerate().map(mount).collect()
     })
@@ -109,7 +110,13 @@ fn files() -> impl Strategy<Value = (Vec<Tmpfs>, Vec<Device>)> {
     let rights = proptest::sample::select(vec!["r", "rw", "rwm", "m"]);
     (tmpfs, targets(), rights).prop_map(|(tmpfs, devices, rights)| {
         let (targets, size_bytes, mode, exec) = tmpfs;
-        let tmpfs = targets.into_iter().map(|target| Tmpfs { target, size_bytes, mode, exec });
+        let tmpfs = targets.into_iter().map(|target| Tmpfs {
+            target,
+            size_bytes,
+            mode,
+            exec,
+            ..Tmpfs::default()
+        });
         let device = |target: String| Device {
             path: format!("/dev{target}{}", if exec { ":0" } else { "" }),
             target,

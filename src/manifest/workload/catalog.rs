@@ -77,7 +77,8 @@ fn item_names(field: &Field) -> Option<BTreeSet<DnsLabel>> {
 pub fn check_overlaps(members: &Members, spec: &Spec) -> Option<()> {
     let volumes = spec.mounts.iter().map(|mount| ("a volume", &mount.target));
     let tmpfs = spec.security_context.tmpfs.iter().map(|tmpfs| ("a tmpfs mount", &tmpfs.target));
-    let mut targets: Vec<_> = volumes.chain(tmpfs).collect();
+    let configs = spec.configs.iter().map(|config| ("a config file", &config.target));
+    let mut targets: Vec<_> = volumes.chain(tmpfs).chain(configs).collect();
     let mut is_valid = true;
     for (kind, CatalogMount { bind_path, .. }) in &spec.catalog {
         let overlaps = |target: &str| {

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{catalog, depends, env, health, kernel, networks, ports, render, security, volumes};
+use super::{
+    catalog, configs, depends, env, health, kernel, networks, ports, render, security, volumes,
+};
 use crate::domain::cluster::desired::{NodeSettings, Placement};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
@@ -221,6 +223,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
         registry: members.optional("registry", |field| registry_name(field, context)),
         env,
         env_files,
+        dotenv_files: members.or_default("envFile", env::dotenv_files),
         pull,
         platform: members.optional("platform", strings::platform),
         entrypoint: members.optional("entrypoint", strings::entrypoint),
@@ -231,6 +234,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
         stdin: members.or("stdin", false, enums::flag),
         runtime: members.optional("runtime", strings::runtime),
         mounts: members.or_default("volumes", volumes::mounts),
+        configs: members.or_default("configs", configs::configs),
         catalog: catalog::mounts(&members, context),
         resources: members.or_default("resources", resources),
         log: members.or_default("log", log),

@@ -1,7 +1,7 @@
 //! Parses and renders devices (`/dev/a[:/dev/b[:rwm]]` or `{source, target, permissions}`) and
 //! tmpfs mounts (`/path[:size=8Mi,mode=1777,exec]`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -9,12 +9,15 @@ use super::volumes::{self, is_target, normalize_path};
 use crate::domain::spec::{Device, Tmpfs};
 use crate::manifest::{schema, strings};
 use crate::util::size::{format_size, size};
-use crate::util::text::quoted;
+use crate::util::text::{number_in, quoted};
 use crate::yaml::field::Field;
 
 const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:rw";
 const PERMISSIONS: &str = "a combination of r, w and m without repeats";
 const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";
+
+/// The largest user or group ID. The next number means "unchanged" to chown(2).
+pub const MAX_ID: u32 = u32::MAX - 1;
 
 /// Parses `spec.devices`. No two devices may have the same path in the container.
 pub fn devices(field: &Field) -> Option<Vec<Device>> {
@@ -106,26 +109,46 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
     if !is_target(target) {
         return Err(invalid("; a tmpfs path must be absolute and must not be /"));
     }
-    let mut tmpfs = Tmpfs { target: target.to_owned(), size_bytes: None, mode: None, exec: false };
+    let mut tmpfs = Tmpfs { target: target.to_owned(), ..Tmpfs::default() };
+    let mut seen = BTreeSet::new();
     for option in options.into_iter().flat_map(|options| options.split(',')) {
-        match option.split_once('=') {
-            Some(("size", text)) if tmpfs.size_bytes.is_none() => {
+        let (name, value) = option.split_once('=').unzip();
+        let name = name.unwrap_or(option);
+        // An option and its opposite, such as `exec` and `noexec`, count as the same option.
+        let is_first = seen.insert(if name == "rw" { "ro" } else { name.trim_start_matches("no") });
+        let id = |text: &str| {
+            let id = number_in(0..=MAX_ID, text);
+            id.map(Some).map_err(|detail| format!("{name} {detail}"))
+        };
+        match (name, value) {
+            ("size", Some(text)) if is_first => {
                 tmpfs.size_bytes = Some(size(text).map_err(|detail| format!("size {detail}"))?);
             }
-            Some(("mode", text)) if tmpfs.mode.is_none() => {
-                let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
-                let plain = text.bytes().all(|byte| byte.is_ascii_digit());
+            ("mode", Some(text)) if is_first => {
                 let error = || invalid("; a tmpfs mode must be an octal number such as 1777");
-                tmpfs.mode = Some(mode.filter(|_| plain).ok_or_else(error)?);
+                tmpfs.mode = Some(octal_mode(text, 0o7777).ok_or_else(error)?);
             }
-            None if option == "exec" && !tmpfs.exec => tmpfs.exec = true,
+            ("uid", Some(text)) if is_first => tmpfs.uid = id(text)?,
+            ("gid", Some(text)) if is_first => tmpfs.gid = id(text)?,
+            ("exec" | "noexec", None) if is_first => tmpfs.exec = name == "exec",
+            ("suid" | "nosuid", None) if is_first => tmpfs.suid = name == "suid",
+            ("dev" | "nodev", None) if is_first => tmpfs.dev = name == "dev",
+            ("ro" | "rw", None) if is_first => tmpfs.read_only = name == "ro",
             _ => {
-                let detail = "is repeated or is not size, mode or exec";
-                return Err(invalid(&format!("; the option {} {detail}", quoted(option))));
+                let known = "size, mode, uid, gid, ro, rw, [no]exec, [no]suid or [no]dev";
+                let detail =
+                    format!("; the option {} is repeated or is not {known}", quoted(option));
+                return Err(invalid(&detail));
             }
         }
     }
     Ok(tmpfs)
+}
+
+/// Parses permission bits in octal notation, of at most `max`.
+pub fn octal_mode(text: &str, max: u32) -> Option<u32> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit());
+    u32::from_str_radix(text, 8).ok().filter(|mode| is_plain && *mode <= max)
 }
 
 /// Formats a tmpfs mount in the syntax that [`parse_tmpfs`] parses.
@@ -133,7 +156,8 @@ pub fn format_tmpfs(tmpfs: &Tmpfs) -> String {
     let size = tmpfs.size_bytes.map(|bytes| format!("size={}", format_size(bytes)));
     let mode = tmpfs.mode.map(|mode| format!("mode={mode:o}"));
     let exec = tmpfs.exec.then(|| "exec".to_owned());
-    let options: Vec<String> = [size, mode, exec].into_iter().flatten().collect();
+    let options: Vec<String> =
+        [size, mode, exec].into_iter().flatten().chain(tmpfs.access_options()).collect();
     if options.is_empty() {
         return tmpfs.target.clone();
     }

@@ -1,8 +1,9 @@
-//! Parses `spec.env`, the container's environment variables.
+//! Parses `spec.env` and `spec.envFile`, the container's environment variables.
 
 use std::collections::BTreeMap;
 
 use crate::domain::spec::EnvFile;
+use crate::limits::MAX_ENV_FILES;
 use crate::manifest::strings::name_error;
 use crate::manifest::{schema, strings};
 use crate::yaml::Value;
@@ -53,6 +54,25 @@ pub fn file(value: &Field) -> Option<EnvFile> {
     let members = value.members(&schema::ENV_VALUE)?;
     let path = members.required("file", strings::absolute)?;
     Some(EnvFile { path, secret_digest: None })
+}
+
+/// Parses `spec.envFile`: the path of a host file with `NAME=value` lines, or a list of such paths.
+pub fn dotenv_files(field: &Field) -> Option<Vec<EnvFile>> {
+    let mut paths = match field.is_list() {
+        true => field.list_of("a list of paths", |_, item| strings::absolute(item))?,
+        false => vec![strings::absolute(field)?],
+    };
+    if paths.len() > MAX_ENV_FILES {
+        return field.reject(format_args!("has more than {MAX_ENV_FILES} entries"));
+    }
+    // A later file overrides an earlier one, so only the last mention of a path has an effect.
+    let mut files: Vec<EnvFile> = Vec::new();
+    while let Some(path) = paths.pop() {
+        if files.iter().all(|file| file.path != path) {
+            files.insert(0, EnvFile { path, secret_digest: None });
+        }
+    }
+    Some(files)
 }
 
 fn value_text<'a>(value: &Field<'a>) -> Option<&'a str> {

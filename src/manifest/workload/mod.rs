@@ -2,6 +2,7 @@
 
 mod capabilities;
 pub(crate) mod catalog;
+mod configs;
 pub(crate) mod decode;
 mod depends;
 mod device_access;

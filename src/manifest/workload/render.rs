@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use super::{catalog, depends, devices, health, kernel, networks, ports, volumes};
+use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
     HealthCheck, ItemKind, Resources, SecurityContext, Spec, UpdateStrategy,
@@ -112,9 +112,11 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("stdin", spec.stdin)
         .with("runtime", &spec.runtime)
         .with("env", env_json(spec))
+        .with_list("envFile", &spec.dotenv_files, |file| file.path.clone())
         .with_list("ports", &spec.ports, ports::format_port)
         .with("expose", spec.expose.iter().map(ports::format_exposed).collect::<Vec<_>>())
         .with_list("volumes", &spec.mounts, volumes::render_mount)
+        .with_list("configs", &spec.configs, configs::render)
         .with("models", spec.catalog.get(&ItemKind::Model).map(catalog::render))
         .with("knowledge", spec.catalog.get(&ItemKind::Knowledge).map(catalog::render))
         .with("network", networks::render_network(&spec.network))

@@ -92,5 +92,13 @@ pub fn check_conflicts(members: &Members, spec: &Spec) -> Option<()> {
             reject("tmpfs", &format!("{} is also the target of a volume", tmpfs.target));
         }
     }
+    for config in &spec.configs {
+        let volumes = mounts.iter().map(|mount| &mount.target);
+        let mut targets = volumes.chain(security.tmpfs.iter().map(|tmpfs| &tmpfs.target));
+        if targets.any(|target| normalize_path(target) == normalize_path(&config.target)) {
+            let message = format!("{} is also the target of a volume or tmpfs", config.target);
+            reject("configs", &message);
+        }
+    }
     all_valid.then_some(())
 }

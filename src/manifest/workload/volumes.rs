@@ -1,13 +1,15 @@
-//! Parses and renders mounts: `name:/path[:ro]`, `/host/path:/path[:ro,mounted]`, and the long
-//! form `{source, target, readOnly, mounted}`.
+//! Parses and renders mounts: the short form `SOURCE:/path[:OPTIONS]`, and the long form
+//! `{source, target, ...}`.
 
 use serde_json::{Value, json};
 
 use super::devices::list_with_unique_targets;
-use crate::domain::spec::{Mount, MountSource};
+use crate::domain::runtime::anonymous_volume::is_anonymous;
+use crate::domain::spec::{Mount, MountOptions, MountSource, Propagation, Relabel, VolumeNaming};
 use crate::limits::MANIFEST_NAME_BYTES;
-use crate::manifest::strings::is_object_name;
-use crate::manifest::{enums, schema};
+use crate::manifest::enums::{self, choice};
+use crate::manifest::schema;
+use crate::manifest::strings::{is_object_name, is_single_word};
 use crate::util::text::quoted;
 use crate::yaml::field::Field;
 
@@ -27,18 +29,22 @@ pub fn mounts(field: &Field) -> Option<Vec<Mount>> {
     list_with_unique_targets(field, expected, read, |mount| &mount.target)
 }
 
-/// Renders a volume or bind mount in the short form, as in `data:/var/lib/app:ro`, or in the long
-/// form if a path contains a colon.
+/// Renders a volume or bind mount in the short form, as in `data:/var/lib/app:ro`. Uses the long
+/// form if a path contains a colon, or if the mount has options other than `ro` and `mounted`.
 pub fn render_mount(mount: &Mount) -> Value {
     let (source, mounted) = match &mount.source {
         MountSource::Volume(name) => (name, false),
         MountSource::Host { path, mounted } => (path, *mounted),
     };
-    let Mount { target, read_only, .. } = mount;
-    if source.contains(':') || target.contains(':') {
-        return json!({
+    let Mount { target, read_only, options, .. } = mount;
+    if source.contains(':') || target.contains(':') || *options != MountOptions::default() {
+        let mut long = json!({
             "source": source, "target": target, "readOnly": read_only, "mounted": mounted,
         });
+        for (key, value) in set_options(options) {
+            long[key] = value;
+        }
+        return long;
     }
     let options = match (read_only, mounted) {
         (false, false) => "",
@@ -47,6 +53,25 @@ pub fn render_mount(mount: &Mount) -> Value {
         (true, true) => ":ro,mounted",
     };
     format!("{source}:{target}{options}").into()
+}
+
+/// Returns the mount options that differ from their defaults, as entries of the long form.
+fn set_options(options: &MountOptions) -> Vec<(&'static str, Value)> {
+    let mut entries = vec![
+        ("create", json!(options.create)),
+        ("selinux", json!(options.selinux.map(Relabel::as_str))),
+        ("propagation", json!(options.propagation.map(Propagation::as_str))),
+        match &options.naming {
+            VolumeNaming::EngineName(name) => ("engineName", json!(name)),
+            other => ("external", json!(*other == VolumeNaming::External)),
+        },
+        ("noCopy", json!(options.no_copy)),
+        ("driver", json!(options.driver)),
+        ("driverOptions", json!(options.driver_options)),
+    ];
+    let unset = [json!(null), json!(false), json!({})];
+    entries.retain(|(_, value)| !unset.contains(value));
+    entries
 }
 
 fn mount(text: &str) -> Result<Mount, String> {
@@ -64,12 +89,11 @@ fn mount(text: &str) -> Result<Mount, String> {
     if normalize_path(target).is_empty() {
         return Err(invalid("; a mount target must not be /"));
     }
-    let (read_only, mounted) = flags(options).ok_or_else(|| {
-        let detail = "are not a valid combination of ro, rw and mounted";
-        invalid(&format!("; the mount options {} {detail}", quoted(options)))
-    })?;
-    let source = mount_source(source, mounted).map_err(|detail| invalid(&format!("; {detail}")))?;
-    Ok(Mount { source, target: target.to_owned(), read_only })
+    let with_detail = |detail: String| invalid(&format!("; {detail}"));
+    let (read_only, mounted, options) = short_options(options).map_err(with_detail)?;
+    let source = mount_source(source, mounted).map_err(with_detail)?;
+    let mount = Mount { source, target: target.to_owned(), read_only, options };
+    option_conflict(&mount).map_or(Ok(mount), |detail| Err(with_detail(detail)))
 }
 
 fn long_mount(field: &Field) -> Option<Mount> {
@@ -80,7 +104,63 @@ fn long_mount(field: &Field) -> Option<Mount> {
         field.parse("an absolute path or a volume name", |text| mount_source(text, mounted))
     });
     let target = members.required("target", target);
-    members.if_valid(Mount { source: source?, target: target?, read_only })
+    let is_external = members.or("external", false, enums::flag);
+    let engine_name = members.optional("engineName", |field| match is_external {
+        true => field.reject("is not allowed with external; put the engine's name in source"),
+        false => field.parse("a volume name", volume_name),
+    });
+    let naming = if is_external { VolumeNaming::External } else { VolumeNaming::Prefixed };
+    let options = MountOptions {
+        selinux: members.optional("selinux", choice(Relabel::NAMES)),
+        propagation: members.optional("propagation", choice(Propagation::NAMES)),
+        create: members.or("create", false, enums::flag),
+        naming: engine_name.map_or(naming, VolumeNaming::EngineName),
+        no_copy: members.or("noCopy", false, enums::flag),
+        driver: members.optional("driver", driver).filter(|driver| driver != "local"),
+        driver_options: members.or_default("driverOptions", |field| {
+            let read = |value: &Field| value.text("a string").map(str::to_owned);
+            field.map_of("a mapping such as {type: nfs}", |_| None, read)
+        }),
+    };
+    let mount = members.if_valid(Mount { source: source?, target: target?, read_only, options })?;
+    option_conflict(&mount).map_or(Some(mount), |conflict| field.reject(conflict))
+}
+
+fn driver(field: &Field) -> Option<String> {
+    field.parse_opt("a volume driver such as local", |text| {
+        is_single_word(text).then(|| text.to_owned())
+    })
+}
+
+/// Returns an error message if a mount's options contradict each other or its source.
+fn option_conflict(mount: &Mount) -> Option<String> {
+    let options = &mount.options;
+    let (source, not_allowed, allowed_for): (_, &[&str], _) = match &mount.source {
+        MountSource::Volume(name) => (name, &["create", "propagation"], "host paths"),
+        MountSource::Host { path, .. } => {
+            (path, &["external", "engineName", "noCopy", "driver", "driverOptions"], "volumes")
+        }
+    };
+    if let Some((key, _)) = set_options(options).iter().find(|(key, _)| not_allowed.contains(key)) {
+        return Some(format!("the '{key}' option is only allowed for {allowed_for}"));
+    }
+    let waits_for_disk = matches!(mount.source, MountSource::Host { mounted: true, .. });
+    let has_colon = source.contains(':') || mount.target.contains(':');
+    // The agent would delete such a volume together with the workload.
+    let names_anonymous_volume = options.naming != VolumeNaming::Prefixed
+        && mount.volume_name("").is_some_and(|name| is_anonymous(&name));
+    let conflict = if options.create && waits_for_disk {
+        "'create' would hide the missing disk that 'mounted' waits for; remove one of them"
+    } else if options.naming == VolumeNaming::External && options.has_driver_settings() {
+        "an external volume is never created, so it cannot have a driver or driverOptions"
+    } else if has_colon && options.needs_colon_syntax() {
+        "selinux, propagation and noCopy are not supported for a path with a colon"
+    } else if names_anonymous_volume {
+        "an anonymous volume cannot be mounted by name; copy its data to a named volume"
+    } else {
+        return None;
+    };
+    Some(conflict.to_owned())
 }
 
 /// Parses the path of a mount or device in the container.
@@ -89,18 +169,36 @@ pub fn target(field: &Field) -> Option<String> {
         .parse_opt("an absolute path other than /", |text| is_target(text).then(|| text.to_owned()))
 }
 
-/// Parses the options of a volume or bind mount into whether it is read-only and whether it has the
-/// option `mounted`. Returns `None` for an unknown or repeated option, or for both `ro` and `rw`.
-fn flags(options: &str) -> Option<(bool, bool)> {
-    let (mut read_only, mut mounted) = (None, false);
-    for option in options.split(',') {
+/// Parses the options of a mount's short form. Returns whether the mount is read-only, whether it
+/// has the option `mounted`, and its other options.
+fn short_options(text: &str) -> Result<(bool, bool, MountOptions), String> {
+    let (mut read_only, mut mounted, mut options) = (None, false, MountOptions::default());
+    for option in text.split(',') {
         match option {
             "ro" | "rw" if read_only.is_none() => read_only = Some(option == "ro"),
             "mounted" if !mounted => mounted = true,
-            _ => return None,
+            "create" if !options.create => options.create = true,
+            "nocopy" if !options.no_copy => options.no_copy = true,
+            "external" if options.naming == VolumeNaming::Prefixed => {
+                options.naming = VolumeNaming::External;
+            }
+            "z" if options.selinux.is_none() => options.selinux = Some(Relabel::Shared),
+            "Z" if options.selinux.is_none() => options.selinux = Some(Relabel::Private),
+            _ => match Propagation::NAMES.iter().find(|(name, _)| *name == option) {
+                Some((_, mode)) if options.propagation.is_none() => {
+                    options.propagation = Some(*mode);
+                }
+                _ => {
+                    return Err(format!(
+                        "the mount options {} are not a valid combination of ro, rw, z, Z, \
+                         mounted, create, nocopy, external and a propagation mode such as rslave",
+                        quoted(text)
+                    ));
+                }
+            },
         }
     }
-    Some((read_only.unwrap_or(false), mounted))
+    Ok((read_only.unwrap_or(false), mounted, options))
 }
 
 fn mount_source(source: &str, mounted: bool) -> Result<MountSource, String> {
@@ -113,13 +211,17 @@ fn mount_source(source: &str, mounted: bool) -> Result<MountSource, String> {
     if source.starts_with(['.', '~']) {
         return Err("a mount source must be an absolute path or a volume name".into());
     }
-    if !is_object_name(source) {
+    volume_name(source).map(MountSource::Volume)
+}
+
+fn volume_name(text: &str) -> Result<String, String> {
+    if !is_object_name(text) {
         return Err(format!(
             "a volume name must have 1 to {MANIFEST_NAME_BYTES} letters, digits, '_', '.' or '-' \
              and begin with a letter or digit"
         ));
     }
-    Ok(MountSource::Volume(source.to_owned()))
+    Ok(text.to_owned())
 }
 
 /// Returns true if `path` is a valid mount point in a container: absolute and not the root.

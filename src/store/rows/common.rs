@@ -19,14 +19,14 @@ pub fn as_raw_json(manifest: &str) -> Result<&RawValue, String> {
     serde_json::from_str(manifest).map_err(|error| format!("manifest is not valid JSON: {error}"))
 }
 
-/// Digests of environment values read from secret files, keyed by variable name. They are not part
-/// of the manifest text.
+/// Digests of environment values read from secret files, with the keys of `Spec::secret_files`.
+/// They are not part of the manifest text.
 pub type SecretDigests = BTreeMap<String, String>;
 
 /// Collects the digests of the secret files that a manifest refers to.
 pub fn secret_digests(manifest: &WorkloadManifest) -> SecretDigests {
-    let files = manifest.spec.env_files.iter();
-    files.filter_map(|(name, file)| Some((name.clone(), file.secret_digest.clone()?))).collect()
+    let files = manifest.spec.secret_files();
+    files.filter_map(|(key, file)| Some((key, file.secret_digest.clone()?))).collect()
 }
 
 /// Parses a stored manifest and attaches its secret digests. Fails if the manifest no longer passes
@@ -38,8 +38,8 @@ pub fn parse_manifest(
 ) -> Result<Arc<WorkloadManifest>, String> {
     let mut parsed =
         parse(manifest.get()).map_err(|error| format!("manifest is no longer valid: {error}"))?;
-    for (name, file) in &mut parsed.spec.env_files {
-        file.secret_digest = digests.remove(name);
+    for (key, file) in parsed.spec.secret_files_mut() {
+        file.secret_digest = digests.remove(&key);
     }
     Ok(Arc::new(parsed))
 }

@@ -16,6 +16,7 @@ mod liveness;
 mod malformed_requests;
 mod manifests_directory;
 mod many_workloads;
+mod mounts;
 mod overload;
 mod recorded;
 mod service_manager;

@@ -215,7 +215,7 @@ fn rollback_target_keeps_its_image_and_volumes_in_use() {
     let mut previous = (*web.manifest).clone();
     previous.spec.image = "nginx:1.26".into();
     let source = MountSource::Volume("old".into());
-    previous.spec.mounts = vec![Mount { source, target: "/data".into(), read_only: false }];
+    previous.spec.mounts = vec![Mount::new(source, "/data")];
     web.rollout.rollback_manifests = vec![previous.into()];
     let usage = workload_usage(&web, |image| Ok::<_, ()>(format!("id of {image}"))).unwrap();
     for image in ["id of nginx:1.26", "id of nginx:1.27"] {

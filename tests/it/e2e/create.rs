@@ -145,6 +145,37 @@ fn b29_named_volumes_persist_and_missing_host_path_delays_start() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
+fn waits_for_external_volume_and_provides_config_and_env_files() {
+    let agent = Agent::on(shared());
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second] = ["a.env", "b.env"].map(|name| dir.path().join(name));
+    write_file(&first, b"A=first\nB=first\nC=first\nBARGEE_NAME=first\n");
+    write_file(&second, b"B='second'\n");
+    let line = "echo $A $B $C $BARGEE_NAME; cat /etc/app/conf; \
+                stat -c '%a %u %g' /etc/app/conf; touch /etc/app/conf 2>/dev/null || echo no";
+    let config =
+        json!({"target": "/etc/app/conf", "content": "text\n", "mode": "0640", "uid": 7, "gid": 8});
+    let reader = Manifest::shell("reader", line)
+        .restart("never")
+        .with("envFile", json!([first, second]))
+        .with("env", json!({"C": "inline"}))
+        .with("configs", json!([config]))
+        .with("volumes", json!(["e2e_data:/data:external"]));
+    agent.deploy(&[reader]);
+    let waiting = agent.until_state("reader", "Pending(WaitingToStart)");
+    assert_eq!(waiting.reason, wire::Reason::VolumeNotFound);
+
+    let volume = json!({"source": "data", "target": "/data", "engineName": "e2e_data"});
+    let writer = Manifest::shell("writer", "true").restart("never");
+    agent.deploy(&[writer.with("volumes", json!([volume]))]);
+    assert_eq!(job_log(&agent, "reader"), "first second inline reader\ntext\n640 7 8\nno\n");
+    agent.ok(&["rm", "reader", "writer"]);
+    assert!(agent.ok(&["volume", "ls"]).contains("\ne2e_data "));
+    agent.ok(&["volume", "rm", "e2e_data"]);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn volume_with_mounted_option_waits_for_mount_point() {
     let agent = Agent::on(shared());
     let with = |name: &str, mount: &str| Manifest::service(name).with("volumes", json!([mount]));

@@ -48,7 +48,7 @@ fn replaces_container(view: &ClusterView, workload: &ParsedWorkload, old: &Assig
     // Only the node can hash the contents of secret files, so their paths are compared instead.
     old.manifest != workload.stored.manifest
         && view.manifest_of(old).is_some_and(|old| {
-            spec_hash(&old) != spec_hash(new) || old.spec.env_files != new.spec.env_files
+            spec_hash(&old) != spec_hash(new) || old.spec.secret_files().ne(new.spec.secret_files())
         })
 }
 

@@ -22,7 +22,7 @@ fn engine_id(name: &str) -> Option<EngineId> {
 
 fn with_volume(spec: &mut Spec) {
     let source = MountSource::Volume("data".to_owned());
-    spec.mounts.push(Mount { source, target: "/data".to_owned(), read_only: false });
+    spec.mounts.push(Mount::new(source, "/data"));
 }
 
 /// Returns a test world on engine `A` with four workloads: a service, a service with a named

@@ -219,7 +219,7 @@ fn confirm(world: &mut World, kind: ConditionType) -> Response {
 /// Builds a manifest that mounts the given named volume.
 fn with_named_volume(name: &str, volume: &str) -> Arc<WorkloadManifest> {
     let source = MountSource::Volume(volume.to_owned());
-    let mount = Mount { source, target: "/data".to_owned(), read_only: false };
+    let mount = Mount::new(source, "/data");
     workload(name, |spec| spec.mounts = vec![mount])
 }
 

@@ -98,11 +98,12 @@ fn disk_mount() -> Mount {
         source: MountSource::Host { path: "/mnt/disk".to_owned(), mounted: true },
         target: "/data".to_owned(),
         read_only: false,
+        options: Default::default(),
     }
 }
 
 fn add_tmpfs(spec: &mut Spec) {
-    let tmpfs = Tmpfs { target: "/cache".into(), size_bytes: None, mode: None, exec: false };
+    let tmpfs = Tmpfs { target: "/cache".into(), ..Tmpfs::default() };
     spec.security_context.tmpfs.push(tmpfs);
 }
 

@@ -249,15 +249,19 @@ impl WorkloadRecord {
     /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
     /// is true or the manifest has a tmpfs, so that the containers can be recreated. A manifest
     /// that uses host ports is kept too, because it tells which ports the containers have. So is a
-    /// manifest that mounts models or knowledge bases, or whose networks need work before a start.
+    /// manifest whose networks or mounts need work before a start, such as models, knowledge bases,
+    /// inline config files and mounts with options.
     pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
         let Spec { ports, network, security_context, .. } = &self.manifest.spec;
         let leaves_host_network = *network == Network::Host && !new.spec.ports.is_empty();
         let uses_ports = !ports.is_empty() || leaves_host_network;
-        let uses_catalog = !self.manifest.spec.catalog.is_empty();
+        let Spec { catalog, configs, mounts, .. } = &self.manifest.spec;
+        let prepares_mounts = !catalog.is_empty()
+            || !configs.is_empty()
+            || mounts.iter().any(|mount| mount.options != Default::default());
         let keep_manifest = keep_manifest || network.is_customized() || network.owner().is_some();
         let keep_manifest =
-            keep_manifest || uses_ports || uses_catalog || !security_context.tmpfs.is_empty();
+            keep_manifest || uses_ports || prepares_mounts || !security_context.tmpfs.is_empty();
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
         // Keep the old manifest whenever the image changes. The user may retry the update with the

@@ -210,6 +210,11 @@ pub struct Mount {
     pub host_path: String,
     #[prost(bool, tag = "3")]
     pub readonly: bool,
+    #[prost(bool, tag = "4")]
+    pub selinux_relabel: bool,
+    /// The propagation mode: 0 is `rprivate`, 1 is `rslave` and 2 is `rshared`.
+    #[prost(int32, tag = "5")]
+    pub propagation: i32,
 }
 
 /// A host device that is exposed in a container.

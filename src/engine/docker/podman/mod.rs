@@ -152,8 +152,8 @@ pub(super) fn resolve_device_paths(body: &mut Value) -> EngineResult<()> {
 
 /// Moves each mount whose target has a comma, quote or line break from `Mounts` to `Binds` in the
 /// body of a create request. Podman parses an entry of `Mounts` as CSV, and splits one of `Binds`
-/// only at colons. Such a target is an image's `VOLUME` path, because a manifest with one is
-/// rejected.
+/// only at colons. Such a target is an image's `VOLUME` path or an inline config file, because a
+/// manifest's volume with one is rejected.
 ///
 /// # Errors
 /// `InvalidSpec` if the target has a colon too.
@@ -164,13 +164,15 @@ pub(super) fn move_special_mounts_to_binds(body: &mut Value) -> EngineResult<()>
     for mount in mounts.extract_if(.., |mount| text(mount, "Target").contains(CSV_CHARACTERS)) {
         let target = text(&mount, "Target");
         if target.contains(':') {
-            let message = "Podman cannot mount a volume at this VOLUME path of the image, because \
-                           it has both a colon and a comma, quote or line break";
+            let message = "Podman cannot mount anything at this path, because it has both a colon \
+                           and a comma, quote or line break";
             return Err(EngineError::new(EngineErrorKind::InvalidSpec, "volume", target, message));
         }
-        binds.push(format!("{}:{target}", text(&mount, "Source")));
+        let options = if mount["ReadOnly"] == true { ":ro" } else { "" };
+        binds.push(Value::from(format!("{}:{target}{options}", text(&mount, "Source"))));
     }
     if !binds.is_empty() {
+        binds.extend(body["HostConfig"]["Binds"].as_array().into_iter().flatten().cloned());
         body["HostConfig"]["Binds"] = binds.into();
     }
     Ok(())

@@ -122,8 +122,12 @@ fn labels(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 /// Returns a workload spec that sets every field.
 fn full_spec() -> Spec {
     let text = |texts: &[&str]| Some(texts.iter().map(|text| (*text).to_owned()).collect());
-    let volume =
-        |source, target: &str, read_only| Mount { source, target: target.into(), read_only };
+    let volume = |source, target: &str, read_only| Mount {
+        source,
+        target: target.into(),
+        read_only,
+        options: Default::default(),
+    };
     Spec {
         platform: Some("linux/arm/v7".into()),
         entrypoint: text(&["/init"]),
@@ -216,8 +220,9 @@ fn full_isolation() -> SecurityContext {
                 size_bytes: Some(8 << 20),
                 mode: Some(0o1777),
                 exec: true,
+                ..Tmpfs::default()
             },
-            Tmpfs { target: "/run".into(), size_bytes: None, mode: None, exec: false },
+            Tmpfs { target: "/run".into(), ..Tmpfs::default() },
         ],
         devices: vec![Device {
             path: "/dev/ttyUSB0".into(),

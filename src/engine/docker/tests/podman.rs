@@ -232,6 +232,7 @@ fn rejects_missing_mount_source_before_podman_creates_it() {
         source: MountSource::Host { path: path.clone(), mounted: false },
         target: "/in".into(),
         read_only: false,
+        options: Default::default(),
     }];
     let error = docker.create(&new).unwrap_err();
     assert_eq!((error.kind, error.object), (EngineErrorKind::InvalidSpec, path));

@@ -15,7 +15,7 @@ use crate::conformance::helpers::{
 };
 
 fn mount(source: MountSource, target: &str, read_only: bool) -> Mount {
-    Mount { source, target: target.to_owned(), read_only }
+    Mount { source, target: target.to_owned(), read_only, options: Default::default() }
 }
 
 fn host(path: &std::path::Path) -> MountSource {

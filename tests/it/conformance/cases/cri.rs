@@ -99,7 +99,7 @@ pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderT
 pub fn removal_deletes_sandbox_and_logs_but_keeps_volumes(engine: &EngineUnderTest) {
     let new = with_spec(on_network(shell("leaver", "echo x; sleep 1000"), "n", &["a"]), |spec| {
         let source = MountSource::Volume("stays".into());
-        spec.mounts = vec![Mount { source, target: "/data".into(), read_only: false }];
+        spec.mounts = vec![Mount::new(source, "/data")];
     });
     let id = run(engine, &new);
     let details = inspect_existing(engine, &id);

@@ -210,8 +210,9 @@ pub fn mounts_tmpfs_with_options(engine: &EngineUnderTest) {
                 size_bytes: Some(8 << 20),
                 mode: Some(0o1750),
                 exec: true,
+                ..Tmpfs::default()
             },
-            Tmpfs { target: "/run".into(), size_bytes: None, mode: None, exec: false },
+            Tmpfs { target: "/run".into(), ..Tmpfs::default() },
         ];
     });
     let output = output_of(engine, &new);
@@ -260,11 +261,15 @@ pub fn special_characters_arrive_unchanged(engine: &EngineUnderTest) {
     );
     let mut new = with_spec(shell("special", &line), |spec| {
         let source = MountSource::Host { path: source.display().to_string(), mounted: false };
-        spec.mounts = vec![Mount { source, target: format!("/{name}"), read_only: true }];
+        spec.mounts = vec![Mount {
+            source,
+            target: format!("/{name}"),
+            read_only: true,
+            options: Default::default(),
+        }];
         let (path, target) = (link.display().to_string(), format!("/dev/{device}"));
         spec.security_context.devices = vec![Device { path, target, permissions: "r".into() }];
-        spec.security_context.tmpfs =
-            vec![Tmpfs { target: "/t,u".into(), size_bytes: None, mode: None, exec: false }];
+        spec.security_context.tmpfs = vec![Tmpfs { target: "/t,u".into(), ..Tmpfs::default() }];
     });
     new.env.insert("V".into(), " a:b,c=\"$d\"".into());
     assert_eq!(output_of(engine, &new), "file\n1\n a:b,c=\"$d\"\n");

@@ -76,7 +76,7 @@ impl Read for FailingReader {
 pub fn reports_container_as_user_of_image_and_volumes(engine: &EngineUnderTest) {
     let new = with_spec(container("holder", &["true"]), |spec| {
         let source = MountSource::Volume("held".into());
-        spec.mounts = vec![Mount { source, target: "/data".into(), read_only: false }];
+        spec.mounts = vec![Mount::new(source, "/data")];
     });
     let our_users = || {
         let all = engine.resource_users().unwrap().into_iter();

@@ -8,6 +8,7 @@ pub mod fields;
 pub mod health;
 pub mod inventory;
 pub mod lifecycle;
+pub mod mounts;
 pub mod network;
 pub mod runtime;
 pub mod streams;

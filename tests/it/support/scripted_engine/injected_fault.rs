@@ -48,7 +48,7 @@ pub enum Route {
     Images,
     /// `DELETE /images/{name}`
     RemoveImage,
-    /// `GET /volumes`
+    /// `GET /volumes` and `GET /volumes/{name}`
     Volumes,
     /// `DELETE /volumes/{name}`
     RemoveVolume,

@@ -27,8 +27,14 @@ pub fn images(state: &EngineState) -> Value {
 
 /// Returns the body of `GET /volumes`.
 pub fn volumes(state: &EngineState) -> Value {
-    let line = |name: &String| json!({"Name": name, "Driver": "local", "Mountpoint": "/none"});
-    json!({"Volumes": state.volumes.keys().map(line).collect::<Vec<_>>(), "Warnings": null})
+    let volumes: Vec<_> = state.volumes.keys().map(|name| volume(state, name)).collect();
+    json!({"Volumes": volumes, "Warnings": null})
+}
+
+/// Returns the body of `GET /volumes/{name}`, or `None` if the volume does not exist.
+pub fn volume(state: &EngineState, name: &str) -> Option<Value> {
+    let body = json!({"Name": name, "Driver": "local", "Mountpoint": "/none"});
+    state.volumes.contains_key(name).then_some(body)
 }
 
 /// Finds an image by name or ID, and returns its name.

@@ -169,6 +169,7 @@ fn route(request: &Request) -> (Route, String) {
         ("GET", ["images", "json"]) => (Route::Images, ""),
         ("DELETE", ["images", name]) => (Route::RemoveImage, *name),
         ("GET", ["volumes"]) => (Route::Volumes, ""),
+        ("GET", ["volumes", name]) => (Route::Volumes, *name),
         ("DELETE", ["volumes", name]) => (Route::RemoveVolume, *name),
         ("GET", ["info"]) => (Route::Info, ""),
         _ => (Route::Other, ""),
@@ -258,7 +259,8 @@ fn execute(route: Route, object: &str, request: &Request, state: &mut EngineStat
         }
         Route::Images => Reply::json(200, &inventory::images(state)),
         Route::RemoveImage => to_reply(inventory::remove_image(state, object), 204),
-        Route::Volumes => Reply::json(200, &inventory::volumes(state)),
+        Route::Volumes if object.is_empty() => Reply::json(200, &inventory::volumes(state)),
+        Route::Volumes => found_or_404("volume", object, inventory::volume(state, object)),
         Route::RemoveVolume => to_reply(inventory::remove_volume(state, object), 204),
         Route::Info => Reply::json(200, &info(state)),
         Route::Logs | Route::Events | Route::StartExec | Route::Other => {

@@ -322,7 +322,7 @@ fn dependent_on_lost_engine_does_not_block_update_or_removal() {
     let web = workload("web", |spec| {
         add_dependency(spec, "db", Running);
         let source = MountSource::Volume("data".to_owned());
-        spec.mounts.push(Mount { source, target: "/data".to_owned(), read_only: false });
+        spec.mounts.push(Mount::new(source, "/data"));
     });
     let mut world = running_world(&[standalone("db"), web]);
     replace_engine_of(&mut world);

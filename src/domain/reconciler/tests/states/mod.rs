@@ -38,6 +38,7 @@ const RUNNING: &[Row] = &[
     (ALL, "accepted while the engine is unreachable", accepted_without_engine),
     (ALL, "not inspected since the agent started", not_yet_inspected),
     (ALL, "a mount source is missing", mount_missing),
+    (ALL, "an external volume is missing", volume_missing),
     (ALL, "a dependency is not met", waiting_for_dependency),
     (ALWAYS, "stopped while a dependency is updated", stopped_for_dependency_update),
     (ALL, "an old workload still has its name", waiting_for_old_workload),
@@ -211,6 +212,7 @@ fn insert_placeholders(info: &str) -> String {
     let info = info.replace("exitCode=1 output=bad", "CAUSE");
     let mut info =
         info.replace("x: HostPath", "PATH: CAUSE").replace("start x: InvalidSpec", "CAUSE");
+    info = info.replace("volume x ", "volume NAME ");
     for error in fake_errors {
         info = info.replace(error, "CAUSE");
     }

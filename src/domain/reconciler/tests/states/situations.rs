@@ -56,6 +56,13 @@ pub(super) fn mount_missing(policy: RestartPolicy) -> World {
     world
 }
 
+pub(super) fn volume_missing(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.fail_next(FaultPoint::Create, &[EngineErrorKind::VolumeNotFound]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
 /// Returns a copy of the manifest that depends on the workload `other` being running.
 fn with_dependency(manifest: Arc<WorkloadManifest>, other: &str) -> Arc<WorkloadManifest> {
     let condition = Condition::Running;
@@ -147,7 +154,7 @@ pub(super) fn on_lost_engine(policy: RestartPolicy, with_volumes: bool) -> World
     let mut world = World::new();
     world.apply(&[&base_manifest(policy, |spec| {
         let source = MountSource::Volume("data".to_owned());
-        let mount = Mount { source, target: "/data".to_owned(), read_only: false };
+        let mount = Mount::new(source, "/data");
         spec.mounts.extend(with_volumes.then_some(mount));
     })]);
     replace_engine(&mut world);

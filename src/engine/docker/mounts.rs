@@ -1,0 +1,86 @@
+//! Converts a workload's mounts to fields of Docker's container create request, and creates the
+//! volumes that need a driver or driver options.
+//!
+//! A mount normally goes into `HostConfig.Mounts`, with which Docker rejects a missing host path.
+//! The older field `HostConfig.Binds` creates a missing host path and splits paths at colons, so it
+//! is used only for options that need it: `Mounts` has no SELinux option, and Podman does not
+//! translate the other options of `Mounts` reliably.
+
+use serde_json::{Value, json};
+
+use super::Docker;
+use super::create::shared_resource_labels;
+use super::transport::ApiRequest;
+use crate::domain::protocol::NewContainer;
+use crate::domain::runtime::EngineErrorKind::InvalidSpec;
+use crate::domain::runtime::EngineResult;
+use crate::domain::spec::{Mount, MountSource, Propagation, Relabel};
+
+/// Sets `Mounts`, and `Binds` if a mount needs it, in the `HostConfig` of a create request.
+pub(super) fn add_to_host_config(config: &mut Value, new: &NewContainer) {
+    let (mut mounts, mut binds) = (Vec::new(), Vec::new());
+    for mount in &new.manifest.spec.mounts {
+        let source = match &mount.source {
+            MountSource::Host { path, .. } => path.clone(),
+            MountSource::Volume(_) => mount.volume_name(&new.volume_prefix).unwrap_or_default(),
+        };
+        // With `create`, the engine creates a host path where the agent is not allowed to write.
+        let has_colon = source.contains(':') || mount.target.contains(':');
+        if mount.options.needs_colon_syntax() || mount.options.create && !has_colon {
+            binds.push(binds_entry(&source, mount));
+        } else {
+            mounts.push(mounts_entry(&source, mount, new));
+        }
+    }
+    config["Mounts"] = mounts.into();
+    if !binds.is_empty() {
+        config["Binds"] = binds.into();
+    }
+}
+
+fn binds_entry(source: &str, mount: &Mount) -> String {
+    let options = [
+        Some(if mount.read_only { "ro" } else { "rw" }),
+        mount.options.selinux.map(Relabel::as_str),
+        mount.options.propagation.map(Propagation::as_str),
+        mount.options.no_copy.then_some("nocopy"),
+    ];
+    let options: Vec<&str> = options.into_iter().flatten().collect();
+    format!("{source}:{}:{}", mount.target, options.join(","))
+}
+
+fn mounts_entry(source: &str, mount: &Mount, new: &NewContainer) -> Value {
+    let mut entry = match &mount.source {
+        MountSource::Host { .. } => json!({"Type": "bind", "Source": source}),
+        MountSource::Volume(_) => json!({
+            "Type": "volume",
+            "Source": source,
+            "VolumeOptions": {"Labels": shared_resource_labels(&new.labels)},
+        }),
+    };
+    entry["Target"] = json!(mount.target);
+    entry["ReadOnly"] = json!(mount.read_only);
+    entry
+}
+
+impl Docker {
+    /// Creates the missing volumes of a new container that have a driver or driver options. An
+    /// existing volume is used as it is. The engine creates other volumes with the container.
+    pub(super) fn create_driver_volumes(&self, new: &NewContainer) -> EngineResult<()> {
+        for mount in new.manifest.spec.mounts.iter().filter(|m| m.options.has_driver_settings()) {
+            let Some(name) = mount.volume_name(&new.volume_prefix) else { continue };
+            if self.find_volume(&name)?.is_some() {
+                continue;
+            }
+            let body = json!({
+                "Name": name,
+                "Driver": mount.options.driver.as_deref().unwrap_or("local"),
+                "DriverOpts": mount.options.driver_options,
+                "Labels": shared_resource_labels(&new.labels),
+            });
+            let request = ApiRequest::post("create volume", &name, "/volumes/create").json(body);
+            self.transport.call(&request)?.check(&request, &[200, 201], &[(400, InvalidSpec)])?;
+        }
+        Ok(())
+    }
+}
