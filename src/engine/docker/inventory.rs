@@ -124,7 +124,7 @@ impl Docker {
 
     /// Returns the engine's volume with exactly this name, if there is one.
     pub(crate) fn find_volume(&self, name: &str) -> EngineResult<Option<StoredVolume>> {
-        // Podman also returns a volume whose name merely starts with the requested name.
+        // Compare the names, because Podman can resolve a unique prefix of a volume name.
         let volume = self.inspect_volume(name)?.filter(|volume| volume.name == name);
         Ok(volume.map(|volume| StoredVolume { name: volume.name, path: volume.mountpoint }))
     }

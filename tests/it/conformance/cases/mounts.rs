@@ -94,7 +94,7 @@ pub fn mounts_volumes_by_their_engine_name(engine: &EngineUnderTest) {
         output
     };
     assert_eq!(engine.find_volume(NAME).unwrap(), None);
-    output_with("by-name", "echo kept >/data/file", "db", VolumeNaming::EngineName(NAME.into()));
+    output_with("by-name", "echo kept > /data/file", "db", VolumeNaming::EngineName(NAME.into()));
     assert_eq!(output_with("external", "cat /data/file", NAME, VolumeNaming::External), "kept\n");
     assert_eq!(engine.find_volume(NAME).unwrap().unwrap().name, NAME);
     assert_eq!(engine.find_volume("Shop_db").unwrap(), None);
