@@ -18,6 +18,8 @@ pub const STORE_BUSY_MS: u64 = 5_000;
 /// registry, at the maximum number of each.
 pub const MAX_STORE_SNAPSHOT_BYTES: u64 =
     (MAX_WORKLOADS as u64) * (16 << 10) + (MAX_REGISTRIES as u64) * (32 << 10);
+/// Number of manifests that are kept for each workload, including the current one.
+pub const MANIFESTS_KEPT: usize = 10;
 /// Number of damaged store files of each kind that are kept. Older ones are deleted.
 pub const DAMAGED_FILES_KEPT: usize = 5;
 /// Number of damaged database rows that are kept. Older ones are deleted.

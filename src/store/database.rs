@@ -9,6 +9,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension, Row, ffi, params};
 
 use super::checksum::Checksum;
 use super::error::EntryProblem;
+use super::history;
 use super::journal::Journal;
 use super::rows::meta::{self, Meta};
 use super::rows::workload::{self, EncodedRow};
@@ -19,6 +20,7 @@ use crate::domain::record::{Seq, WorkloadRecord};
 use crate::limits::{
     DAMAGED_ROWS_KEPT, STORE_BUSY_MS, STORE_CACHE_KIB, STORE_CHECKPOINT_PAGES, STORE_LOG_BYTES,
 };
+use crate::os::clock;
 
 /// Opens and configures the database. A missing file is an error, because creating a blank database
 /// would hide the data loss.
@@ -223,6 +225,9 @@ impl<'c> Writer<'c> {
             Write::Insert(record) => self.insert(record),
             Write::Update(record) => self.update(record),
             Write::Delete(uid) => self.delete(uid),
+            Write::MarkGenerationFailed(uid, generation) => {
+                history::mark_failed(self.connection, uid, *generation)
+            }
             Write::JournalAppend(entry) => self.journal.append(self.connection, entry),
             Write::JournalClaim(entry) => self.journal.claim(self.connection, entry),
             Write::JournalResolve(seq) => self.journal.resolve(self.connection, *seq),
@@ -234,8 +239,13 @@ impl<'c> Writer<'c> {
         }
     }
 
-    /// Inserts the row of a new workload.
-    pub fn insert(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
+    /// Inserts the row of a new workload, and starts its history of manifests.
+    fn insert(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
+        self.insert_row(record)?;
+        history::put(self.connection, record, clock::wall_ms())
+    }
+
+    fn insert_row(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
         let row = encode(record)?;
         let sql = "INSERT INTO workloads (uid, generation, body, sum) VALUES (?1, ?2, ?3, ?4)
                    ON CONFLICT (uid) DO NOTHING";
@@ -250,7 +260,8 @@ impl<'c> Writer<'c> {
     /// unless the row is known to be damaged.
     fn update(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
         if self.uncertain.is_some_and(|uncertain| uncertain.damaged.contains(&record.uid)) {
-            return self.put(record);
+            self.put(record)?;
+            return history::put(self.connection, record, clock::wall_ms());
         }
         let row = encode(record)?;
         let sql = "UPDATE workloads SET generation = ?2, body = ?3, sum = ?4
@@ -258,20 +269,27 @@ impl<'c> Writer<'c> {
         let is_uncertain =
             self.uncertain.is_some_and(|uncertain| uncertain.has_uncertain_update(&record.uid));
         let values = params![record.uid.as_str(), row.generation, row.body, row.sum, is_uncertain];
-        self.connection.execute(sql, values)?;
-        Ok(())
+        match self.connection.execute(sql, values)? {
+            0 => Ok(()),
+            _ => history::put(self.connection, record, clock::wall_ms()),
+        }
     }
 
-    /// Deletes a workload's row. Succeeds if the row is already gone.
+    /// Deletes a workload's row and its history of manifests. Succeeds if the row is already gone.
     pub fn delete(&self, uid: &Uid) -> Result<(), WriteError> {
+        self.delete_row(uid)?;
+        history::delete(self.connection, uid)
+    }
+
+    fn delete_row(&self, uid: &Uid) -> Result<(), WriteError> {
         self.connection.execute("DELETE FROM workloads WHERE uid = ?1", [uid.as_str()])?;
         Ok(())
     }
 
     /// Inserts or replaces a workload's row unconditionally. Used for repairs.
     pub fn put(&self, record: &WorkloadRecord) -> Result<(), WriteError> {
-        self.delete(&record.uid)?;
-        self.insert(record)
+        self.delete_row(&record.uid)?;
+        self.insert_row(record)
     }
 }
 

@@ -79,6 +79,17 @@ const STEPS: &[&str] = &[
     // and knowledge bases, the manifest fields `registry`, `models` and `knowledge`, and the type
     // of a registry.
     "",
+    // Schema version 13 adds the table of each workload's recent manifests, and the manifest fields
+    // that Compose files need, such as `networks`, `envFile` and `configs`.
+    "CREATE TABLE IF NOT EXISTS history (
+         uid TEXT NOT NULL,
+         generation INTEGER NOT NULL,
+         at_ms INTEGER NOT NULL,
+         failed INTEGER NOT NULL,
+         body TEXT NOT NULL,
+         sum TEXT NOT NULL,
+         UNIQUE (uid, generation)
+     );",
 ];
 
 /// Returns the newest schema version that this build supports.

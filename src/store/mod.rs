@@ -26,6 +26,7 @@ mod database;
 mod erase;
 pub(crate) mod error;
 pub(crate) mod events;
+mod history;
 mod identity;
 mod journal;
 mod migrate;

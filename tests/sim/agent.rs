@@ -10,7 +10,7 @@ use bargee::domain::ids::{
     CommitId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
 };
 use bargee::domain::protocol::{
-    Commit, CommitError, Effect, Event, ManifestDirPath, Operation, OperationKind, Request,
+    Commit, CommitError, Effect, Event, ManifestDirPath, Operation, OperationKind, Request, Write,
 };
 use bargee::domain::reconciler::{InitialState, Reconciler};
 use bargee::domain::record::{Entry, ManagedImages, Seq};
@@ -398,7 +398,9 @@ impl World {
         let results = self.store.commit(group);
         for (commit, result) in group.iter().zip(&results) {
             self.log_operation(|| format!("commit ok={}", result.is_ok()));
-            for write in &commit.writes {
+            // The history of manifests has no effect on the reconciler's behavior.
+            let is_logged = |write: &&Write| !matches!(write, Write::MarkGenerationFailed(..));
+            for write in commit.writes.iter().filter(is_logged) {
                 self.log_operation(|| digest::encode_write(write));
             }
         }

@@ -55,6 +55,7 @@ pub fn encode_write(write: &Write) -> String {
         Write::Insert(record) => format!("insert {}", encode_record(record)),
         Write::Update(record) => format!("replace {}", encode_record(record)),
         Write::Delete(uid) => format!("delete {uid}"),
+        Write::MarkGenerationFailed(uid, generation) => format!("failed {uid} {generation}"),
         Write::JournalAppend(entry) => format!("journal-add {}", encode_entry(entry)),
         Write::JournalClaim(entry) => format!("journal-claim {}", encode_entry(entry)),
         Write::JournalResolve(seq) => format!("journal-complete {}", seq.0),

@@ -159,6 +159,7 @@ impl Store {
             }
             Write::Delete(uid) => drop(durable.records.remove(uid)),
             Write::MarkComplete => durable.complete = true,
+            Write::MarkGenerationFailed(..) => {}
             Write::Quiesce(quiesce) => durable.quiesce.clone_from(quiesce),
             Write::SetEngineId(id) => durable.engine_id = Some(id.clone()),
             Write::SetEngineKind(name) => durable.engine_kind = Some(*name),

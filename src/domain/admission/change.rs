@@ -95,6 +95,18 @@ impl PendingChange {
         }
     }
 
+    /// Returns the store write that marks the workload's current generation as failed, if it has
+    /// failed and this change replaces it. The workload's record forgets the failure at that point.
+    pub(super) fn failure_write(&self, workload: &Workload) -> Option<Write> {
+        let has_failed = match self {
+            Self::UpdateSpec(..) => workload.failed_update().is_some(),
+            Self::UndoResize(..) => true,
+            _ => false,
+        };
+        let WorkloadRecord { uid, generation, .. } = workload.record();
+        has_failed.then(|| Write::MarkGenerationFailed(uid.clone(), *generation))
+    }
+
     /// Returns true if this change frees a workload name, a host port or CPUs, or changes a
     /// dependency or a registry, so that a manifest rejected earlier may now be acceptable.
     pub fn may_resolve_conflicts(&self) -> bool {

@@ -162,6 +162,7 @@ impl Admission {
             if let Write::Update(record) = &mut writes[position] {
                 change_record(Arc::make_mut(record), change);
             }
+            writes.extend(change.failure_write(workload));
         }
         cx.commit(CommitKind::DesiredState, writes);
         self.in_flight = Some(change_set);

@@ -61,6 +61,8 @@ pub enum Write {
     Update(Arc<WorkloadRecord>),
     /// Delete a workload's record.
     Delete(Uid),
+    /// Mark this generation as failed in the workload's history of manifests.
+    MarkGenerationFailed(Uid, u64),
     /// Append a journal entry, ahead of the engine operation that it describes.
     JournalAppend(Entry),
     /// Overwrite a journal entry, to take it over from an earlier agent process or to record

@@ -3,6 +3,7 @@
 
 mod assignment;
 pub mod container;
+pub mod history;
 mod journal_entry;
 pub mod managed_images;
 mod migration;

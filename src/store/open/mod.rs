@@ -19,7 +19,7 @@ use super::reserve::ReserveFile;
 use super::rows::{catalog, meta, registry};
 use super::snapshot::{Snapshot, SnapshotFile};
 use super::uncertain::UncertainWrites;
-use super::{OpenedStore, Settings, Store, StoredManifestParser, migrate, to_store_error};
+use super::{OpenedStore, Settings, Store, StoredManifestParser, history, migrate, to_store_error};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::record::{AppliedChange, Entry, Seq, WorkloadRecord};
@@ -181,6 +181,7 @@ impl Opener<'_> {
             put_meta(connection, Meta::Complete, "0")?;
         }
         apply_repairs(&plan, connection, &self.journal, self.wall_ms)?;
+        history::repair(connection, &plan.records)?;
         let is_behind = snapshot.is_some_and(|snapshot| stored_revision < Some(snapshot.revision));
         let journal = self.journal.read(connection)?;
         let last_seq = self.load_last_seq(connection, &journal, snapshot, is_behind)?;

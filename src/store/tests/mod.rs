@@ -32,6 +32,7 @@ mod commit;
 mod damage;
 mod disk_full;
 pub(super) mod fault;
+mod history;
 mod inconsistent_files;
 mod journal;
 mod readback;

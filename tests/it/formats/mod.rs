@@ -5,6 +5,7 @@
 
 mod cluster_node;
 mod data_dir;
+mod history;
 mod iofog_node;
 mod labels;
 mod round_trip;

@@ -78,6 +78,7 @@ fn rejected_set_restores_record_and_leaves_container_unchanged() {
         assert_eq!(world.stored_record("web").manifest, with_memory_limit(64));
         assert_eq!(world.stored_record("web").pre_resize_manifest, None);
         assert_eq!((world.container_id("web"), memory_limit_mib(&world)), (original_id, 64));
+        assert_eq!(world.store.durable.failed_generations, [2]);
         world.engine.calls.clear();
         world.advance(7_200_000);
         assert_eq!(world.call_count("limit"), 0, "{kind:?}");

@@ -42,6 +42,16 @@ fn stable_retry_clears_failed_update() {
 }
 
 #[test]
+fn only_a_generation_that_is_replaced_while_failed_is_marked_in_the_history() {
+    let mut world = stable_world(3_000, 1);
+    world.apply(&[&web_manifest(2)]);
+    world.advance(3_000);
+    world.apply(&[&web_manifest(3)]);
+    world.apply(&[&web_manifest(4)]);
+    assert_eq!(world.store.durable.failed_generations, [2]);
+}
+
+#[test]
 fn rejected_update_is_not_retried_until_new_generation() {
     for call in [FaultPoint::Create, FaultPoint::Start] {
         let mut world = stable_world(600_000, 1);

@@ -29,6 +29,8 @@ pub struct DurableState {
     pub registries: Arc<Registries>,
     pub catalog: Arc<StoredCatalog>,
     pub managed_images: Arc<ManagedImages>,
+    /// The generations that were marked as failed, of any workload.
+    pub failed_generations: Vec<u64>,
 }
 
 /// A fake store, plus the write failures that a test injects.
@@ -130,6 +132,7 @@ impl UndoLog {
             }
             Write::JournalResolve(seq) | Write::JournalDrop(seq) => self.save_entry(durable, *seq),
             Write::MarkComplete
+            | Write::MarkGenerationFailed(..)
             | Write::Quiesce(_)
             | Write::SetEngineId(_)
             | Write::SetEngineKind(_)
@@ -193,6 +196,7 @@ fn apply(durable: &mut DurableState, write: &Write, token: &str) -> Result<(), &
             durable.rows.remove(uid);
         }
         Write::MarkComplete => durable.is_complete = true,
+        Write::MarkGenerationFailed(_, generation) => durable.failed_generations.push(*generation),
         Write::Quiesce(quiesce) => durable.quiesce.clone_from(quiesce),
         Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),
         Write::SetAppliedChange(applied) => durable.applied_change.clone_from(applied),
