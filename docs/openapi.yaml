@@ -343,6 +343,73 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/ms/{id}/history:
+    get:
+      description: Lists the last 10 generations of a workload's manifest, oldest first.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The workload's history.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/HistoryEntry"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/ms/{id}/rollback:
+    post:
+      description: >-
+        Applies an earlier manifest of a workload as a new generation. Returns 404 if the history
+        has no such manifest, and 409 unless the workload's source is `local`.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: to
+          in: query
+          example: 1
+          description: >-
+            The generation to restore. The default is the newest one that did not fail and whose
+            manifest differs from the current one.
+          schema: {type: integer, minimum: 0}
+        - name: overcommit
+          in: query
+          example: false
+          description: Allow memory reservations to exceed the node's capacity.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/logs:
     get:
       description: >-
@@ -3095,7 +3162,9 @@ components:
             nothing was pulled since the agent started or the registry was changed.
         since: {type: integer, description: "The time since which all pulls have had this result."}
     AppliedWorkload:
-      description: The change to one workload.
+      description: >-
+        The change to one workload. `failedUpdate` is set if the workload already had this manifest,
+        but the update to it failed and was rolled back.
       type: object
       additionalProperties: false
       required: [key, uid, generation, change]
@@ -3109,6 +3178,55 @@ components:
             The kind of change. `replaced` needs a new container, and `updated` keeps the existing
             one.
           enum: [created, replaced, updated, unchanged, started, removed]
+        fields:
+          type: array
+          items: {$ref: "#/components/schemas/FieldChange"}
+          description: In a dry run, the manifest fields of an existing workload that would change.
+        failedUpdate: {$ref: "#/components/schemas/FailedUpdate"}
+        restoredGeneration:
+          type: integer
+          description: After a rollback, the generation whose manifest was applied again.
+    FieldChange:
+      description: >-
+        One field that differs between two manifests of a workload. Environment values, the content
+        of config files, and the options of log, volume and network drivers are `***`.
+      type: object
+      additionalProperties: false
+      required: [path, newContainer]
+      properties:
+        path: {type: string, description: "The field's path, such as `spec.resources.memory`."}
+        old: {description: "The value in the older manifest. Omitted if the field was not set."}
+        new: {description: "The value in the newer manifest. Omitted if the field is not set."}
+        newContainer:
+          type: boolean
+          description: True if the container must be replaced for the change to take effect.
+    HistoryEntry:
+      description: One generation of a workload's manifest.
+      type: object
+      additionalProperties: false
+      required: [generation, image, current, running, failed]
+      properties:
+        generation: {type: integer, description: "The generation that had this manifest."}
+        appliedAt:
+          type: integer
+          description: When the manifest was applied, on the device's clock. Omitted if unknown.
+        image: {type: string, description: "The image reference in the manifest."}
+        current: {type: boolean, description: "True for the workload's desired generation."}
+        running: {type: boolean, description: "True if the container runs with this manifest."}
+        failed:
+          type: boolean
+          description: >-
+            True if the update to this generation was rolled back, or the engine rejected its
+            resource limits.
+        fields:
+          type: array
+          items: {$ref: "#/components/schemas/FieldChange"}
+          description: The changes since the previous entry. Omitted for read-only tokens.
+        manifest:
+          type: object
+          description: >-
+            The manifest, with defaults filled in. Omitted for read-only tokens. If the source is
+            `managed` or `controlplane`, each environment value is `***`.
     ManifestError:
       description: A validation error in a manifest.
       type: object

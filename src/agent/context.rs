@@ -14,7 +14,7 @@ use super::images::journaled_pull::PullJournals;
 use super::monitor::message::Message;
 use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
-use super::workers::store_writer::RowCheck;
+use super::workers::store_writer::StoreRead;
 use crate::catalog::Catalog;
 use crate::domain::ids::StoreId;
 use crate::domain::protocol::Event;
@@ -40,8 +40,8 @@ pub struct AgentContext {
     pub volume_names: Arc<VolumeNames>,
     pub pull_journals: Arc<PullJournals>,
     pub removal_reserve: Arc<RemovalReserve>,
-    /// Asks the store writer to check the database for damaged rows.
-    pub row_checks: Sender<RowCheck>,
+    /// Asks the store writer thread, which owns the database, to read from it.
+    pub store_reads: Sender<StoreRead>,
     pub timing: Timing,
 }
 

@@ -28,7 +28,7 @@ use super::sources::directory;
 use super::stats::{statsd, usage};
 use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
-use super::workers::store_writer::RowCheck;
+use super::workers::store_writer::StoreRead;
 use super::workers::{operation, prober, puller, store_writer};
 use super::{AgentContext, AgentError, now};
 use crate::catalog::Catalog;
@@ -91,7 +91,7 @@ pub fn start(
     }
     let (transitions, last_transition) = opened.store.load_events();
     let status_cache = StatusCache::new(transitions, last_transition);
-    let (context, messages, checks) =
+    let (context, messages, reads) =
         create_context(config, engine, status_cache, opened.store_id.clone())?;
     let timing = context.timing;
     context.status_cache.set_revision(opened.store.revision());
@@ -113,7 +113,7 @@ pub fn start(
     // Workloads loaded from the store at startup do not count toward the deploys metric.
     context.status_cache.update_counters(|counters| counters.deploys = 0);
 
-    let (batches, writer) = store_writer::start(&context, opened.store, checks)?;
+    let (batches, writer) = store_writer::start(&context, opened.store, reads)?;
     let (mut others, workers) = (Vec::new(), config.workers.value);
     let jobs = context.spawn_pool("worker", workers, operation::run, &mut others)?;
     let starts =
@@ -162,9 +162,9 @@ fn create_context(
     engine: EngineHandle,
     status_cache: StatusCache,
     store: StoreId,
-) -> Result<(AgentContext, Receiver<Message>, Receiver<RowCheck>), AgentError> {
+) -> Result<(AgentContext, Receiver<Message>, Receiver<StoreRead>), AgentError> {
     let (inbox, messages) = bounded(limits::INBOX_CAPACITY);
-    let (row_checks, checks) = bounded(0);
+    let (store_reads, reads) = bounded(0);
     let context = AgentContext {
         engine: Arc::new(engine),
         status_cache: Arc::new(status_cache),
@@ -177,10 +177,10 @@ fn create_context(
         volume_names: Arc::new(VolumeNames::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
-        row_checks,
+        store_reads,
         timing: timing().map_err(AgentError::Config)?,
     };
-    Ok((context, messages, checks))
+    Ok((context, messages, reads))
 }
 
 fn create_backend(

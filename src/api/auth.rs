@@ -194,7 +194,7 @@ impl AccessControl {
             Unary(Metrics) if self.public.contains(&"metrics") => Role::Anonymous,
             Unary(Live | Ready | Metrics | Status | Version | ShowControlPlane)
             | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
-            | Unary(ListJournal | ShowJournalEntry(_) | ListRegistries)
+            | Unary(ShowHistory(_) | ListJournal | ShowJournalEntry(_) | ListRegistries)
             | Unary(Catalog(_, CatalogRoute::List | CatalogRoute::Show(_)))
             | Streaming(Events(_) | Inventory(ListImages | ListVolumes)) => Role::ReadOnly,
             Unary(Coordinator(

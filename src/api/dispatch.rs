@@ -4,8 +4,8 @@ use super::context::RequestContext;
 use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
-    catalog, cluster, control_plane, debug, deploy, events, exec, inventory, journal, logs, node,
-    output, provision, registries, system, workloads,
+    catalog, cluster, control_plane, debug, deploy, events, exec, history, inventory, journal,
+    logs, node, output, provision, registries, system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -31,10 +31,12 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
             workloads::change(backend, &name, action, cascade)?
         }
         SetResources(name) => deploy::set_resources(backend, &name, &body)?,
+        ShowHistory(name) => history::list(backend, &name, role)?,
+        RollBack { name, to, options } => history::roll_back(backend, &name, to, options)?,
         ListSessions(name) => exec::list_sessions(state, &name, role)?,
         EndSession { name, id } => exec::end_session(state, &name, id, role)?,
         ShowTask(id) => workloads::task(backend, id, role)?,
-        Apply(options) => changed(backend.apply(&files(body)?, options)?),
+        Apply(options) => deploy::apply(backend, &files(body)?, options)?,
         Run { one_off, id } => changed(backend.run_one_off(&files(body)?, one_off, id)?),
         ListJournal => journal::list(backend),
         ShowJournalEntry(seq) => journal::show(backend, seq)?,

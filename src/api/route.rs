@@ -47,6 +47,13 @@ pub enum UnaryRoute {
         cascade: bool,
     },
     SetResources(String),
+    ShowHistory(String),
+    /// Apply the workload's manifest of the generation `to` again.
+    RollBack {
+        name: String,
+        to: Option<u64>,
+        options: ApplyOptions,
+    },
     ListSessions(String),
     EndSession {
         name: String,
@@ -191,6 +198,8 @@ fn local_route(
             ("DELETE", Unary(EndSession { name: name.into(), id: number("session", id)? }))
         }
         ["v1", "ms", name, "set"] => ("POST", Unary(SetResources(name.into()))),
+        ["v1", "ms", name, "history"] => ("GET", Unary(ShowHistory(name.into()))),
+        ["v1", "ms", name, "rollback"] => ("POST", roll_back(name, query)?),
         ["v1", "ms", name, action] => ("POST", change_workload(name, action, query)?),
         ["v1", "tasks", id] => ("GET", Unary(ShowTask(TaskId(number("task", id)?)))),
         ["v1", "deploy", "microservices:apply"] => {
@@ -311,6 +320,11 @@ fn change_workload(name: &str, action: &str, query: &mut Query) -> ApiResult<Rou
     };
     let cascade = action == WorkloadAction::Stop && query.flag("cascade")?;
     Ok(Unary(ChangeWorkload { name: name.into(), action, cascade }))
+}
+
+fn roll_back(name: &str, query: &mut Query) -> ApiResult<Route> {
+    let options = ApplyOptions { overcommit: query.flag("overcommit")?, ..ApplyOptions::default() };
+    Ok(Unary(RollBack { name: name.into(), to: query.number("to")?, options }))
 }
 
 fn restart_control_plane(query: &mut Query) -> ApiResult<Route> {

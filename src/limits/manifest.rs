@@ -83,3 +83,7 @@ const _: () = assert!(MANIFEST_NAME_BYTES * 2 < 1_024);
 const _: () = assert!(MANIFEST_DEBOUNCE_MS < MANIFEST_POLL_INTERVAL_MS);
 const _: () = assert!(MANIFEST_POLL_INTERVAL_MS < MANIFEST_WATCHED_POLL_INTERVAL_MS);
 const _: () = assert!(MANIFEST_WATCHED_POLL_INTERVAL_MS < MANIFEST_WRITING_MS);
+/// If more fields than this differ within one top-level manifest field, such as `spec.env`, a diff
+/// decides for all of them together whether they need a new container. Each decision parses the
+/// whole manifest.
+pub const DIFF_FIELDS_HASHED: usize = 16;

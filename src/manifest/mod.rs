@@ -16,6 +16,7 @@ use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 mod catalog;
 mod cluster;
 pub(crate) mod control_plane;
+pub mod diff;
 mod edgelet;
 mod enums;
 pub mod iofog;

@@ -25,6 +25,7 @@ use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::protocol::{Apply, HostListener, Rejection, Request, Response};
+use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::runtime::{Attach, EngineResult};
 use crate::domain::spec::{ItemKind, WorkloadManifest};
@@ -33,7 +34,9 @@ use crate::domain::time::{Millis, Now};
 use crate::engine::LogOptions;
 use crate::engine::host::ports;
 use crate::limits;
-use crate::manifest::Documents;
+use crate::manifest::{self, Documents};
+use crate::store::Store;
+use crate::store::error::StoreError;
 
 /// The API backend of a running agent. Serves reads from the `StatusCache`, and forwards requests
 /// that change state to the monitor thread, which owns the reconciler.
@@ -70,6 +73,24 @@ impl AgentBackend {
         }
     }
 
+    /// Has the store writer thread call `read`, and waits for the result.
+    fn read_store<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&mut Store) -> Result<T, StoreError> + Send + 'static,
+    ) -> BackendResult<T> {
+        let (response_sender, response_receiver) = bounded(1);
+        // Sending the result fails only if the API request has timed out.
+        let job = Box::new(move |store: &mut Store| drop(response_sender.send(read(store))));
+        let timeout = Duration::from_millis(limits::REQUEST_TIMEOUT_MS);
+        let sent = self.context.store_reads.send_timeout(job, timeout).ok();
+        let result = sent.and_then(|()| response_receiver.recv_timeout(timeout).ok());
+        let failed =
+            |reason| BackendError::Unavailable(format!("failed to read the store: {reason}"));
+        let result =
+            result.ok_or_else(|| failed("timed out waiting for the store writer".to_owned()))?;
+        result.map_err(|error| failed(error.to_string()))
+    }
+
     /// Returns the host processes and unmanaged containers that have a host port of `manifests`.
     /// The engine is asked only about a port that is in use and that no running workload declares,
     /// so that an ordinary deploy does not depend on the engine.
@@ -101,7 +122,7 @@ impl AgentBackend {
     fn send_apply(&self, request: Request) -> BackendResult<Changes> {
         match self.send_request(request)? {
             (Response::Applied(workloads, registries, items), revision) => {
-                Ok(Changes { workloads, registries, items, revision })
+                Ok(Changes { workloads, registries, items, revision, manifests: Vec::new() })
             }
             (other, _) => Err(unexpected(&other)),
         }
@@ -194,12 +215,12 @@ impl Commands for AgentBackend {
         workloads.splice(..0, control_plane);
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
         let host_listeners = self.find_listeners(&workloads);
-        let manifests = workloads.into_iter().map(Arc::new).collect();
+        let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();
         let ApplyOptions { dry_run, prune, start, overcommit } = options;
         let source = Source::Local;
         let apply = Apply {
             source,
-            manifests,
+            manifests: manifests.clone(),
             control_plane: control_plane_key,
             registries,
             items,
@@ -210,7 +231,7 @@ impl Commands for AgentBackend {
             overcommit,
             host_listeners,
         };
-        self.send_apply(Request::Apply(apply))
+        Ok(Changes { manifests, ..self.send_apply(Request::Apply(apply))? })
     }
 
     fn set_resources(
@@ -255,15 +276,12 @@ impl Commands for AgentBackend {
     }
 
     fn find_damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
-        let (response_sender, response_receiver) = bounded(1);
-        let timeout = Duration::from_millis(limits::REQUEST_TIMEOUT_MS);
-        let sent = self.context.row_checks.send_timeout(response_sender, timeout).ok();
-        let result = sent.and_then(|()| response_receiver.recv_timeout(timeout).ok());
-        let failed =
-            |reason| BackendError::Unavailable(format!("failed to read the store: {reason}"));
-        let result =
-            result.ok_or_else(|| failed("timed out waiting for the store writer".to_owned()))?;
-        result.map_err(|error| failed(error.to_string()))
+        self.read_store(Store::damaged_rows)
+    }
+
+    fn history(&self, uid: &Uid) -> BackendResult<Vec<HistoryEntry>> {
+        let uid = uid.clone();
+        self.read_store(move |store| store.history(&uid, &manifest::parse_stored))
     }
 
     fn provision(&self, request: &ProvisionRequest) -> BackendResult<String> {

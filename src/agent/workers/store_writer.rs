@@ -8,27 +8,24 @@ use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
 
 use super::operation::catch_panic;
 use crate::agent::AgentContext;
-use crate::domain::ids::Uid;
 use crate::domain::protocol::{Commit, CommitError, Event};
 use crate::os::clock;
-use crate::store::error::StoreError;
 use crate::store::{Requester, Store};
 
-/// A request to check the store for damaged rows: the channel that receives the affected workload
-/// UIDs, or the error.
-pub type RowCheck = Sender<Result<Vec<Uid>, StoreError>>;
+/// A read of the store for an API request. The store writer thread runs it between two commits.
+pub type StoreRead = Box<dyn FnOnce(&mut Store) + Send>;
 
 /// Starts the store writer thread and returns the channel for batches of commits. The thread closes
 /// the store and exits when that channel closes.
 pub fn start(
     context: &AgentContext,
     store: Store,
-    checks: Receiver<RowCheck>,
+    reads: Receiver<StoreRead>,
 ) -> io::Result<(Sender<Vec<Commit>>, JoinHandle<()>)> {
     let (sender, batches) = bounded(1);
     let thread = context.spawn("store-writer", move |context| {
         let mut writer = Writer { store, context, flush_deadline_ms: None };
-        while writer.run_once(&batches, &checks) {}
+        while writer.run_once(&batches, &reads) {}
         writer.buffer_transitions();
         writer.store.flush_events(true);
     })?;
@@ -45,7 +42,7 @@ struct Writer {
 
 impl Writer {
     /// Waits for one unit of work and performs it. Returns false when the store writer should exit.
-    fn run_once(&mut self, batches: &Receiver<Vec<Commit>>, checks: &Receiver<RowCheck>) -> bool {
+    fn run_once(&mut self, batches: &Receiver<Vec<Commit>>, reads: &Receiver<StoreRead>) -> bool {
         let time_until = |at: u64| Duration::from_millis(at.saturating_sub(clock::boot_ms()));
         let due = self.flush_deadline_ms.map_or_else(never, |at| after(time_until(at)));
         let new_transitions = if self.flush_deadline_ms.is_some() {
@@ -55,10 +52,10 @@ impl Writer {
         };
         select! {
             recv(batches) -> batch => return batch.is_ok_and(|batch| self.write(&batch)),
-            recv(checks) -> check => {
-                // The API request that asked for the check for damaged rows may have timed out, so
-                // a failure to send the result is ignored.
-                let _ = check.map(|reply| reply.send(self.store.damaged_rows()));
+            recv(reads) -> read => {
+                if let Ok(read) = read {
+                    read(&mut self.store);
+                }
             }
             recv(new_transitions) -> _ => {
                 self.buffer_transitions();

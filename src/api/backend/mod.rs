@@ -14,12 +14,13 @@ use self::role::Role;
 use super::wire::{Accepted, MessageResponse, Settings};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
 use crate::domain::protocol::{Applied, AppliedItem, AppliedRegistry, Rejection, Request};
+use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::resources::Capacity;
 use crate::domain::runtime::{
     Attach, EngineError, EngineResult, Input, LogItem, Output, StoredImage, StoredVolume,
 };
-use crate::domain::spec::{ItemKind, ValidationError};
+use crate::domain::spec::{ItemKind, ValidationError, WorkloadManifest};
 use crate::domain::status::{
     ControllerError, ItemStatus, NodeStatus, Task, Transition, WorkloadStatus,
 };
@@ -94,6 +95,8 @@ pub trait Commands {
     fn prune_items(&self, kind: ItemKind, dry_run: bool) -> BackendResult<Vec<ItemStatus>>;
     /// Scans the store and returns the workloads whose rows are missing or fail their checksum.
     fn find_damaged_rows(&self) -> BackendResult<Vec<Uid>>;
+    /// Reads a workload's most recent manifests from the store, oldest first.
+    fn history(&self, uid: &Uid) -> BackendResult<Vec<HistoryEntry>>;
     /// Provisions the node with an ioFog Controller, and returns a message for the user. Waits for
     /// the Controller, which may use up the provisioning key even if the call fails.
     fn provision(&self, request: &ProvisionRequest) -> BackendResult<String>;
@@ -156,6 +159,8 @@ pub struct Changes {
     pub items: Vec<AppliedItem>,
     /// The revision (count of changes) of the desired state that includes the applied manifests.
     pub revision: u64,
+    /// The workload manifests that [`Commands::apply`] parsed. Empty for other requests.
+    pub manifests: Vec<Arc<WorkloadManifest>>,
 }
 
 /// A workload state transition with its position in the event stream.

@@ -1,28 +1,50 @@
 //! Converts the result of applying manifests to its JSON form.
 
+use crate::api::backend::role::Role;
 use crate::api::backend::{Changes, StatusReader};
 use crate::api::convert::node::total_usage;
+use crate::api::convert::workload::failed_update;
 use crate::api::wire;
 use crate::domain::ids::EngineKind;
-use crate::domain::protocol::Applied;
-use crate::domain::spec::ItemKind;
+use crate::domain::protocol::{Applied, Change};
+use crate::domain::spec::{ItemKind, WorkloadManifest};
+use crate::manifest::diff::{self, FieldChange};
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
 pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     let mut warnings: Vec<_> =
         memory_overcommit_warning(backend, &changes.workloads).into_iter().collect();
     warnings.extend(unresolved_aliases_warning(backend, &changes.workloads));
-    wire::Applied { warnings, ..changes_to_wire(changes) }
+    let mut converted = wire::Applied { warnings, ..changes_to_wire(changes) };
+    for (item, applied) in converted.items.iter_mut().zip(&changes.workloads) {
+        if matches!(applied.change, Change::Unchanged | Change::Started) {
+            let status = backend.workload(&applied.uid);
+            item.failed_update = status.and_then(|status| failed_update(&status, Role::Admin));
+        }
+    }
+    converted
+}
+
+/// Returns the fields that differ between two manifests of a workload, in their JSON form.
+pub fn changed_fields(old: &WorkloadManifest, new: &WorkloadManifest) -> Vec<wire::FieldChange> {
+    let convert = |FieldChange { path, old, new, new_container }| wire::FieldChange {
+        path,
+        old,
+        new,
+        new_container,
+    };
+    diff::changed_fields(old, new).into_iter().map(convert).collect()
 }
 
 /// Converts the changes to workloads, registries, models and knowledge bases to their JSON form.
 pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
-    let &Changes { ref workloads, ref registries, items: ref catalog, revision } = changes;
+    let &Changes { ref workloads, ref registries, items: ref catalog, revision, .. } = changes;
     let items = workloads.iter().map(|applied| wire::AppliedWorkload {
         key: applied.key.to_string(),
         uid: applied.uid.as_str().to_owned(),
         generation: applied.generation,
         change: applied.change.into(),
+        ..wire::AppliedWorkload::default()
     });
     let registries = registries.iter().map(|applied| wire::AppliedRegistry {
         name: applied.name.as_str().to_owned(),

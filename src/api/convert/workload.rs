@@ -9,7 +9,9 @@ use crate::api::convert::message::visible_text;
 use crate::api::convert::state::{reason, state_parts};
 use crate::api::route::Filter;
 use crate::api::wire;
+use crate::domain::ids::Source;
 use crate::domain::message::Message;
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::node::CONNECTING_MESSAGE;
 use crate::domain::status::{NodeStatus, PullProgress, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
@@ -117,17 +119,21 @@ pub fn workload(
         dependencies: context.dependency_index.dependencies(status, context.now),
         labels: status.manifest.labels.clone(),
         cluster: None,
-        manifest: (context.role == Role::Admin)
-            .then(|| manifest_json(status))
-            .and_then(|text| RawValue::from_string(text).ok()),
+        manifest: visible_manifest(&status.manifest, status.source, context.role),
     }
 }
 
-fn manifest_json(status: &WorkloadStatus) -> String {
-    match status.source.masks_env() {
-        true => manifest::masked_json(&status.manifest),
-        false => status.manifest.json.to_string(),
-    }
+/// Returns the manifest of a workload from `source` as a client with `role` may see it.
+pub fn visible_manifest(
+    manifest: &WorkloadManifest,
+    source: Source,
+    role: Role,
+) -> Option<Box<RawValue>> {
+    let json = (role == Role::Admin).then(|| match source.masks_env() {
+        true => manifest::masked_json(manifest),
+        false => manifest.json.to_string(),
+    });
+    RawValue::from_string(json?).ok()
 }
 
 fn last_exit(status: &WorkloadStatus) -> Option<wire::LastExit> {
@@ -148,7 +154,8 @@ fn observed_at(status: &WorkloadStatus, last_list: Option<BootInstant>) -> Optio
     Some(status.container.observed_at?).max(last_list.filter(|_| !status.container.is_unresponsive))
 }
 
-fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::FailedUpdate> {
+/// Returns the failed update to the workload's current generation, in its JSON form.
+pub fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::FailedUpdate> {
     let (generation, error) = status.rollout.failed_update.as_ref()?;
     let output = status.rollout.failed_output.lines().filter(|_| role == Role::Admin);
     Some(wire::FailedUpdate {

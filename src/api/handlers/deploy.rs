@@ -1,13 +1,32 @@
-//! The handler that resizes a workload by patching its manifest.
+//! Handlers that apply manifests, and that resize a workload by patching its manifest.
 
 use serde_json::{Map, Value};
 
-use crate::api::backend::{Backend, ManifestFile};
-use crate::api::convert::deploy::applied;
+use crate::api::backend::{ApplyOptions, Backend, ManifestFile};
+use crate::api::convert::deploy::{applied, changed_fields};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::select::find;
 use crate::domain::spec::WorkloadManifest;
+
+/// Applies the manifests in `files` atomically. A dry run also lists the fields that would change.
+pub fn apply(
+    backend: &dyn Backend,
+    files: &[ManifestFile],
+    options: ApplyOptions,
+) -> ApiResult<Reply> {
+    let changes = backend.apply(files, options)?;
+    let mut response = applied(backend, &changes);
+    if options.dry_run {
+        for (item, workload) in response.items.iter_mut().zip(&changes.workloads) {
+            let new = changes.manifests.iter().find(|manifest| manifest.key == workload.key);
+            if let Some((old, new)) = backend.workload(&workload.uid).zip(new) {
+                item.fields = changed_fields(&old.manifest, new);
+            }
+        }
+    }
+    Ok(Reply::ok(&response))
+}
 
 /// Changes a workload's resource limits (`bargee set`) by merging the fields in `body` into
 /// `spec.resources` of its manifest. A `null` value removes that limit.

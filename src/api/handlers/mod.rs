@@ -7,6 +7,7 @@ pub mod debug;
 pub mod deploy;
 pub mod events;
 pub mod exec;
+pub mod history;
 pub mod inventory;
 pub mod journal;
 pub mod logs;

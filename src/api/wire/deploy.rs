@@ -1,7 +1,9 @@
 //! JSON types for applying manifests.
 
 use super::enums::Change;
+use super::workload::FailedUpdate;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// The JSON body of a request to apply manifests.
 #[derive(Serialize, Deserialize, Debug)]
@@ -58,7 +60,8 @@ pub struct AppliedRegistry {
 }
 
 /// The change that applying manifests made, or would make, to one workload.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase")]
 pub struct AppliedWorkload {
     /// The workload's `application/name`.
     pub key: String,
@@ -69,4 +72,30 @@ pub struct AppliedWorkload {
     /// How applying the manifests changed the workload: `created`, `replaced`, `updated`,
     /// `unchanged`, `started` or `removed`.
     pub change: Change,
+    /// The manifest fields that would change. Only set in a dry run, for an existing workload.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldChange>,
+    /// Set if the workload already had this manifest, but the update to it failed and was rolled
+    /// back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_update: Option<FailedUpdate>,
+    /// In the response to a rollback, the generation whose manifest was applied again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_generation: Option<u64>,
+}
+
+/// One field that differs between two manifests of a workload. Values that may be secret are `***`.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct FieldChange {
+    /// The manifest field's path, such as `spec.resources.memory`.
+    pub path: String,
+    /// The field's value in the older manifest. Omitted if that manifest does not set the field.
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub old: Value,
+    /// The field's value in the newer manifest. Omitted if that manifest does not set the field.
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub new: Value,
+    /// Whether the workload's container must be replaced for this change to take effect.
+    pub new_container: bool,
 }

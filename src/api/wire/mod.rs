@@ -13,6 +13,7 @@ mod enums;
 mod error;
 mod event;
 mod exec;
+mod history;
 mod inventory;
 mod journal;
 mod node;
@@ -33,7 +34,7 @@ pub use common::{List, MessageResponse};
 pub use config::Settings;
 pub use controller::{ControllerFailure, ControllerStatus, ProvisionBody, RejectedMicroservice};
 pub use debug::{StackSample, ThreadSamples};
-pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile};
+pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange};
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ControllerErrorReason, ControllerState, DesiredState,
     Health, ItemState, NodeState, ProblemType, Reason, RolloutPhase, State, Substate, TaskState,
@@ -42,6 +43,7 @@ pub use enums::{
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
 pub use exec::{ExecBody, ExecControl, ExecResult, ExecSession};
+pub use history::HistoryEntry;
 pub use inventory::{Image, PrunedImages, Volume};
 pub use journal::JournalEntry;
 pub use node::{NodeResources, NodeUsage, NodeWorkload};

@@ -344,7 +344,8 @@ mod tests {
 
     fn watch_for(change: Change) -> RolloutWatch {
         let (key, uid) = ("shop/web".to_owned(), "u".to_owned());
-        RolloutWatch::new(&AppliedWorkload { key, uid, generation: 2, change }, WaitFor::Complete)
+        let applied = AppliedWorkload { key, uid, generation: 2, change, ..Default::default() };
+        RolloutWatch::new(&applied, WaitFor::Complete)
     }
 
     /// Simulates `deploy --wait` for generation 2 of a workload, with the given `(time, status)`

@@ -131,3 +131,9 @@ fn huge_values_are_handled_efficiently() {
         (0..40_000).map(|i| format!("    - 10.0.{}.{}:80:80\n", i / 256, i % 256)).collect();
     assert_eq!(accepted(&workload(&format!("  ports:\n{ports}"))).spec.ports.len(), 40_000);
 }
+
+#[test]
+fn compose_file_is_rejected_with_the_command_that_translates_it() {
+    let errors = parse_files(&[("f.yaml", "services:\n  web: {image: a}")]).unwrap_err();
+    assert!(matches!(&errors[..], [only] if only.contains("`bargee convert`")), "{errors:?}");
+}

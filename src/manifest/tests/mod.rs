@@ -7,6 +7,7 @@ mod catalog;
 mod cluster;
 mod control_plane;
 mod depends;
+mod diff;
 mod docs;
 mod edgelet;
 mod fields;

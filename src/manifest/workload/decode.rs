@@ -49,6 +49,9 @@ const EDGELET_KINDS: &[(&str, Kind)] = &[
 ];
 /// The error message for a field or kind that is valid only in a cluster.
 const CLUSTER_ONLY: &str = "is only allowed in a cluster; use `bargee deploy --cluster`";
+/// The error message for a Compose file where a manifest is expected.
+const COMPOSE_FILE: &str = "this is a Compose file, not a bargee manifest; deploy it with `bargee \
+     deploy -f`, or translate it with `bargee convert`";
 
 /// The format of a manifest document.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -83,6 +86,10 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
     // Check the manifest's `apiVersion` and `kind` first, because with the wrong ones every other
     // key would be reported as an error.
     let header = root.mapping("a mapping with apiVersion, kind, metadata and spec")?;
+    let has_any = |keys: [&str; 2]| keys.iter().any(|key| header.get(key).is_some());
+    if has_any(["services", "include"]) && !has_any(["apiVersion", "kind"]) {
+        return root.reject(COMPOSE_FILE);
+    }
     let version = header.required("apiVersion", choice(API_VERSIONS));
     let is_edgelet = version == Some(ApiVersion::Edgelet);
     if is_edgelet && context.is_cluster {

@@ -22,6 +22,7 @@ const READ_ONLY_ROUTES: &[&str] = &[
     "/metrics",
     "/v1/ms",
     "/v1/ms/{id}",
+    "/v1/ms/{id}/history",
     "/v1/tasks/{task}",
     "/v1/events",
     "/v1/journal",

@@ -181,6 +181,7 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure LastExit Problem
         ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
         ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport CatalogItem
+        FieldChange HistoryEntry
     }
     assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
 }

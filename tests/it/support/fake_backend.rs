@@ -25,13 +25,16 @@ use bargee::domain::ids::{ContainerId, TaskId, Uid};
 use bargee::domain::message::Message;
 use bargee::domain::protocol::catalog::CatalogRequest;
 use bargee::domain::protocol::{Applied, AppliedItem, Request, WorkloadAction};
+use bargee::domain::record::history::HistoryEntry;
 use bargee::domain::record::{Entry, OneOffRun};
 use bargee::domain::resources::Capacity;
 use bargee::domain::runtime::{
     Attach, EngineError, EngineErrorKind, EngineInfo, LogItem, Output, StoredImage, StoredVolume,
 };
-use bargee::domain::spec::ItemKind;
-use bargee::domain::status::{ItemStatus, NodeStatus, Task, TaskState, Transition, WorkloadStatus};
+use bargee::domain::spec::{ItemKind, WorkloadManifest};
+use bargee::domain::status::{
+    ItemStatus, NodeStatus, Task, TaskAction, TaskState, Transition, WorkloadStatus,
+};
 use bargee::domain::time::{BootInstant, Millis, Now};
 use crossbeam_channel::Receiver;
 use parking_lot::{Condvar, Mutex};
@@ -63,6 +66,10 @@ pub struct FakeState {
     /// The changes to models and knowledge bases that the fake backend reports for every `apply`
     /// call.
     pub applied_items: Vec<AppliedItem>,
+    /// The parsed manifests that the fake backend reports for every `apply` call.
+    pub applied_manifests: Vec<Arc<WorkloadManifest>>,
+    /// The history of manifests that the fake backend reports for every workload.
+    pub history: Vec<HistoryEntry>,
     /// The manifest files and options of every `apply` call that the fake backend received.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
     /// The arguments of every request to run a one-off job (`bargee run`). The fake backend answers
@@ -82,6 +89,8 @@ pub struct FakeState {
     pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
     /// The message that the fake backend reports for every workload action task.
     pub task_message: Message,
+    /// Whether the fake backend drops a workload from `views` when asked to remove it.
+    pub removes_at_once: bool,
     /// When the engine last returned its container list.
     pub last_list: Option<BootInstant>,
     pub transitions: Vec<Arc<Transition>>,
@@ -161,6 +170,7 @@ impl FakeState {
             registries: Vec::new(),
             items: self.applied_items.clone(),
             revision: 43,
+            manifests: self.applied_manifests.clone(),
         })
     }
 }
@@ -355,6 +365,9 @@ impl Commands for FakeBackend {
             state.cascades.push(action.clone());
         }
         state.actions.push((uid.to_string(), action.clone()));
+        if state.removes_at_once && action.task_action() == TaskAction::Remove {
+            state.views.retain(|view| view.uid != *uid);
+        }
         let task = state.actions.len() as u64;
         state.tasks.entry(task).or_insert_with(|| [TaskState::Done].into());
         Ok(Accepted { task, revision: 44 })
@@ -377,6 +390,10 @@ impl Commands for FakeBackend {
 
     fn find_damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
         Ok(Vec::new())
+    }
+
+    fn history(&self, _: &Uid) -> BackendResult<Vec<HistoryEntry>> {
+        Ok(self.state.lock().history.clone())
     }
 
     fn provision(&self, request: &api::backend::ProvisionRequest) -> BackendResult<String> {

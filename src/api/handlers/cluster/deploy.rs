@@ -1,12 +1,14 @@
 //! Handlers that apply manifests to a cluster, and list its registries.
 
-use super::select::find_workload;
+use super::select::{find_instances, find_workload};
 use super::workloads::revision;
+use crate::api::backend::role::Role;
 use crate::api::backend::{ApplyOptions, Changes, ManifestFile};
-use crate::api::convert::deploy::changes_to_wire;
+use crate::api::convert::deploy::{changed_fields, changes_to_wire};
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::handlers::deploy::{parse_patch, patched_file};
 use crate::api::http::response::Reply;
+use crate::api::route::coordinator::Target;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
 use crate::domain::cluster::admission::{
@@ -30,7 +32,30 @@ pub fn apply(
 ) -> ApiResult<Reply> {
     let ApplyOptions { dry_run, prune, start, .. } = options;
     let documents = parse(files, placement.as_ref())?;
-    commit(coordinator, ClusterRequest::Apply(ClusterApply { documents, dry_run, prune, start }))
+    let compared = if dry_run { documents.workloads.clone() } else { Vec::new() };
+    let request = ClusterRequest::Apply(ClusterApply { documents, dry_run, prune, start });
+    let mut response = execute(coordinator, request)?;
+    for item in &mut response.items {
+        if matches!(item.change, wire::Change::Unchanged | wire::Change::Started) {
+            item.failed_update = failed_update(coordinator, &item.key);
+        } else if let Some((new, _)) = compared.iter().find(|it| it.0.key.to_string() == item.key)
+            && let Ok(Ok(old)) = coordinator.read(|view| find_workload(view, &item.key).cloned())
+        {
+            item.fields = changed_fields(&old.manifest, new);
+        }
+    }
+    Ok(Reply::ok(&response))
+}
+
+/// Returns the failed update to the current generation of the cluster workload `key`, from the
+/// first instance that reports one.
+fn failed_update(coordinator: &Coordinator, key: &str) -> Option<wire::FailedUpdate> {
+    let target = Target { name: key.to_owned(), node: None };
+    let found = coordinator.read(|view| find_instances(view, &target, Role::Admin)).ok()?.ok()?;
+    let mut instances = found.items.into_iter();
+    instances
+        .find(|instance| instance.rollout.phase == wire::RolloutPhase::RolledBack)?
+        .failed_update
 }
 
 /// Changes the resource limits of all instances of a workload. See the local `set_resources`.
@@ -102,6 +127,10 @@ fn only_workload(documents: ClusterDocuments) -> ApiResult<(WorkloadManifest, Op
 }
 
 fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply> {
+    Ok(Reply::ok(&execute(coordinator, request)?))
+}
+
+fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<wire::Applied> {
     let ClusterResponse { workloads, registries, nodes, warnings, .. } =
         coordinator.execute(request)?;
     let revision = coordinator.read(revision).unwrap_or_default();
@@ -109,6 +138,7 @@ fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply
         name: node.name.to_string(),
         change: node.change.into(),
     });
-    let applied = changes_to_wire(&Changes { workloads, registries, items: Vec::new(), revision });
-    Ok(Reply::ok(&wire::Applied { nodes: nodes.collect(), warnings, ..applied }))
+    let (items, manifests) = Default::default();
+    let applied = changes_to_wire(&Changes { workloads, registries, items, revision, manifests });
+    Ok(wire::Applied { nodes: nodes.collect(), warnings, ..applied })
 }

@@ -1,0 +1,88 @@
+//! Handlers that list a workload's earlier manifests, and that apply one of them again.
+
+use crate::api::backend::role::Role;
+use crate::api::backend::{ApplyOptions, Backend, ManifestFile};
+use crate::api::convert::deploy::{applied, changed_fields};
+use crate::api::convert::workload::visible_manifest;
+use crate::api::error::{ApiError, ApiResult};
+use crate::api::http::response::Reply;
+use crate::api::select::find;
+use crate::api::wire;
+use crate::domain::ids::Source;
+use crate::domain::record::Desired;
+use crate::domain::record::history::{HistoryEntry, default_rollback_target};
+use crate::domain::status::WorkloadStatus;
+
+/// Lists the stored generations of a workload, oldest first. Only administrators see the manifests
+/// and the changed fields.
+pub fn list(backend: &dyn Backend, name: &str, role: Role) -> ApiResult<Reply> {
+    let status = find(backend, name)?;
+    let history = backend.history(&status.uid)?;
+    let failed_now = status.rollout.failed_update.as_ref().map(|(generation, _)| *generation);
+    Ok(Reply::list(history.iter().enumerate().map(|(index, entry)| {
+        let HistoryEntry { generation, manifest, .. } = entry;
+        let previous = history[..index].last().filter(|_| role == Role::Admin);
+        wire::HistoryEntry {
+            generation: *generation,
+            applied_at: entry.applied_at_ms,
+            image: manifest.spec.image.clone(),
+            current: *generation == status.generation,
+            running: *generation == status.observed_generation && status.container.pid != 0,
+            failed: entry.failed || failed_now == Some(*generation),
+            fields: previous.map_or_else(Vec::new, |old| changed_fields(&old.manifest, manifest)),
+            manifest: visible_manifest(manifest, status.source, role),
+        }
+    })))
+}
+
+/// Applies the manifest of the generation `to` as a new generation of the workload, like `kubectl
+/// rollout undo`. Without `to`, chooses the newest earlier manifest that did not fail.
+pub fn roll_back(
+    backend: &dyn Backend,
+    name: &str,
+    to: Option<u64>,
+    options: ApplyOptions,
+) -> ApiResult<Reply> {
+    let status = find(backend, name)?;
+    let key = &status.manifest.key;
+    if let Some(reason) = refusal(&status) {
+        return Err(ApiError::conflict(format!("failed to roll back {key}: {reason}")));
+    }
+    let history = backend.history(&status.uid)?;
+    let target = match to {
+        Some(to) => history.iter().find(|entry| entry.generation == to).ok_or_else(|| {
+            ApiError::not_found(format!("generation {to} is not in the history of {key}"))
+        })?,
+        None => default_rollback_target(&history, &status.manifest).ok_or_else(|| {
+            ApiError::not_found(format!(
+                "{key} has no earlier generation that did not fail and has a different manifest"
+            ))
+        })?,
+    };
+    let name = format!("generation {} of {key}", target.generation);
+    let file = ManifestFile { name, text: target.manifest.json.to_string() };
+    let mut response = applied(backend, &backend.apply(&[file], options)?);
+    for item in &mut response.items {
+        item.restored_generation = Some(target.generation);
+    }
+    Ok(Reply::ok(&response))
+}
+
+/// Returns why the workload cannot be rolled back through the API, and what to do instead.
+fn refusal(status: &WorkloadStatus) -> Option<&'static str> {
+    Some(match status.source {
+        Source::Local if status.desired == Desired::Deleted => "the workload is being removed",
+        Source::Local if status.is_one_off => "the workload is a job of `bargee run`",
+        Source::Local => return None,
+        Source::Directory => {
+            "the workload is managed by the manifests directory; restore its earlier file there"
+        }
+        Source::Cluster => {
+            "the workload is managed by the cluster; deploy its earlier manifest with `--cluster`"
+        }
+        Source::Managed => "the workload is managed by the ioFog Controller; change it there",
+        Source::ControlPlane => {
+            "the workload is the control plane; deploy its earlier ControlPlane manifest"
+        }
+    })
+}

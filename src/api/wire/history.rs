@@ -1,0 +1,34 @@
+//! JSON types for a workload's history of manifests.
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::common::is_zero;
+use super::deploy::FieldChange;
+
+/// One generation in a workload's history of manifests.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct HistoryEntry {
+    /// The generation that the workload had with this manifest.
+    pub generation: u64,
+    /// When the manifest was applied, in Unix milliseconds on the device's clock. Omitted if
+    /// unknown.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub applied_at: u64,
+    /// The image reference in the manifest.
+    pub image: String,
+    /// Whether this is the workload's desired generation.
+    pub current: bool,
+    /// Whether the workload's container is running with this generation's manifest.
+    pub running: bool,
+    /// Whether the update to this generation was rolled back, or the engine rejected its resource
+    /// limits.
+    pub failed: bool,
+    /// The manifest fields that differ from the previous entry in the history.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<FieldChange>,
+    /// The manifest as JSON, with defaults filled in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<Box<RawValue>>,
+}

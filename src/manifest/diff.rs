@@ -1,0 +1,208 @@
+//! Compares two manifests of a workload field by field, for `bargee diff` and `bargee history`.
+//!
+//! No list says which fields need a new container. Instead, each changed field is copied into the
+//! other manifest by itself, to see whether that changes the spec hash.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::parse_stored;
+use crate::domain::ids::SpecHash;
+use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::{Spec, WorkloadManifest};
+use crate::limits::DIFF_FIELDS_HASHED;
+
+/// The text that is shown instead of a value that may be secret.
+const MASK: &str = "***";
+
+/// One field that differs between two manifests.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FieldChange {
+    /// The manifest field's path, such as `spec.resources.memory`.
+    pub path: String,
+    /// The field's value in the older manifest, with secrets masked. Null if the field is not set.
+    pub old: Value,
+    /// The field's value in the newer manifest, with secrets masked. Null if the field is not set.
+    pub new: Value,
+    /// True if the change alters the spec hash, so that the container must be replaced.
+    pub new_container: bool,
+}
+
+/// One step on the path to a manifest field.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Step<'a> {
+    Key(&'a str),
+    Index(usize),
+}
+
+/// Returns the fields that differ between two manifests of one workload, sorted by path. The secret
+/// files whose content has changed come last.
+pub fn changed_fields(old: &WorkloadManifest, new: &WorkloadManifest) -> Vec<FieldChange> {
+    let (old_side, new_side) = (Side::new(old), Side::new(new));
+    let mut paths = Vec::new();
+    collect_paths(&old_side.json, &new_side.json, &mut Vec::new(), &mut paths);
+    let mut changes: Vec<FieldChange> = Vec::new();
+    // Each group holds the changes within one top-level field, such as `spec.env`.
+    for group in paths.chunk_by(|a, b| a.get(..2) == b.get(..2)) {
+        let top_level = group[0].get(..2).filter(|_| group.len() > DIFF_FIELDS_HASHED);
+        let shared = top_level.map(|path| changes_hash(&old_side, &new_side, path));
+        changes.extend(group.iter().map(|path| FieldChange {
+            path: format_path(path),
+            old: field(&old_side.masked, path).clone(),
+            new: field(&new_side.masked, path).clone(),
+            new_container: shared.unwrap_or_else(|| changes_hash(&old_side, &new_side, path)),
+        }));
+    }
+    for path in changed_secrets(&old.spec, &new.spec) {
+        // If the secret comes from another file now, that change is already listed.
+        let paths = [format!("{path}.file"), path.clone()];
+        match changes.iter_mut().find(|change| paths.contains(&change.path)) {
+            Some(change) => change.new_container = true,
+            None => changes.push(FieldChange {
+                path,
+                old: MASK.into(),
+                new: MASK.into(),
+                new_container: true,
+            }),
+        }
+    }
+    changes
+}
+
+/// Returns the paths of the fields that name secret files, if the content of those files differs.
+fn changed_secrets(old: &Spec, new: &Spec) -> Vec<String> {
+    let variables = new.env_files.iter().filter_map(|(name, file)| {
+        let is_changed = old.env_files.get(name)?.secret_digest != file.secret_digest;
+        is_changed.then(|| format!("spec.env.{name}"))
+    });
+    let [old_digests, new_digests] =
+        [old, new].map(|spec| spec.dotenv_files.iter().map(|file| &file.secret_digest));
+    variables.chain(old_digests.ne(new_digests).then(|| "spec.envFile".to_owned())).collect()
+}
+
+/// One of the two manifests that are compared.
+struct Side {
+    json: Value,
+    masked: Value,
+    /// The spec hash of `json`, which has no digests of secret files.
+    hash: Option<SpecHash>,
+}
+
+impl Side {
+    fn new(manifest: &WorkloadManifest) -> Self {
+        let json: Value = serde_json::from_str(&manifest.json).unwrap_or_default();
+        let mut masked = json.clone();
+        if let Some(spec) = masked.get_mut("spec") {
+            mask_secrets(spec);
+        }
+        Self { hash: hash_of(&json), json, masked }
+    }
+
+    /// Returns whether the spec hash changes if the field at `path` gets its value from `other`.
+    /// Returns `None` if that field has no parent here, or the resulting manifest is invalid.
+    fn changes_hash_with(&self, other: &Self, path: &[Step]) -> Option<bool> {
+        let (last, parents) = path.split_last()?;
+        // A mapping such as `healthCheck` counts as a whole if only one of the manifests has it.
+        if field(&other.json, parents).is_null() {
+            return None;
+        }
+        let mut json = self.json.clone();
+        let parent = parents.iter().try_fold(&mut json, |value, step| match *step {
+            Step::Key(key) => value.get_mut(key),
+            Step::Index(index) => value.get_mut(index),
+        })?;
+        match (*last, field(&other.json, path).clone()) {
+            (Step::Key(key), Value::Null) => drop(parent.as_object_mut()?.remove(key)),
+            (Step::Key(key), value) => drop(parent.as_object_mut()?.insert(key.to_owned(), value)),
+            (Step::Index(index), value) => *parent.get_mut(index)? = value,
+        }
+        Some(hash_of(&json)? != *self.hash.as_ref()?)
+    }
+}
+
+fn hash_of(json: &Value) -> Option<SpecHash> {
+    parse_stored(&json.to_string()).ok().map(|manifest| spec_hash(&manifest))
+}
+
+/// Returns true if the change of the field at `path` alters the spec hash. A field that cannot be
+/// changed by itself, because it depends on another one, is changed together with its parent.
+fn changes_hash(old: &Side, new: &Side, path: &[Step]) -> bool {
+    let mut paths = (1..=path.len()).rev().map(|length| &path[..length]);
+    let test = |path| old.changes_hash_with(new, path).or_else(|| new.changes_hash_with(old, path));
+    old.hash != new.hash && paths.find_map(test).unwrap_or(true)
+}
+
+/// Adds the path of each value that differs between `old` and `new`, which are at `path`. A list
+/// counts as one value, unless both lists have the same length and only mappings in them differ.
+fn collect_paths<'a>(
+    old: &'a Value,
+    new: &'a Value,
+    path: &mut Vec<Step<'a>>,
+    found: &mut Vec<Vec<Step<'a>>>,
+) {
+    if old == new {
+        return;
+    }
+    let is_comparable =
+        |(old, new): (&Value, &Value)| old == new || old.is_object() && new.is_object();
+    let steps: Vec<Step<'a>> = match (old, new) {
+        (Value::Object(_) | Value::Null, Value::Object(_) | Value::Null) => {
+            let objects = [old, new].into_iter().filter_map(Value::as_object);
+            let keys: BTreeSet<&'a String> = objects.flat_map(|object| object.keys()).collect();
+            keys.into_iter().map(|key| Step::Key(key.as_str())).collect()
+        }
+        (Value::Array(old), Value::Array(new))
+            if old.len() == new.len() && old.iter().zip(new).all(is_comparable) =>
+        {
+            (0..old.len()).map(Step::Index).collect()
+        }
+        _ => Vec::new(),
+    };
+    if steps.is_empty() {
+        found.push(path.clone());
+    }
+    for step in steps {
+        path.push(step);
+        collect_paths(field(old, &[step]), field(new, &[step]), path, found);
+        path.pop();
+    }
+}
+
+/// Returns the value at `path`, or null if there is none.
+fn field<'a>(root: &'a Value, path: &[Step]) -> &'a Value {
+    path.iter().fold(root, |value, step| match *step {
+        Step::Key(key) => &value[key],
+        Step::Index(index) => &value[index],
+    })
+}
+
+fn format_path(path: &[Step]) -> String {
+    let steps = path.iter().map(|step| match step {
+        Step::Key(key) => format!(".{key}"),
+        Step::Index(index) => format!("[{index}]"),
+    });
+    steps.collect::<String>().trim_start_matches('.').to_owned()
+}
+
+/// Masks the values in a manifest's `spec` that commonly hold passwords: environment variables, the
+/// content of config files, and driver options.
+fn mask_secrets(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(mask_secrets),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                match (key.as_str(), value) {
+                    ("content", text @ Value::String(_)) => *text = MASK.into(),
+                    ("env" | "options" | "driverOptions", Value::Object(values)) => {
+                        for value in values.values_mut().filter(|value| value.is_string()) {
+                            *value = MASK.into();
+                        }
+                    }
+                    (_, value) => mask_secrets(value),
+                }
+            }
+        }
+        _ => {}
+    }
+}
