@@ -8,8 +8,9 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
     adopt, agent, catalog, cluster, completion, config, confirm, controlplane, debug, deploy,
-    describe, events, exec, graph, image, inspect, journal, lifecycle, logs, node, pool, provision,
-    ps, quiesce, registry, run, set, stats, status, token, version, volume,
+    describe, diff, events, exec, graph, history, image, inspect, journal, lifecycle, logs, node,
+    pool, provision, ps, quiesce, registry, run, set, stats, status, token, validate, version,
+    volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -62,6 +63,8 @@ enum PrefixedCommand {
 pub(crate) enum Command {
     #[command(flatten)]
     Client(ClientCommand),
+    #[command(flatten)]
+    Validate(validate::Command),
     #[command(subcommand)]
     Config(config::Command),
     Agent(agent::Args),
@@ -73,6 +76,10 @@ pub(crate) enum Command {
 pub(crate) enum ClientCommand {
     #[command(visible_alias = "apply")]
     Deploy(deploy::Args),
+    Diff(diff::Args),
+    Delete(lifecycle::delete::Args),
+    #[command(flatten)]
+    History(history::Command),
     #[command(visible_alias = "ls")]
     Ps(ps::Args),
     Describe(describe::Args),
@@ -128,6 +135,9 @@ impl ClientCommand {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
             Self::Deploy(args) => args.run(cx),
+            Self::Diff(args) => args.run(cx),
+            Self::Delete(args) => args.run(cx),
+            Self::History(command) => command.run(cx),
             Self::Ps(args) => args.run(cx),
             Self::Describe(args) => args.run(cx),
             Self::Stats(args) => args.run(cx),
@@ -136,7 +146,7 @@ impl ClientCommand {
             Self::Logs(args) => args.run(cx),
             Self::Exec(args) => args.run(cx),
             Self::Run(args) => args.run(cx),
-            Self::Lifecycle(command) => command.run(cx),
+            Self::Lifecycle(command) => command.run_and_report_volumes(cx),
             Self::Set(args) => args.run(cx),
             Self::Events(args) => args.run(cx),
             Self::Status(args) => args.run(cx),
@@ -185,7 +195,6 @@ pub(crate) fn parse(
 /// Checks the rules for command-line arguments that clap's attributes cannot express.
 fn validate(command: &Command, format: Option<Format>) -> Result<(), String> {
     match command {
-        Command::Client(ClientCommand::Deploy(args)) => args.validate()?,
         Command::Client(ClientCommand::Run(args)) => args.validate()?,
         Command::Client(ClientCommand::Debug(command)) => command.validate(format)?,
         _ => {}
@@ -206,6 +215,7 @@ fn supported_formats(command: &Command) -> &'static [Format] {
     match command {
         Command::Agent(_)
         | Command::Completion(_)
+        | Command::Validate(validate::Command::Convert { .. })
         | Command::Config(config::Command::Check)
         | Command::Client(ClientCommand::Logs(_) | ClientCommand::Run(_))
         | Command::Client(ClientCommand::Cluster(cluster::Command::Export)) => &[],

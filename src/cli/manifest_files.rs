@@ -1,4 +1,4 @@
-//! Reads the manifests named by `deploy -f` and encodes them as a request body.
+//! Reads the manifests and Compose files named by `-f`, and encodes them as a request body.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::{CliError, Exit, Result};
 use crate::api::wire::{ApplyBody, ApplyFile};
+use crate::compose;
 use crate::limits::BODY_BYTES;
 
 /// Reads manifests from files, directories and `-` (stdin). Their total size must fit in one API
@@ -33,10 +34,15 @@ pub(crate) fn encode(body: &ApplyBody) -> Result<Vec<u8>> {
     if json.len() > BODY_BYTES { Err(too_large("failed to send the request")) } else { Ok(json) }
 }
 
-/// Returns the sorted manifests in a directory, or `path` itself if it is not a directory.
+/// Returns the files of the Compose project in a directory, or else its sorted manifests. Returns
+/// `path` itself if it is not a directory.
 fn expand(path: &Path) -> Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
+    }
+    let project = compose::default_files(path);
+    if !project.is_empty() {
+        return Ok(project);
     }
     let mut files: Vec<PathBuf> = fs::read_dir(path)
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect())

@@ -6,7 +6,7 @@
 //!
 //! Each module imports only from those to its left:
 //! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files` < `global` < `context`
-//! < `scope` < `wait` < `commands` < `args`.
+//! < `scope` < `input`, `volumes`, `wait` < `commands` < `args`.
 
 mod args;
 mod client;
@@ -14,12 +14,14 @@ mod commands;
 mod context;
 mod error;
 mod global;
+mod input;
 mod io;
 mod manifest_files;
 mod output;
 mod scope;
 mod style;
 mod text;
+mod volumes;
 mod wait;
 
 use std::ffi::OsString;
@@ -68,6 +70,7 @@ fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcom
     }
     match command {
         Command::Agent(args) => return Ok(Outcome::Agent(Box::new(args.into_flags(global)))),
+        Command::Validate(command) => command.run(global.format(), io)?,
         Command::Config(command) => command.run(global, io)?,
         Command::Completion(args) => args.run(<Cli as clap::CommandFactory>::command(), io)?,
         Command::Client(command) => run_client_command(global, command, io)?,

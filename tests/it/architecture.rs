@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "testkit",
         ],
     ),
-    ("cli", &["limits", "util", "os", "domain", "config", "api"]),
+    ("cli", &["limits", "util", "os", "domain", "config", "manifest", "compose", "api"]),
 ];
 
 /// Path prefixes that would give `domain` access to I/O, a clock or shared mutable state.

@@ -12,11 +12,14 @@ use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::scope::Scope;
+use crate::cli::volumes;
 use crate::cli::wait::Blocker;
 use crate::cli::wait::action::check_action;
 use crate::cli::wait::instance::{StoredChange, name_of};
 use crate::cli::wait::task::wait_for_action;
 use crate::limits;
+
+pub(crate) mod delete;
 
 const STOP_HELP: &str = "\
 The workloads stay stopped until 'bargee start', regardless of restart policy and reboots.";
@@ -129,6 +132,20 @@ impl Command {
             | Self::Rm { targets: scoped, .. } => (&scoped.targets, scoped.scope.clone()),
             Self::Kill { targets, .. } => (targets, Scope::default()),
         }
+    }
+
+    /// Like [`Self::run`], but after a removal also names the volumes that were kept.
+    pub(crate) fn run_and_report_volumes(self, cx: &mut Context) -> Result {
+        let (Targets { no_wait, .. }, scope) = self.targets();
+        if self.action() != Action::Remove || *no_wait || scope.is_cluster() {
+            return self.run(cx);
+        }
+        let before = volumes::workloads_before_removal(cx);
+        let result = self.run(cx);
+        // A removal does not fail because its volumes cannot be listed afterward.
+        let kept = volumes::left_behind(cx, &before).unwrap_or_default();
+        volumes::report_kept(cx, &kept);
+        result
     }
 
     fn action(&self) -> Action {

@@ -1,5 +1,6 @@
 //! Renders results as tables, JSON or YAML, and displays progress and manifest errors.
 
+pub(crate) mod changes;
 pub(crate) mod diagnostics;
 pub(crate) mod progress;
 pub(crate) mod resources;

@@ -3,12 +3,15 @@
 mod catalog;
 mod cluster;
 mod config;
+mod delete;
 mod dependencies;
 mod deploy;
 mod describe;
 mod events;
 mod exec;
+mod history;
 mod images;
+mod input;
 mod journal;
 mod lifecycle;
 mod logs;

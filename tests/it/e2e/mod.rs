@@ -18,6 +18,7 @@ mod engine_replaced;
 mod exec;
 mod health;
 mod health_parity;
+mod history;
 mod host_resources;
 mod image_pull;
 mod images_and_volumes;

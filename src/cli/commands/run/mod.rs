@@ -160,7 +160,7 @@ impl Args {
                     return Ok(applied.items.pop().map(|item| item.uid).unwrap_or_default());
                 }
                 Err(ApiError::Rejected(422, detail)) => {
-                    return Err(diagnostics::report(&detail, &[], cx.io));
+                    return Err(diagnostics::report(&detail, |error| error, &[], cx.io));
                 }
                 Err(error) => reconnect.wait(error, cx.io)?,
             }

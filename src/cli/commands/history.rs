@@ -1,0 +1,143 @@
+//! Implements `bargee history` and `bargee rollback`, which list a workload's earlier manifests and
+//! apply one of them again.
+
+use crate::api::wire::{Applied, Change, HistoryEntry, List};
+use crate::cli::client::{ApiError, workload_path};
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Exit, Result};
+use crate::cli::global::parse_duration;
+use crate::cli::output::changes;
+use crate::cli::scope::Scope;
+use crate::cli::text::join_nonempty;
+use crate::cli::wait::deploy::wait_for_rollouts;
+use crate::cli::wait::rollout::WaitFor;
+use crate::domain::time::Millis;
+use crate::limits;
+use crate::util::rfc3339;
+use crate::util::text::join_limited;
+
+/// Maximum number of changed fields that the table names for one generation.
+const MAX_FIELDS_LISTED: usize = 4;
+
+const HISTORY_HELP: &str = "\
+The agent keeps the last 10 generations of each workload. STATUS is 'current' for the desired \
+generation, 'running' for the one that the container runs, and 'failed' for an update that was \
+rolled back. With '-o yaml', the old and new values of the changed fields are shown too.";
+
+const ROLLBACK_HELP: &str = "\
+The earlier manifest becomes a new generation, and is rolled out like any other update. Volumes \
+are not restored, and image tags and secret files have their present content. Only workloads from \
+'bargee deploy' on this device can be rolled back.";
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// List the recent generations of a workload's manifest
+    #[command(after_help = HISTORY_HELP)]
+    History {
+        /// Workload name or UID
+        name: String,
+        /// Print the manifest of this generation
+        #[arg(long, value_name = "N")]
+        generation: Option<u64>,
+    },
+    /// Apply an earlier manifest of a workload again
+    #[command(after_help = ROLLBACK_HELP)]
+    Rollback(RollbackArgs),
+}
+
+#[derive(clap::Args)]
+pub(crate) struct RollbackArgs {
+    /// Workload name or UID
+    name: String,
+    /// Generation to restore [default: the newest different one that did not fail]
+    #[arg(long, value_name = "N")]
+    to: Option<u64>,
+    /// Allow memory reservations to exceed the node's capacity
+    #[arg(long)]
+    overcommit: bool,
+    /// Wait up to TIME for the workload to be ready [default: 2m]
+    #[arg(long, value_name = "TIME", require_equals = true, value_parser = parse_duration)]
+    wait: Option<Option<Millis>>,
+}
+
+impl Command {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        match self {
+            Self::History { name, generation } => {
+                let history = cx.get(&format!("{}/history", workload_path(&name)))?;
+                match generation {
+                    Some(generation) => print_manifest(cx, &name, &history, generation),
+                    None => print_history(cx, &history),
+                }
+            }
+            Self::Rollback(args) => args.run(cx),
+        }
+    }
+}
+
+fn print_history(cx: &mut Context, history: &List<HistoryEntry>) -> Result {
+    if cx.format.is_structured() {
+        return cx.print_data(history);
+    }
+    let rows = history.items.iter().map(|entry| {
+        let states =
+            [(entry.current, "current"), (entry.running, "running"), (entry.failed, "failed")];
+        let paths = entry.fields.iter().map(|field| field.path.trim_start_matches("spec."));
+        [
+            entry.generation.to_string(),
+            if entry.applied_at == 0 { "-".to_owned() } else { rfc3339::utc(entry.applied_at) },
+            entry.image.clone(),
+            join_nonempty(&states.map(|(is_set, name)| if is_set { name } else { "" }), ", "),
+            join_limited(&paths.collect::<Vec<_>>(), MAX_FIELDS_LISTED),
+        ]
+    });
+    cx.print_table(["GENERATION", "APPLIED", "IMAGE", "STATUS", "CHANGED"], rows.collect())
+}
+
+fn print_manifest(
+    cx: &mut Context,
+    name: &str,
+    history: &List<HistoryEntry>,
+    generation: u64,
+) -> Result {
+    let Some(entry) = history.items.iter().find(|entry| entry.generation == generation) else {
+        let message = format!("generation {generation} is not in the history of {name}");
+        return Err(CliError::new(Exit::NotFound, message).with_hint(history_hint(name)));
+    };
+    let denied = || CliError::new(Exit::PermissionDenied, "a read-only token cannot see manifests");
+    cx.print_data(entry.manifest.as_ref().ok_or_else(denied)?)
+}
+
+fn history_hint(name: &str) -> String {
+    format!("run `bargee history {name}` to list the generations")
+}
+
+impl RollbackArgs {
+    fn run(self, cx: &mut Context) -> Result {
+        let Self { name, to, overcommit, wait } = self;
+        let to = to.map(|to| format!("&to={to}")).unwrap_or_default();
+        let path = format!("{}/rollback?overcommit={overcommit}{to}", workload_path(&name));
+        let applied: Applied = match cx.post(&path, b"") {
+            // If the workload exists, the generation was not found.
+            Err(error @ ApiError::Rejected(404, _))
+                if Scope::default().instances(cx, &name).is_ok() =>
+            {
+                return Err(error.with_not_found_hint(&history_hint(&name)));
+            }
+            result => result?,
+        };
+        for item in &applied.items {
+            let (line, restored) =
+                (changes::describe_workload(item, false), item.restored_generation);
+            let verb = if item.change == Change::Unchanged { "already has" } else { "now has" };
+            let restored = restored.unwrap_or_default();
+            let summary = format!("{line} and {verb} the manifest of generation {restored}");
+            cx.print_data_or(&applied, &summary)?;
+        }
+        changes::print_warnings(cx.io, &applied, "");
+        let Some(timeout) = wait else { return Ok(()) };
+        let timeout = timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
+        let (scope, start_ms) = (Scope::default(), cx.io.clock.now_ms());
+        wait_for_rollouts(cx, &scope, &applied.items, WaitFor::Complete, start_ms, timeout)
+    }
+}

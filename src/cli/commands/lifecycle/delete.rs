@@ -1,0 +1,96 @@
+//! Implements `bargee delete`, which is `bargee rm` for the workloads that a set of files defines.
+
+use std::collections::BTreeMap;
+
+use super::{Command, ScopedTargets, Targets};
+use crate::api::wire::{List, Task, Workload};
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
+use crate::cli::input::{Contents, InputArgs};
+use crate::cli::scope::Scope;
+use crate::cli::{text, volumes};
+
+const HELP: &str = "\
+Dependent workloads are removed first. Registries, models and other objects in the files are kept. \
+A Compose project does not have to be deployable: only the names of its services are used.
+
+Like 'docker compose down --volumes', --volumes also deletes named volumes, except for those that \
+are external or still in use. With --cluster, it deletes only the volumes that images declare.
+
+Examples:
+  bargee delete -f web.yaml
+  bargee delete -f compose.yaml -p shop --volumes";
+
+/// Remove the workloads that manifests or Compose files define
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    input: InputArgs,
+    /// Also delete the workloads' volumes, with their data
+    #[arg(long)]
+    volumes: bool,
+    /// Succeed even if a workload does not exist
+    #[arg(long)]
+    ignore_not_found: bool,
+    /// Use the workloads of the cluster instead of this device's
+    #[arg(long)]
+    cluster: bool,
+}
+
+impl Args {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let scope = Scope::without_node(self.cluster);
+        let Contents { workloads: keys, other_objects } = self.input.read_names(cx.io, &scope)?;
+        let mut existing = scope.list(cx).map_err(|error| scope.error(error))?;
+        existing.retain(|workload| keys.contains(&workload.key()));
+        let names = dependents_first(&existing);
+        let mut errors = ErrorCollector::default();
+        for key in keys.iter().filter(|key| !self.ignore_not_found && !names.contains(key)) {
+            let error = CliError::new(Exit::NotFound, format!("workload '{key}' not found"));
+            errors.report(&error, cx.io.stderr);
+        }
+        if names.is_empty() && cx.format.is_structured() {
+            cx.print_data(&List::<Task> { items: Vec::new() })?;
+        }
+        let removed = if names.is_empty() { Ok(()) } else { self.remove(cx, names, scope) };
+        if !self.cluster {
+            let remaining = volumes::left_behind(cx, &existing);
+            let kept = match self.volumes {
+                true => volumes::delete_unused(cx, remaining?, &mut errors)?,
+                // A removal does not fail because its volumes cannot be listed afterward.
+                false => remaining.unwrap_or_default(),
+            };
+            volumes::report_kept(cx, &kept);
+        }
+        if other_objects > 0 {
+            let objects = text::count(other_objects, "object", "objects");
+            cx.io.note(&format!("kept {objects} of other kinds, such as registries or models"));
+        }
+        removed.and(errors.finish())
+    }
+
+    fn remove(&self, cx: &mut Context, names: Vec<String>, scope: Scope) -> Result {
+        let targets = ScopedTargets { targets: Targets { names, no_wait: false }, scope };
+        Command::Rm { targets, cascade: false, force: false, volumes: self.volumes }.run(cx)
+    }
+}
+
+/// Returns the keys of `workloads`, each before the keys of the workloads that it depends on.
+fn dependents_first(workloads: &[Workload]) -> Vec<String> {
+    let mut remaining: BTreeMap<_, _> =
+        workloads.iter().map(|workload| (workload.key(), &workload.dependencies)).collect();
+    let mut order = Vec::new();
+    loop {
+        let is_needed =
+            |key: &str| remaining.values().any(|all| all.iter().any(|it| it.name == key));
+        let free: Vec<String> = remaining.keys().filter(|key| !is_needed(key)).cloned().collect();
+        if free.is_empty() {
+            // Workloads remain only if they depend on each other in a cycle.
+            order.extend(remaining.into_keys());
+            return order;
+        }
+        remaining.retain(|key, _| !free.contains(key));
+        order.extend(free);
+    }
+}

@@ -1,0 +1,232 @@
+//! The options that select manifests and Compose files, which `deploy`, `diff`, `delete`,
+//! `validate` and `convert` share.
+//!
+//! Compose files are translated here, so the agent only ever sees native manifests. Errors in the
+//! translation are shown at the line of the Compose file that caused them.
+
+use std::path::{Path, PathBuf};
+
+use super::client::ApiError;
+use super::context::Context;
+use super::error::{CliError, Exit, Result};
+use super::io::Io;
+use super::output::diagnostics;
+use super::scope::Scope;
+use super::{manifest_files, text};
+use crate::api::wire::{Applied, ApplyBody, ApplyFile};
+use crate::compose::{self, Project};
+use crate::domain::dependencies::cycle;
+use crate::domain::ids::EngineKind;
+use crate::domain::spec::{ValidationError, WorkloadManifest};
+use crate::manifest;
+
+/// The file name under which the translation of a Compose project is parsed.
+const TRANSLATION: &str = "the Compose project";
+
+/// The name and text of a file.
+type File = (String, String);
+
+// This is not a doc comment, because clap would show that as help text.
+#[derive(clap::Args)]
+pub(crate) struct InputArgs {
+    /// Manifest or Compose file, directory, or '-' for stdin (repeatable) [default: compose.yaml]
+    #[arg(short, long = "file", value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Compose project name, which becomes the application [default: its directory's name]
+    #[arg(short, long, value_name = "NAME")]
+    project_name: Option<String>,
+    /// File with variables for the Compose files (repeatable) [default: the project's .env]
+    #[arg(long = "env-file", value_name = "FILE")]
+    env_files: Vec<PathBuf>,
+    /// Compose profile to enable (repeatable) [default: $COMPOSE_PROFILES]
+    #[arg(long = "profile", value_name = "NAME")]
+    profiles: Vec<String>,
+}
+
+impl InputArgs {
+    /// Reads the files, and translates the Compose files among them as one project. Prints the
+    /// translation's warnings.
+    pub(crate) fn read(&self, io: &mut Io) -> Result<Manifests> {
+        let (mut files, input) = self.read_files(io)?;
+        let Some(input) = input else { return Ok(Manifests { files, project: None }) };
+        let project = compose::read(&input).map_err(|errors| invalid(&errors, &input.files, io))?;
+        for warning in &project.warnings {
+            io.warn(&warning.to_string());
+        }
+        files.push((TRANSLATION.to_owned(), project.manifests.clone()));
+        Ok(Manifests { files, project: Some(project) })
+    }
+
+    /// Like [`Self::read`], for manifests that are sent to an agent. Warns if they have paths of
+    /// this machine, but may run on another one.
+    pub(crate) fn read_for_agent(&self, cx: &mut Context, scope: &Scope) -> Result<Manifests> {
+        let manifests = self.read(cx.io)?;
+        let has_local_paths = manifests.project.as_ref().is_some_and(|it| it.has_local_paths);
+        if has_local_paths && (scope.is_cluster() || !cx.client.is_local()) {
+            cx.io.warn(
+                "relative paths in the Compose files were resolved on this machine, and no files \
+                 are copied; the same absolute paths must exist where the containers run",
+            );
+        }
+        Ok(manifests)
+    }
+
+    /// Returns the names of what the files define. Compose files are not translated, so they may
+    /// use keys that bargee does not support.
+    pub(crate) fn read_names(&self, io: &mut Io, scope: &Scope) -> Result<Contents> {
+        let (files, input) = self.read_files(io)?;
+        let mut contents = match files.is_empty() {
+            true => Contents::default(),
+            false => Manifests { files, project: None }.validate(io, scope, None)?,
+        };
+        if let Some(input) = input {
+            let keys = compose::workload_keys(&input);
+            contents.workloads.extend(keys.map_err(|errors| invalid(&errors, &input.files, io))?);
+        }
+        Ok(contents)
+    }
+
+    /// Reads the files, and separates the native manifests from the Compose project.
+    fn read_files(&self, io: &mut Io) -> Result<(Vec<File>, Option<compose::Input>)> {
+        let files = manifest_files::read(&self.paths()?, io.stdin)?.files.into_iter();
+        let (files, native): (Vec<File>, Vec<File>) = files
+            .map(|file| (file.name, file.text))
+            .partition(|(_, text)| compose::is_compose(text));
+        let Some((first, _)) = files.first() else {
+            return self.reject_compose_options().map(|()| (native, None));
+        };
+        let input = compose::Input {
+            directory: directory_of(Path::new(first))?,
+            project_name: self.project_name.clone(),
+            env_files: self.env_files.clone(),
+            profiles: self.profiles.clone(),
+            environment: io.env.iter().cloned().collect(),
+            files,
+        };
+        Ok((native, Some(input)))
+    }
+
+    /// Returns the paths given with `-f`, or else the Compose files in the current directory.
+    fn paths(&self) -> Result<Vec<PathBuf>> {
+        if self.files.iter().filter(|file| file.as_os_str() == "-").count() > 1 {
+            return Err(CliError::new(Exit::Usage, "'-f -' can only be used once"));
+        }
+        let paths = match self.files.is_empty() {
+            true => compose::default_files(Path::new("")),
+            false => self.files.clone(),
+        };
+        if paths.is_empty() {
+            let error = CliError::new(Exit::Usage, "the current directory has no compose.yaml");
+            return Err(error.with_hint("name a manifest or a Compose file with '-f FILE'"));
+        }
+        Ok(paths)
+    }
+
+    fn reject_compose_options(&self) -> Result {
+        let options = [
+            ("--project-name", self.project_name.is_some()),
+            ("--env-file", !self.env_files.is_empty()),
+            ("--profile", !self.profiles.is_empty()),
+        ];
+        let Some((name, _)) = options.iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
+        let message = format!("'{name}' only applies to Compose files, and none was given");
+        Err(CliError::new(Exit::Usage, message))
+    }
+}
+
+/// Returns the absolute path of the directory that contains `file`.
+fn directory_of(file: &Path) -> Result<PathBuf> {
+    let absolute = std::path::absolute(file).map_err(|error| {
+        CliError::failed(format!("failed to find the directory of {}: {error}", file.display()))
+    })?;
+    Ok(compose::clean_path(&absolute.join("..")))
+}
+
+/// Prints the validation errors in `files`, and returns a summary error.
+fn invalid(errors: &[ValidationError], files: &[File], io: &mut Io) -> CliError {
+    diagnostics::print(errors, files, io);
+    CliError::failed(format!("found {}", text::count(errors.len(), "error", "errors")))
+}
+
+/// A summary of the objects that a set of files defines.
+#[derive(Default, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Contents {
+    /// The `application/name` of each workload.
+    pub(crate) workloads: Vec<String>,
+    /// The number of registries, models, knowledge bases, control planes and nodes.
+    pub(crate) other_objects: usize,
+}
+
+/// Native manifests that are not validated yet, including the translation of a Compose project.
+pub(crate) struct Manifests {
+    files: Vec<File>,
+    project: Option<Project>,
+}
+
+impl Manifests {
+    /// Returns the text of each manifest file.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.files.iter().map(|(_, text)| text.as_str())
+    }
+
+    /// Makes the checks that need no agent, and prints the errors. If `engine` is given, also
+    /// rejects the fields that it does not support.
+    pub(crate) fn validate(
+        &self,
+        io: &mut Io,
+        scope: &Scope,
+        engine: Option<EngineKind>,
+    ) -> Result<Contents> {
+        let parsed: Result<(Vec<WorkloadManifest>, usize), _> = if scope.is_cluster() {
+            manifest::parse_for_cluster(&self.files, None).map(|all| {
+                let workloads = all.workloads.into_iter().map(|(workload, _)| workload);
+                (workloads.collect(), all.registries.len() + all.nodes.len())
+            })
+        } else {
+            manifest::parse(&self.files, engine).map(|all| {
+                let control_planes = usize::from(all.control_plane.is_some());
+                (all.workloads, all.registries.len() + all.items.len() + control_planes)
+            })
+        };
+        let (workloads, other_objects) = parsed.map_err(|errors| {
+            let errors: Vec<_> = errors.into_iter().map(|error| self.locate(error)).collect();
+            invalid(&errors, &self.sources(), io)
+        })?;
+        let keys = || workloads.iter().map(|workload| &workload.key);
+        let cycle = cycle::find(keys(), |key| {
+            workloads.iter().find(|workload| workload.key == *key).map(|it| &it.spec.depends_on)
+        });
+        if let Some(cycle) = cycle {
+            return Err(CliError::failed(cycle::describe(&cycle)));
+        }
+        Ok(Contents { workloads: keys().map(ToString::to_string).collect(), other_objects })
+    }
+
+    /// Posts the manifests to the API route `path`, and prints the agent's validation errors.
+    pub(crate) fn apply(&self, cx: &mut Context, path: &str) -> Result<Applied> {
+        let files = self.files.iter().cloned().map(|(name, text)| ApplyFile { name, text });
+        let body = manifest_files::encode(&ApplyBody { files: files.collect() })?;
+        let result = cx.post(path, &body);
+        result.map_err(|error| match error {
+            ApiError::Rejected(422, detail) => {
+                diagnostics::report(&detail, |error| self.locate(error), &self.sources(), cx.io)
+            }
+            error => error.into(),
+        })
+    }
+
+    /// Moves an error in the translation of the Compose project to the Compose line that caused it.
+    fn locate(&self, error: ValidationError) -> ValidationError {
+        match &self.project {
+            Some(project) if error.file == TRANSLATION => project.locate(error),
+            _ => error,
+        }
+    }
+
+    /// Returns the files whose lines may be quoted in errors.
+    fn sources(&self) -> Vec<File> {
+        let compose_files = self.project.iter().flat_map(|project| &project.sources);
+        self.files.iter().chain(compose_files).cloned().collect()
+    }
+}

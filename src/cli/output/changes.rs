@@ -1,0 +1,78 @@
+//! Describes what applying manifests changed, for `deploy`, `diff`, `history` and `rollback`.
+
+use serde_json::Value;
+
+use crate::api::wire::{Applied, AppliedWorkload, Change, FailedUpdate, FieldChange};
+use crate::cli::io::Io;
+
+/// Returns the predicate of a sentence about an applied object, such as `would be created`.
+pub(crate) fn describe(change: Change, dry_run: bool) -> String {
+    match change {
+        Change::Unchanged if dry_run => "would stay unchanged".to_owned(),
+        _ if dry_run => format!("would be {change}"),
+        Change::Removed => "is being removed".to_owned(),
+        _ => change.to_string(),
+    }
+}
+
+/// Returns the line for an applied workload, such as `shop/web replaced (generation 2)`.
+pub(crate) fn describe_workload(item: &AppliedWorkload, dry_run: bool) -> String {
+    let AppliedWorkload { key, change, generation, .. } = item;
+    let failure = item.failed_update.as_ref().map_or("", |_| ", which failed and was rolled back");
+    format!("{key} {} (generation {generation}{failure})", describe(*change, dry_run))
+}
+
+/// Returns the change and a line of text for each applied object that is not a workload.
+pub(crate) fn describe_other_objects(applied: &Applied, dry_run: bool) -> Vec<(Change, String)> {
+    let kinds = [
+        ("model/", &applied.models),
+        ("knowledge/", &applied.knowledge),
+        ("registry ", &applied.registries),
+        ("node ", &applied.nodes),
+    ];
+    let mut lines = Vec::new();
+    for (kind, objects) in kinds {
+        for object in objects {
+            let predicate = match object.change {
+                Change::Started if dry_run => "would be retried".to_owned(),
+                Change::Started => "is being retried".to_owned(),
+                change => describe(change, dry_run),
+            };
+            lines.push((object.change, format!("{kind}{} {predicate}", object.name)));
+        }
+    }
+    lines
+}
+
+/// Returns a changed manifest field as `path: old -> new`.
+pub(crate) fn describe_field(FieldChange { path, old, new, .. }: &FieldChange) -> String {
+    let [old, new] = [old, new].map(|value| match value {
+        Value::Null => "(unset)".to_owned(),
+        Value::String(text) if !text.is_empty() => text.clone(),
+        _ => value.to_string(),
+    });
+    format!("{path}: {old} -> {new}")
+}
+
+/// Prints the agent's warnings about applied manifests, and says what to do about each workload
+/// whose manifest has already failed. `flag` is `" --cluster"` or empty.
+pub(crate) fn print_warnings(io: &mut Io, applied: &Applied, flag: &str) {
+    for warning in &applied.warnings {
+        io.warn(warning);
+    }
+    for AppliedWorkload { key, generation, failed_update, .. } in &applied.items {
+        let Some(FailedUpdate { message, will_retry, .. }) = failed_update else { continue };
+        let retry = if *will_retry { "the agent will retry it" } else { "it will not be retried" };
+        io.warn(&format!(
+            "{key}: the update to this manifest (generation {generation}) has failed, and \
+             {retry}: {message}"
+        ));
+        let undo = match flag {
+            "" => format!("run `bargee rollback {key}`"),
+            _ => "deploy the previous one".to_owned(),
+        };
+        io.note(&format!(
+            "hint: fix the manifest, {undo}, or run `bargee rebuild{flag} {key}` to retry now"
+        ));
+    }
+}

@@ -1,0 +1,79 @@
+//! Tests of `bargee delete`, and of the volumes that it and `bargee rm` leave behind.
+
+use std::sync::Arc;
+
+use bargee::api::backend::WithUsers;
+use bargee::domain::runtime::StoredVolume;
+use bargee::domain::status::WorkloadStatus;
+use bargee::manifest;
+
+use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, view};
+
+/// A Compose project that cannot be deployed, but names the workloads of [`agent`].
+const PROJECT: &str = "name: shop\nservices: {db: {build: .}, web: {env_file: /nonexistent}}";
+
+/// Starts a fake agent with the workloads `shop/db` and `shop/web`, which depends on it. The volume
+/// `shop/shared` has another user, and `shop/other` does not belong to these workloads.
+fn agent() -> TestServer {
+    let workload = |name: &str, uid: &str, spec: &str| {
+        let text = format!(
+            "{{apiVersion: bargee/v1, kind: Workload, \
+             metadata: {{name: {name}, application: shop}}, spec: {{image: a, {spec}}}}}"
+        );
+        let manifest = Arc::new(manifest::parse_stored(&text).unwrap());
+        WorkloadStatus { manifest, ..view("shop", name, uid) }
+    };
+    let volumes = "volumes: ['shared:/s', 'foreign:/f:external', \
+                   {source: data, target: /d, engineName: shop_data}]";
+    let workloads = [workload("db", DB, volumes), workload("web", WEB, "dependsOn: {db: running}")];
+    let volume = |name: &str| WithUsers {
+        item: StoredVolume { name: name.into(), path: "/v".into() },
+        size_bytes: None,
+        users: name.ends_with("shared").then(|| "shop/backup".to_owned()).into_iter().collect(),
+    };
+    let names =
+        ["shop_data", "foreign", "bargee-shop.shared", "bargee-shop._web_tmp", "bargee-shop.other"];
+    let server = serve(FakeBackend::new().with(workloads));
+    server.fake.set(|state| {
+        state.inventory.volumes = names.map(volume).into();
+        state.removes_at_once = true;
+    });
+    server
+}
+
+fn removed_volumes(server: &TestServer) -> Vec<String> {
+    server.fake.set(|state| state.inventory.removed.clone())
+}
+
+#[test]
+fn dependents_go_first_and_only_unused_volumes_of_the_workloads_are_deleted() {
+    let server = agent();
+    let output = Terminal { stdin: PROJECT, ..Terminal::of(&server) }.run("delete -f - --volumes");
+    let kept = "kept volume shop/shared, which is in use by shop/backup\n";
+    assert_eq!((output.exit, output.err.as_str()), (0, kept));
+    let actions = server.fake.set(|state| state.actions.clone());
+    assert_eq!(actions.iter().map(|(uid, _)| uid.as_str()).collect::<Vec<_>>(), [WEB, DB]);
+    assert_eq!(removed_volumes(&server), ["volume shop_data", "volume shop/_web_tmp"]);
+}
+
+#[test]
+fn volumes_are_kept_and_named_by_default() {
+    for (command, count) in [("delete -f -", 3), ("rm web", 1)] {
+        let server = agent();
+        let output = Terminal { stdin: PROJECT, ..Terminal::of(&server) }.run(command);
+        assert_eq!((output.exit, output.err.matches("kept volume").count()), (0, count));
+        assert!(output.err.contains("`bargee volume rm shop/_web_tmp`"), "{}", output.err);
+        assert_eq!(removed_volumes(&server), [""; 0]);
+    }
+}
+
+#[test]
+fn missing_workload_is_an_error_that_does_not_stop_the_others() {
+    let server = agent();
+    server.fake.set(|state| drop(state.views.pop()));
+    let terminal = Terminal { stdin: PROJECT, ..Terminal::of(&server) };
+    assert_eq!(terminal.run("delete -f -").exit, 4);
+    assert!(server.fake.set(|state| state.views.is_empty()));
+    assert_eq!(terminal.run("delete -f - --ignore-not-found").exit, 0);
+}

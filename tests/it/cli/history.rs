@@ -1,0 +1,150 @@
+//! Tests of `bargee history`, `rollback` and `diff`, and of deploying a generation that has failed.
+
+use std::sync::Arc;
+
+use bargee::domain::ids::{Source, Uid};
+use bargee::domain::protocol::{Applied, Change};
+use bargee::domain::record::history::HistoryEntry;
+use bargee::domain::spec::WorkloadManifest;
+use bargee::domain::status::{RolloutPhase, WorkloadStatus};
+use bargee::manifest;
+use insta::assert_snapshot;
+
+use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{
+    DB, FakeBackend, NOW, READ_ONLY_TOKEN, TestServer, WEB, modified, serve, view,
+};
+
+/// Returns the manifest of `shop/web` with the given fields of `spec`.
+fn web_manifest(spec: &str) -> Arc<WorkloadManifest> {
+    let text = format!(
+        "{{apiVersion: bargee/v1, kind: Workload, metadata: {{name: web, application: shop}}, \
+         spec: {{{spec}}}}}"
+    );
+    Arc::new(manifest::parse_stored(&text).unwrap())
+}
+
+/// The spec of each generation of `shop/web`. Generation 3 failed, 4 repeats 2, and 5 is failing.
+const SPECS: [&str; 5] = [
+    "image: 'app:1', env: {TOKEN: hunter1}",
+    "image: 'app:2', env: {TOKEN: hunter2}",
+    "image: 'app:3', env: {TOKEN: hunter2}",
+    "image: 'app:2', env: {TOKEN: hunter2}",
+    "image: 'app:5', env: {TOKEN: hunter2}, resources: {pids: 9}",
+];
+
+/// Starts a fake agent whose workload has had the first `generation` manifests of [`SPECS`], and
+/// that answers each request to apply manifests with `change`.
+fn agent(generation: u64, source: Source, change: Change) -> TestServer {
+    let entry = |(generation, spec): (u64, &str)| HistoryEntry {
+        generation,
+        applied_at_ms: [0, 5_000].get(generation as usize - 1).copied().unwrap_or(NOW.wall_ms),
+        failed: generation == 3,
+        manifest: web_manifest(spec),
+    };
+    let history: Vec<_> = (1..=generation).zip(SPECS).map(entry).collect();
+    let manifest = history.last().unwrap().manifest.clone();
+    let applied = Applied {
+        key: manifest.key.clone(),
+        uid: Uid::new(WEB),
+        generation: generation + u64::from(change != Change::Unchanged),
+        change,
+    };
+    let observed_generation = generation.min(4);
+    let web = view("shop", "web", WEB);
+    let web = WorkloadStatus { manifest, source, generation, observed_generation, ..web };
+    let web = modified(web, |web| {
+        if generation == 5 {
+            web.rollout.phase = RolloutPhase::RolledBack;
+            web.rollout.failed_update = Some((5, "no such image".into()));
+            web.rollout.will_retry = true;
+        }
+    });
+    let server = serve(FakeBackend::new().with([web]));
+    server.fake.set(|state| {
+        state.history = history;
+        state.apply_results.push_back(Ok(vec![applied]));
+    });
+    server
+}
+
+#[test]
+fn history_shows_which_generation_runs_and_which_failed() {
+    let server = agent(5, Source::Local, Change::Replaced);
+    let terminal = Terminal::of(&server);
+    assert_snapshot!(terminal.transcript(&["history web", "history web --generation 9"]));
+    let manifest = terminal.run("history web --generation 1 -o json").json();
+    assert_eq!(manifest["spec"]["env"]["TOKEN"], "hunter1");
+}
+
+#[test]
+fn history_hides_what_inspect_hides() {
+    let managed = agent(2, Source::Managed, Change::Replaced);
+    let output = Terminal::of(&managed).run("history web -o json");
+    assert!(output.out.contains("TOKEN") && !output.out.contains("hunter"), "{}", output.out);
+
+    let local = agent(2, Source::Local, Change::Replaced);
+    let env = vec![("BARGEE_TOKEN".to_owned(), READ_ONLY_TOKEN.to_owned())];
+    let terminal = Terminal { env, ..Terminal::without_agent() };
+    let output = terminal.run(&format!("--host {} history web -o json", local.address));
+    assert!(output.out.contains("app:2") && !output.out.contains("TOKEN"), "{output:?}");
+}
+
+#[test]
+fn rollback_skips_failed_generations_and_those_with_the_current_manifest() {
+    for (generation, options, restored) in [(5, "", 4), (4, "", 1), (2, "", 1), (4, "--to 3", 3)] {
+        let server = agent(generation, Source::Local, Change::Replaced);
+        let output = Terminal::of(&server).run(&format!("rollback web -o json {options}"));
+        assert_eq!(output.json()["items"][0]["restoredGeneration"], restored);
+        let files = server.fake.set(|state| state.applied[0].0.clone());
+        assert_eq!(*files[0].text, *web_manifest(SPECS[restored - 1]).json);
+    }
+}
+
+#[test]
+fn rollback_needs_an_earlier_manifest_of_a_local_workload() {
+    let run = |generation, source, command| {
+        Terminal::of(&agent(generation, source, Change::Replaced)).transcript(&[command])
+    };
+    assert_snapshot!(
+        [
+            run(2, Source::Local, "rollback web --wait=1s"),
+            run(1, Source::Local, "rollback web"),
+            run(2, Source::Local, "rollback web --to 7"),
+            run(2, Source::Directory, "rollback web"),
+        ]
+        .join("\n")
+    );
+}
+
+#[test]
+fn deploying_a_failed_generation_again_reports_the_failure() {
+    let server = agent(5, Source::Local, Change::Unchanged);
+    assert_snapshot!(Terminal::of(&server).transcript(&["deploy -f -", "deploy -f - --wait"]));
+}
+
+#[test]
+fn diff_lists_changed_fields_and_exits_with_1() {
+    let server = agent(1, Source::Local, Change::Replaced);
+    server.fake.set(|state| {
+        state.applied_manifests = vec![web_manifest(SPECS[4])];
+        let key = view("shop", "old", DB).manifest.key.clone();
+        let removed = Applied { key, uid: Uid::new(DB), generation: 1, change: Change::Removed };
+        state.apply_results[0].as_mut().unwrap().push(removed);
+    });
+    let terminal = Terminal::of(&server);
+    assert_snapshot!(terminal.transcript(&["diff -f - --prune"]));
+    let output = terminal.run("diff -f - -o json");
+    assert_eq!((output.exit, &output.json()["items"][0]["fields"][1]["new"]), (1, &"app:5".into()));
+    let requests = server.fake.set(|state| state.applied.clone());
+    let flags: Vec<_> = requests.iter().map(|(_, it)| (it.dry_run, it.prune)).collect();
+    assert_eq!(flags, [(true, true), (true, false)]);
+}
+
+#[test]
+fn diff_exits_with_0_without_differences_and_with_2_on_errors() {
+    let server = agent(1, Source::Local, Change::Unchanged);
+    let output = Terminal::of(&server).run("diff -f -");
+    assert_eq!((output.exit, output.out.as_str()), (0, ""));
+    assert_eq!(Terminal::of(&server).run("diff -f /nonexistent").exit, 2);
+}
