@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use super::output::{Native, Pair};
 use super::values::{self, flag, given, integer, is_blank, is_word, items, read, strings, text};
 use super::{Project, Service, Services, entries, keys, optional_section};
+use crate::limits::MAX_NETWORKS;
 use crate::yaml::field::{Field, Members};
 
 /// The network that a service joins if it lists none. It is the application's own network.
 const DEFAULT: &str = "default";
-/// Maximum number of networks of one service, each of which repeats the service's aliases.
-const MAX_NETWORKS: usize = 32;
 
 /// A top-level network, as the entries that each workload on it repeats.
 pub type Network = Vec<Pair>;
