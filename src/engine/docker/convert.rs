@@ -72,6 +72,8 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
     // container's previous exit.
     let ended_at = Some(&state.finished_at).filter(|_| !container_state.is_live());
     let stop_signal = config.stop_signal.filter(|signal| !signal.is_empty());
+    // Podman reports the ports of the container whose network namespace this one shares.
+    let shares_network = container.host_config.network_mode.starts_with("container:");
     Ok(ContainerDetails {
         labels: OwnerLabels::read(|name| config.labels.get(name).map(String::as_str)),
         id: ContainerId::new(container.id),
@@ -84,7 +86,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
         error: wire::normalize_message(&state.error),
         pid: state.pid,
         ip: address(&container.network_settings),
-        ports: ports(&container.network_settings),
+        ports: if shares_network { Vec::new() } else { ports(&container.network_settings) },
         image_id: container.image,
         stop_signal: stop_signal.map(podman::signal_name),
         health: state.health.as_ref().and_then(health::health_result),
