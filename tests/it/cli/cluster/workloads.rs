@@ -53,6 +53,17 @@ fn deploy_waits_for_the_new_placement_before_the_leader_has_acted() {
 }
 
 #[test]
+fn diff_and_delete_work_on_cluster_workloads() {
+    let (cluster, changed) = (Cluster::with_nodes(&[]), manifest("web", "user: app"));
+    cluster.deploy("web", "node=n1");
+    let terminal = Terminal { stdin: &changed, ..terminal(&cluster, &[], |_| {}) };
+    let output = terminal.run("diff --cluster --node n1 -f -");
+    assert!(output.out.contains("spec.user: (unset) -> app (new container)"), "{output:?}");
+    assert_eq!(terminal.run("delete --cluster -f -").exit, 0);
+    assert_eq!(terminal.run("inspect --cluster web").exit, 4);
+}
+
+#[test]
 fn rm_does_not_need_a_node_that_has_never_connected() {
     let cluster = Cluster::with_nodes(&[]);
     cluster.deploy("web", "node=typo");
