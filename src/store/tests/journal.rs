@@ -318,7 +318,8 @@ fn migration_adds_missing_journal_table() {
 
 #[test]
 fn journal_write_uses_one_transaction_and_few_pages() {
-    let full = |n| WorkloadRecord { pre_resize_manifest: None, ..full_record(n) };
+    // Leave out enough of the record that its row fits in one database page.
+    let full = |n| WorkloadRecord { pre_resize_manifest: None, next: None, ..full_record(n) };
     let test_dir = store_with(&(1..=100).map(full).collect::<Vec<_>>());
     let mut opened = test_dir.open();
     commit_ok(&mut opened.store, false, vec![append_entry(1)]);
