@@ -442,6 +442,53 @@ paths:
           example: false
           description: Prefix each line with its timestamp.
           schema: {type: boolean}
+        - name: previous
+          in: query
+          example: false
+          description: Return only the output of the last run that has ended. Not with `follow`.
+          schema: {type: boolean}
+      responses:
+        "200": {description: "The log lines.", content: {text/plain: {}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/logs/{ids}:
+    get:
+      description: >-
+        Returns the logs of several workloads, each line as `NAME | TEXT`. Without `follow`, the
+        lines are ordered by time. `tail` applies to each workload.
+      parameters:
+        - name: ids
+          in: path
+          required: true
+          example: web
+          description: Workload names or UIDs, separated by commas.
+          schema: {type: string, minLength: 1}
+        - name: follow
+          in: query
+          example: false
+          description: Keep streaming until all workloads are stopped, finished or removed.
+          schema: {type: boolean}
+        - name: tail
+          in: query
+          example: 10
+          description: Return only this many lines from the end.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: since
+          in: query
+          example: 0
+          description: Return only lines written at or after this time.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: timestamps
+          in: query
+          example: false
+          description: Prefix each line with its timestamp.
+          schema: {type: boolean}
       responses:
         "200": {description: "The log lines.", content: {text/plain: {}}}
         "400": {$ref: "#/components/responses/400"}
@@ -676,6 +723,52 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/deploy/microservices:attach:
+    post:
+      description: >-
+        Creates a one-off workload with `spec.stdin` or `spec.tty` and attaches to it, as
+        `bargee run -it` does. Requires `Connection: Upgrade` and `Upgrade: tcp`. The client sends
+        frames as for exec. The agent's frames of stream 3 contain an OutputEvent. The workload is
+        stopped when the connection ends. Not available on containerd.
+      parameters:
+        - name: rm
+          in: query
+          example: false
+          description: Remove the workload when it has finished.
+          schema: {type: boolean}
+        - name: timeout
+          in: query
+          example: "60s"
+          description: Maximum time that the workload may run.
+          schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}
+        - name: cols
+          in: query
+          example: 80
+          description: Terminal width in columns. Defaults to 80.
+          schema: {type: integer, minimum: 0, maximum: 65535}
+        - name: rows
+          in: query
+          example: 24
+          description: Terminal height in rows. Defaults to 24.
+          schema: {type: integer, minimum: 0, maximum: 65535}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ApplyBody"}}
+          application/yaml: {schema: {type: string, description: "The text of one manifest file."}}
+      responses:
+        "101": {description: "The connection now carries frames in both directions."}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/events:
     get:
       description: >-
@@ -686,6 +779,16 @@ paths:
           example: 0
           description: Return only events with a higher `seq`.
           schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: sinceTime
+          in: query
+          example: 0
+          description: Return only events at or after this time on the device's clock.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: within
+          in: query
+          example: "10m"
+          description: Return only events that are at most this old.
+          schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}
         - name: follow
           in: query
           example: false
@@ -1939,6 +2042,11 @@ paths:
           example: false
           description: Prefix each line with its timestamp.
           schema: {type: boolean}
+        - name: previous
+          in: query
+          example: false
+          description: Return only the output of the last run that has ended. Not with `follow`.
+          schema: {type: boolean}
         - name: node
           in: query
           example: n1
@@ -2208,6 +2316,16 @@ paths:
           example: 0
           description: Return only events with a higher `seq`.
           schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: sinceTime
+          in: query
+          example: 0
+          description: Return only events at or after this time on the device's clock.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: within
+          in: query
+          example: "10m"
+          description: Return only events that are at most this old.
+          schema: {type: string, pattern: "^[0-9]{1,6}(ms|s|m|h)$"}
         - name: follow
           in: query
           example: false
@@ -2813,6 +2931,7 @@ components:
             unreachable, the state is the last known one and this time does not advance. Omitted
             until the container has been inspected.
         rollout: {$ref: "#/components/schemas/Rollout"}
+        oneOff: {type: boolean, description: "True if `bargee run` created the workload."}
         hasHealthCheck:
           type: boolean
           description: >-
@@ -3642,6 +3761,12 @@ components:
       required: [command]
       properties:
         command: {type: array, items: {type: string}, description: "The program and its arguments."}
+        user: {type: string, description: "The `USER[:GROUP]` to run as, by name or ID."}
+        env:
+          type: object
+          additionalProperties: {type: string}
+          description: Environment variables that are added to the container's, or replace them.
+        workingDir: {type: string, description: "The absolute path of the working directory."}
         stdin: {type: boolean, description: "Attach the command's standard input."}
         tty: {type: boolean, description: "Allocate a terminal for the command."}
         cols:

@@ -169,6 +169,7 @@ fn container(n: usize) -> Result<NewContainer> {
         name: ContainerName::new(format!("bench-{name}-01234567")),
         manifest: Arc::new(manifest),
         image_id: None,
+        attach: None,
         former_tag: None,
         labels,
         env: env.into(),

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::{Sender, bounded};
 
+use super::attach::WaitingClients;
 use super::credentials::registry_auth::RegistryCredentials;
 use super::credentials::secret_files::Secrets;
 use super::engine::detect::EngineHandle;
@@ -32,6 +33,7 @@ pub struct AgentContext {
     /// The inbox of the monitor thread, which runs the reconciler.
     pub inbox: Sender<Message>,
     pub store: StoreId,
+    pub waiting_clients: Arc<WaitingClients>,
     pub secrets: Arc<Secrets>,
     pub credentials: Arc<RegistryCredentials>,
     /// The downloaded models and knowledge bases, in the data directory.

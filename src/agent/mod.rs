@@ -27,6 +27,7 @@ pub use config_files::check_config_files;
 pub use engine::migration::{MIGRATION_FAILURES_VAR, migration_failures};
 pub use shutdown::signals::ExitReason;
 
+mod attach;
 mod cluster;
 mod config_files;
 mod context;

@@ -170,6 +170,7 @@ fn create_context(
         status_cache: Arc::new(status_cache),
         inbox,
         store,
+        waiting_clients: Arc::default(),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
         catalog: Arc::new(Catalog::new(config.data_dir.value.join("catalog"))),
@@ -195,6 +196,8 @@ fn create_backend(
         store_id: context.store.to_string(),
         version: env!("CARGO_PKG_VERSION"),
         token: process_token,
+        // The agent has read the boot ID before, and would not have started without it.
+        boot_id: boot::boot_id().unwrap_or_default(),
         capacity: capacity(config),
     };
     Arc::new_cyclic(|backend| AgentBackend {

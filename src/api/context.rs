@@ -4,6 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::auth::{Listener, Principal};
 use super::backend::Backend;
 use super::http::connection::Connection;
@@ -65,7 +67,7 @@ impl RequestContext<'_> {
             headers.push(("Connection", "close".into()));
             response::head(200, &headers)
         };
-        let body = BodyWriter { context: self, is_chunked };
+        let body = BodyWriter { context: self, is_chunked, writing: Mutex::new(()) };
         // Send the headers immediately, so the client knows that the stream is open even if no data
         // follows for a while.
         let sent = body.write(head.as_bytes()).and_then(|()| write_body(&body));
@@ -80,6 +82,8 @@ impl RequestContext<'_> {
 pub struct BodyWriter<'a> {
     pub context: &'a RequestContext<'a>,
     is_chunked: bool,
+    /// Keeps the chunks apart if several threads write to the response.
+    writing: Mutex<()>,
 }
 
 impl BodyWriter<'_> {
@@ -112,6 +116,7 @@ impl BodyWriter<'_> {
         // which can pause for any length of time.
         let is_local = self.context.principal.listener == Listener::Unix;
         let timeout_ms = if is_local { u64::MAX } else { limits::WRITE_TIMEOUT_MS };
+        let _writing = self.writing.lock();
         self.context.connection.send_with_timeout(bytes, timeout_ms)
     }
 }

@@ -4,8 +4,8 @@ use super::context::RequestContext;
 use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
-    catalog, cluster, control_plane, debug, deploy, events, exec, history, inventory, journal,
-    logs, node, output, provision, registries, system, workloads,
+    attach, catalog, cluster, control_plane, debug, deploy, events, exec, history, inventory,
+    journal, logs, node, output, provision, registries, system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -73,6 +73,8 @@ pub fn streaming(
     }
     let reply = match route {
         Logs(query) => return logs::send(context, &query),
+        CombinedLogs(query) => return logs::combined::send(context, &query),
+        Attach(query) => return attach::run(context, query, body),
         Events(query) => return events::send(context, query),
         Exec(name) => return exec::run(context, &name, body),
         Output { name, one_off_only } => return output::send(context, &name, one_off_only),

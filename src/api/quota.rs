@@ -9,8 +9,8 @@ use super::backend::role::Role;
 use super::error::{ApiError, ApiResult};
 use super::route::{Route, StreamingRoute};
 use crate::limits::{
-    MAX_ADMIN_REQUESTS, MAX_ANONYMOUS_REQUESTS, MAX_LOCAL_REQUESTS, MAX_READ_ONLY_REQUESTS,
-    MAX_READ_ONLY_STREAMS, MAX_STREAMS, MAX_WAITING_CLIENTS,
+    MAX_ADMIN_REQUESTS, MAX_ANONYMOUS_REQUESTS, MAX_COMBINED_LOGS, MAX_LOCAL_REQUESTS,
+    MAX_READ_ONLY_REQUESTS, MAX_READ_ONLY_STREAMS, MAX_STREAMS, MAX_WAITING_CLIENTS,
 };
 
 /// A limit on the number of concurrent requests of one kind.
@@ -61,6 +61,7 @@ pub struct Quotas {
     streams: Quota,
     read_only_streams: Quota,
     outputs: Quota,
+    combined_logs: Quota,
 }
 
 impl Default for Quotas {
@@ -77,11 +78,21 @@ impl Default for Quotas {
             streams: streams(MAX_STREAMS, "open log, event and exec streams"),
             read_only_streams: streams(MAX_READ_ONLY_STREAMS, "open streams for read-only tokens"),
             outputs: streams(MAX_WAITING_CLIENTS, "clients waiting for a workload to finish"),
+            combined_logs: quota(
+                MAX_COMBINED_LOGS,
+                "workloads in combined logs",
+                "name fewer workloads, or close another log stream",
+            ),
         }
     }
 }
 
 impl Quotas {
+    /// Acquires the permits to read the logs of `count` workloads in one request.
+    pub fn acquire_logs(&self, count: usize) -> ApiResult<Vec<Permit>> {
+        (0..count).map(|_| self.combined_logs.acquire()).collect()
+    }
+
     /// Acquires the permits that `client` needs for `route`. Fails if a quota is exhausted.
     pub fn acquire(&self, client: &Principal, route: Option<&Route>) -> ApiResult<Permits> {
         let quotas: &[&Quota] = match (route, client.role) {
@@ -105,8 +116,7 @@ mod tests {
     #[test]
     fn read_only_clients_cannot_exhaust_admin_quotas() {
         let quotas = Quotas::default();
-        let events =
-            Route::Streaming(StreamingRoute::Events(EventsQuery { since: 0, follow: true }));
+        let events = Route::Streaming(StreamingRoute::Events(EventsQuery::default()));
         let acquire_all = |role, listener, route| {
             let principal = Principal { role, listener, token: None };
             std::iter::from_fn(|| quotas.acquire(&principal, route).ok()).collect::<Vec<_>>()

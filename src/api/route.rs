@@ -8,7 +8,7 @@ mod query;
 
 use self::catalog::CatalogRoute;
 use self::coordinator::{ClusterRoute, ClusterStream};
-pub use self::query::{EventsQuery, Filter, LogsQuery, STATE_NAMES};
+pub use self::query::{AttachQuery, EventsQuery, Filter, LogsQuery, STATE_NAMES};
 use self::{InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
 use super::backend::ApplyOptions;
 use super::backend::role::Role;
@@ -98,7 +98,11 @@ pub enum UnaryRoute {
 #[derive(Clone, PartialEq, Debug)]
 pub enum StreamingRoute {
     Logs(LogsQuery),
+    /// Stream the logs of several workloads, whose names are separated by commas.
+    CombinedLogs(LogsQuery),
     Exec(String),
+    /// Create a workload that runs once and attach the client to it, for `bargee run -it`.
+    Attach(AttachQuery),
     /// Stream a workload's output until it finishes, then its exit code. With `one_off_only`, stop
     /// early if a deploy turns the workload created by `bargee run` into a regular workload.
     Output {
@@ -210,6 +214,10 @@ fn local_route(
             let (one_off, id) = query::run(query)?;
             ("POST", Unary(Run { one_off, id }))
         }
+        ["v1", "deploy", "microservices:attach"] => {
+            ("POST", Streaming(Attach(query::attach(query)?)))
+        }
+        ["v1", "logs", names] => ("GET", Streaming(CombinedLogs(query::log_lines(names, query)?))),
         ["v1", "events"] => ("GET", Streaming(Events(query::events(query)?))),
         ["v1", "journal"] => ("GET", Unary(ListJournal)),
         ["v1", "journal", "replay"] => ("POST", submit(Request::Replay(None))),

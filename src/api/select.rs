@@ -9,6 +9,7 @@ use super::wire;
 use crate::domain::ids::{Source, WorkloadKey};
 use crate::domain::record::Desired;
 use crate::domain::status::WorkloadStatus;
+use crate::yaml::nearest::nearest;
 
 /// Minimum number of hex digits in a UID prefix that selects a workload.
 const MIN_PREFIX_DIGITS: usize = 4;
@@ -106,9 +107,47 @@ pub fn select<'a, T: Selectable>(workloads: &'a [T], name: &str) -> ApiResult<&'
     let candidates: Vec<_> = found.iter().copied().filter(|found| !is_replaced(found)).collect();
     match *candidates {
         [only] => Ok(only),
-        [] => Err(ApiError::not_found(format!("workload '{name}' not found"))),
+        [] => {
+            let suggestion = suggest(name, workloads.iter().map(Selectable::key));
+            let suggestion = suggestion.map(|key| format!("; did you mean '{key}'?"));
+            let suggestion = suggestion.unwrap_or_default();
+            Err(ApiError::not_found(format!("workload '{name}' not found{suggestion}")))
+        }
         _ => Err(ambiguous(name, &candidates)),
     }
+}
+
+/// Returns the name that a Compose project or service has in bargee: `my-app` for `My_App`.
+pub fn compose_spelling(name: &str) -> String {
+    name.to_ascii_lowercase().replace(['_', '.'], "-")
+}
+
+/// Returns the workload among `keys` that the user probably meant by the unknown `name`.
+fn suggest<'a>(
+    name: &str,
+    keys: impl Iterator<Item = &'a WorkloadKey> + Clone,
+) -> Option<&'a WorkloadKey> {
+    let closest = |word: &str, known: Vec<&'a str>| {
+        let converted = compose_spelling(word);
+        known.iter().copied().find(|known| *known == converted).or_else(|| nearest(word, known))
+    };
+    let find = |name: &str, application: Option<&str>| {
+        let is_included = |key: &&WorkloadKey| {
+            application.is_none_or(|application| key.application.as_str() == application)
+        };
+        let mut keys = keys.clone().filter(is_included);
+        let name = closest(name, keys.clone().map(|key| key.name.as_str()).collect())?;
+        keys.find(|key| key.name.as_str() == name)
+    };
+    let Some((application, own_name)) = name.split_once('/').or_else(|| name.split_once('.'))
+    else {
+        return find(name, None);
+    };
+    // A dot can also be a part of the name of a Compose service.
+    closest(application, keys.clone().map(|key| key.application.as_str()).collect())
+        .and_then(|application| find(own_name, Some(application)))
+        .or_else(|| find(name, None))
+        .or_else(|| find(own_name, None))
 }
 
 type Matcher = fn(&dyn Selectable, &str) -> bool;

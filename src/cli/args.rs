@@ -22,7 +22,8 @@ const MAX_HELP_WIDTH: u16 = 100;
 
 const HELP: &str = "\
 NAME is a workload's name (if unique), APPLICATION/NAME, or its UID or a prefix of at least 4 hex \
-digits.
+digits. With --application, a command acts on the named workloads of that application, or on all \
+of them in dependency order.
 
 Examples:
   bargee deploy -f web.yaml --wait
@@ -195,7 +196,7 @@ pub(crate) fn parse(
 /// Checks the rules for command-line arguments that clap's attributes cannot express.
 fn validate(command: &Command, format: Option<Format>) -> Result<(), String> {
     match command {
-        Command::Client(ClientCommand::Run(args)) => args.validate()?,
+        Command::Client(ClientCommand::Logs(args)) => args.validate()?,
         Command::Client(ClientCommand::Debug(command)) => command.validate(format)?,
         _ => {}
     }

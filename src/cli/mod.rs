@@ -6,8 +6,9 @@
 //!
 //! Each module imports only from those to its left:
 //! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files` < `global` < `context`
-//! < `scope` < `input`, `volumes`, `wait` < `commands` < `args`.
+//! < `scope`, `application` < `input`, `volumes`, `wait` < `commands` < `args`.
 
+mod application;
 mod args;
 mod client;
 mod commands;

@@ -23,6 +23,16 @@ pub(super) const CALL: &str = "run a command in";
 /// command is not reading, until the command exits.
 pub type ExecInput = Box<dyn FnMut(Input) -> io::Result<()> + Send>;
 
+/// A connection to the stdin and the output of a container's main process.
+pub struct Attachment {
+    /// The container's output. It ends when the container exits or the connection breaks.
+    pub output: Box<dyn Iterator<Item = Output> + Send>,
+    /// Writes to the container's stdin and resizes its terminal.
+    pub input: ExecInput,
+    /// Closes the connection, which unblocks `output` and `input`.
+    pub close: Box<dyn FnOnce() + Send>,
+}
+
 /// A command running in a container. Dropping it before it exits kills the command and all
 /// processes that it started.
 pub trait Exec: Send {

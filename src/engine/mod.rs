@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 
 use containerd::Containerd;
 use docker::{Docker, Flavor};
-use exec::Exec;
+use exec::{Attachment, Exec};
 
-use crate::domain::ids::{ContainerId, EngineId, EngineKind, StoreId};
+use crate::domain::ids::{ContainerId, EngineId, EngineKind, StoreId, Uid};
 use crate::domain::protocol::{ContainerEvent, NewContainer};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerSummary, EngineError, EngineInfo, EngineResult, Environment,
-    ResourceUser, StoredImage, StoredVolume,
+    ExecCommand, ResourceUser, StoredImage, StoredVolume,
 };
 use crate::domain::spec::{Image, Port, Secret};
 use crate::domain::status::PullProgress;
@@ -330,6 +330,28 @@ impl Engine {
         dispatch!(self, client => client.remove(name_or_id))
     }
 
+    /// Like [`Engine::remove`]. On containerd, where every restart replaces the container, the log
+    /// of a container that has run stays readable if `keep_log` returns true for its workload. That
+    /// lasts until the workload's next container is removed.
+    pub fn remove_keeping_log(
+        &self,
+        name_or_id: &str,
+        keep_log: &dyn Fn(&Uid) -> bool,
+    ) -> EngineResult<()> {
+        match self {
+            Self::Docker(docker) => docker.remove(name_or_id),
+            Self::Containerd(containerd) => containerd.remove_keeping_log(name_or_id, keep_log),
+        }
+    }
+
+    /// Returns the removed container of a workload whose log [`Engine::remove_keeping_log`] kept.
+    pub fn container_with_kept_log(&self, workload: &Uid) -> Option<ContainerId> {
+        match self {
+            Self::Docker(_) => None,
+            Self::Containerd(containerd) => containerd.container_with_kept_log(workload),
+        }
+    }
+
     /// Removes the networks that the agent of `store` created for `spec.networks` and that no
     /// container refers to, not even a stopped one.
     pub fn prune_networks(&self, store: &StoreId) -> EngineResult<()> {
@@ -557,17 +579,33 @@ impl Engine {
     /// `ContainerNotFound`, `Conflict` if the container is not running, `InvalidSpec` or
     /// `Transient`.
     pub fn exec(&self, id: &ContainerId, command: &[String]) -> EngineResult<Box<dyn Exec>> {
-        self.exec_with(id, command, Attach::default())
+        self.exec_with(id, &ExecCommand::new(command), Attach::default())
     }
 
-    /// Like [`Engine::exec`], but can attach stdin, a terminal, or both. See [`Exec::take_input`].
+    /// Like [`Engine::exec`], but can change the user, environment and working directory, and can
+    /// attach stdin, a terminal, or both. See [`Exec::take_input`].
     pub fn exec_with(
         &self,
         id: &ContainerId,
-        command: &[String],
+        command: &ExecCommand,
         attach: Attach,
     ) -> EngineResult<Box<dyn Exec>> {
         dispatch!(self, client => client.exec(id, command, attach))
+    }
+
+    /// Connects to a container that has been created with [`NewContainer::attach`] and has not been
+    /// started yet, so that none of its output is missed.
+    ///
+    /// # Errors
+    /// `ContainerNotFound`, `Conflict` or `Transient`. Always `InvalidSpec` on containerd.
+    pub fn attach(&self, id: &ContainerId, attach: Attach) -> EngineResult<Attachment> {
+        match self {
+            Self::Docker(docker) => docker.attach(id, attach),
+            Self::Containerd(_) => {
+                let message = "containerd cannot attach to a container before it starts";
+                Err(EngineError::new(InvalidSpec, "attach to", id.as_str(), message))
+            }
+        }
     }
 
     /// Closes the open event stream, which unblocks its reader. The engine client remains usable.

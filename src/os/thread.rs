@@ -1,7 +1,7 @@
 //! Spawns named threads, so that tools such as `top` and debuggers show what each thread is for.
 
 use std::io;
-use std::thread::{Builder, JoinHandle};
+use std::thread::{Builder, JoinHandle, Scope};
 use std::time::Duration;
 
 use crossbeam_channel::never;
@@ -16,6 +16,16 @@ pub fn spawn<T: Send + 'static>(
     run: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     Builder::new().name(name.to_owned()).stack_size(THREAD_STACK_BYTES).spawn(run)
+}
+
+/// Like [`spawn`], for a thread that borrows from its caller and is joined at the end of `scope`.
+pub fn spawn_scoped<'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    name: &str,
+    run: impl FnOnce() + Send + 'scope,
+) -> io::Result<()> {
+    let builder = Builder::new().name(name.to_owned()).stack_size(THREAD_STACK_BYTES);
+    builder.spawn_scoped(scope, run).map(drop)
 }
 
 /// Joins `thread`, waiting at most until `deadline_ms` on the boot clock. Returns the handle as the

@@ -23,7 +23,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("store", &["limits", "util", "os", "domain"]),
     ("cluster", &["limits", "util", "os", "domain", "manifest"]),
     ("iofog", &["limits", "util", "os", "domain"]),
-    ("api", &["limits", "util", "os", "domain", "manifest", "cluster"]),
+    ("api", &["limits", "util", "os", "yaml", "domain", "manifest", "cluster"]),
     ("testkit", &["limits", "util", "domain", "cluster"]),
     (
         "agent",
@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "testkit",
         ],
     ),
-    ("cli", &["limits", "util", "os", "domain", "config", "manifest", "compose", "api"]),
+    ("cli", &["limits", "util", "os", "yaml", "domain", "config", "manifest", "compose", "api"]),
 ];
 
 /// Path prefixes that would give `domain` access to I/O, a clock or shared mutable state.

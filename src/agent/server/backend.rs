@@ -18,7 +18,8 @@ use crate::api::backend::counters::Counters;
 use crate::api::backend::role::Role;
 use crate::api::backend::{
     ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
-    LogRequest, ManifestFile, NumberedTransition, ProvisionRequest, StatusReader, Streams, Usage,
+    LogRequest, ManifestFile, NumberedTransition, PendingAttach, ProvisionRequest, StatusReader,
+    Streams, Usage,
 };
 use crate::api::wire::{Accepted, MessageResponse, Settings};
 use crate::config::Config;
@@ -27,7 +28,7 @@ use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::protocol::{Apply, HostListener, Rejection, Request, Response};
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
-use crate::domain::runtime::{Attach, EngineResult};
+use crate::domain::runtime::{Attach, EngineResult, ExecCommand, Size};
 use crate::domain::spec::{ItemKind, WorkloadManifest};
 use crate::domain::status::{ItemStatus, NodeStatus, Task, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
@@ -254,6 +255,25 @@ impl Commands for AgentBackend {
         self.send_apply(Request::Run(manifest, uid, one_off))
     }
 
+    fn run_attached(
+        &self,
+        files: &[ManifestFile],
+        one_off: OneOffRun,
+        size: Size,
+    ) -> BackendResult<PendingAttach> {
+        let manifest = self.parse_one_workload(files)?;
+        let (has_input, terminal) = (manifest.spec.stdin, manifest.spec.tty.then_some(size));
+        if !has_input && terminal.is_none() {
+            let text = "an attached run requires spec.stdin or spec.tty";
+            return Err(Rejection::Manifest(text.to_owned()).into());
+        }
+        let uid = generate_uid()?;
+        let clients = &self.context.waiting_clients;
+        let registration = clients.register(uid.clone(), Attach { has_input, terminal });
+        self.send_apply(Request::Run(manifest, uid.clone(), one_off))?;
+        Ok(PendingAttach { uid, wait: Box::new(move |timeout| registration.wait(timeout)) })
+    }
+
     fn start_task(&self, request: Request) -> BackendResult<Accepted> {
         match self.send_request(request)? {
             (Response::Accepted(task), revision) => Ok(Accepted { task: task.0, revision }),
@@ -309,8 +329,12 @@ impl Streams for AgentBackend {
         self.context.engine.get()?.framed_logs(container, LogOptions { follow, tail }, cancel)
     }
 
-    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> EngineResult<Exec> {
-        let mut exec = self.context.engine.get()?.exec_with(id, args, attach)?;
+    fn container_with_kept_log(&self, workload: &Uid) -> Option<ContainerId> {
+        self.context.engine.get().ok()?.container_with_kept_log(workload)
+    }
+
+    fn exec(&self, id: &ContainerId, command: &ExecCommand, attach: Attach) -> EngineResult<Exec> {
+        let mut exec = self.context.engine.get()?.exec_with(id, command, attach)?;
         let input = exec.take_input();
         Ok(Exec { output: Box::new(move |wait| exec.next(wait)), input })
     }

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::{catalog, failure_output, image_swap, preflight, volume_cleanup};
 use crate::agent::AgentContext;
+use crate::agent::attach::Client;
 use crate::agent::credentials::secret_files::FileValues;
 use crate::agent::images::gc;
 use crate::agent::images::journaled_pull::Puller;
@@ -190,6 +191,7 @@ fn check_preconditions(
 /// agent provides, and creates the container.
 fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<OperationResult> {
     add_catalog_mounts(context, &mut new);
+    new.attach = waiting_client(context, &new.manifest)?.map(|client| client.attach);
     check_preconditions(context, &new.manifest.spec, &new.ports_to_check)?.add_to(&mut new);
     if !new.manifest.spec.configs.is_empty() {
         let Spec { mounts, configs, .. } = &mut Arc::make_mut(&mut new.manifest).spec;
@@ -197,6 +199,13 @@ fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<Operati
     }
     context.volume_names.record(&new.manifest.spec);
     context.engine.get()?.create(&new).map(OperationResult::Created)
+}
+
+fn waiting_client(
+    context: &AgentContext,
+    manifest: &WorkloadManifest,
+) -> EngineResult<Option<Client>> {
+    context.waiting_clients.find(manifest, || context.status_cache.workloads())
 }
 
 /// Turns a new container's `spec.models` and `spec.knowledge` into ordinary bind mounts.
@@ -268,7 +277,11 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             let _lease = is_customized.then(|| engine.attach_networks(id)).transpose()?;
             let resize = |update| engine.update_resources_for_next_start(id, update);
             let limits = StartLimits::after_resize(update.as_deref().map_or(Ok(()), resize))?;
-            engine.start(id)?;
+            let client = manifest.as_ref().map(|manifest| waiting_client(context, manifest));
+            match client.transpose()?.flatten() {
+                Some(client) => client.start(engine, id)?,
+                None => engine.start(id)?,
+            }
             let details = engine.inspect(id.as_str())?.ok_or_else(|| {
                 let text = "the container disappeared right after it was started";
                 let kind = EngineErrorKind::ContainerNotFound;
@@ -287,7 +300,11 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             failure_output::read(engine, id, &manifest.spec).map(OperationResult::Output)
         }
         OperationKind::Remove(container) => {
-            engine.remove(container.as_str()).map(|()| OperationResult::Removed)
+            let stays = |uid: &Uid| {
+                let status = context.status_cache.workload(uid);
+                status.is_some_and(|status| status.desired != Desired::Deleted)
+            };
+            engine.remove_keeping_log(container.as_str(), &stays).map(|()| OperationResult::Removed)
         }
         OperationKind::RemoveVolumes(owner, cleanup) => {
             volume_cleanup::run(engine, owner, *cleanup).map(|()| OperationResult::VolumesRemoved)

@@ -18,7 +18,8 @@ use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::resources::Capacity;
 use crate::domain::runtime::{
-    Attach, EngineError, EngineResult, Input, LogItem, Output, StoredImage, StoredVolume,
+    Attach, EngineError, EngineResult, ExecCommand, Input, LogItem, Output, Size, StoredImage,
+    StoredVolume,
 };
 use crate::domain::spec::{ItemKind, ValidationError, WorkloadManifest};
 use crate::domain::status::{
@@ -85,6 +86,14 @@ pub trait Commands {
         one_off: OneOffRun,
         id: Option<u128>,
     ) -> BackendResult<Changes>;
+    /// Like [`Commands::run_one_off`], for a workload with `spec.stdin` or `spec.tty`. The agent
+    /// attaches to the container before it starts. `size` is the initial size of its terminal.
+    fn run_attached(
+        &self,
+        files: &[ManifestFile],
+        one_off: OneOffRun,
+        size: Size,
+    ) -> BackendResult<PendingAttach>;
     /// Submits a request that continues as a background task: a workload action or an image pull.
     fn start_task(&self, request: Request) -> BackendResult<Accepted>;
     /// Sends the reconciler a request that completes at once, such as pausing or resuming
@@ -133,8 +142,10 @@ pub trait Streams {
     fn logs(&self, request: LogRequest) -> EngineResult<LogEntries>;
     /// Opens a container's log with stdout and stderr multiplexed in Docker's stdcopy format.
     fn framed_logs(&self, request: LogRequest) -> EngineResult<Box<dyn Read + Send>>;
+    /// Returns the last removed container of a workload, if its log can still be read.
+    fn container_with_kept_log(&self, workload: &Uid) -> Option<ContainerId>;
     /// Starts a command in a container.
-    fn exec(&self, id: &ContainerId, args: &[String], attach: Attach) -> EngineResult<Exec>;
+    fn exec(&self, id: &ContainerId, command: &ExecCommand, attach: Attach) -> EngineResult<Exec>;
     /// Returns the workload state transitions with a sequence number above `since`, oldest first.
     /// Waits up to `wait` for the first one, and returns an empty list early if the agent is
     /// stopping.
@@ -178,6 +189,30 @@ pub struct Exec {
     pub output: ExecOutput,
     /// The input of a command running in a container, if it has stdin or a terminal.
     pub input: Option<ExecInput>,
+}
+
+/// An interactive one-off run whose container has not started yet. Once this is dropped, the
+/// container can no longer start.
+pub struct PendingAttach {
+    /// The UID of the run's workload.
+    pub uid: Uid,
+    /// Returns the connection to the run's container, or `None` if the container does not start
+    /// within the given timeout.
+    pub wait: Box<dyn Fn(Duration) -> Option<EngineResult<Attached>>>,
+}
+
+/// A connection to the main process of a container that has just started.
+pub struct Attached {
+    /// The ID of the attached container.
+    pub container: ContainerId,
+    /// Whether the container has stdin and a terminal.
+    pub streams: Attach,
+    /// The container's output. It ends when the container exits or the connection breaks.
+    pub output: Box<dyn Iterator<Item = Output> + Send>,
+    /// Writes to the container's stdin and resizes its terminal.
+    pub input: ExecInput,
+    /// Closes the connection, which unblocks `output` and `input`.
+    pub close: Box<dyn FnOnce() + Send>,
 }
 
 /// Reads the output of a command running in a container. Each call returns the next output, or
@@ -237,6 +272,8 @@ pub struct Identity {
     /// A random token that identifies this agent process in the entries that it writes to the
     /// journal of container operations. Regenerated at each start.
     pub token: String,
+    /// The kernel's ID of the device's current boot.
+    pub boot_id: String,
     /// The CPUs and memory that the device has available for workloads.
     pub capacity: Capacity,
 }

@@ -82,6 +82,7 @@ pub fn workload(
             generation: status.generation,
         },
         has_health_check: status.has_health_check(),
+        one_off: status.is_one_off,
         health: status.health.map(Into::into),
         pull_progress: status
             .pull

@@ -9,7 +9,8 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::EventsQuery;
 use crate::api::wire;
 use crate::domain::ids::NodeName;
-use crate::limits::{EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
+use crate::domain::time::{BootInstant, Now};
+use crate::limits::{CLOCK_JUMP_MS, EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
 
 /// Streams the retained workload state transitions to the client and, with `follow`, new ones as
 /// they happen. Fails if `since` is higher than any sequence number issued so far.
@@ -41,9 +42,38 @@ pub(super) fn stream(
         );
         return Err(ApiError::conflict(text));
     }
+    let events = EventsQuery { since: skip_old_events(context, events, source), ..events };
     context
         .stream_response("application/x-ndjson", |body| write_events(body, events, node, source));
     Ok(())
+}
+
+/// Returns the sequence number after which the events are as recent as `query` asks for.
+fn skip_old_events(context: &RequestContext, query: EventsQuery, source: EventSource) -> u64 {
+    if query.since_ms.is_none() && query.within.is_none() {
+        return query.since;
+    }
+    let (now, boot_id) = (context.backend().now(), &context.backend().identity().boot_id);
+    let retained = source(query.since, Duration::ZERO);
+    let last_old = retained.iter().rfind(|event| is_too_old(event, query, now, boot_id));
+    last_old.map_or(query.since, |event| event.seq)
+}
+
+/// Returns true if `event` is older than `query` asks for. The age of an event from the current
+/// boot is measured on the boot clock, because the device may have set its wall clock since.
+fn is_too_old(event: &wire::Transition, query: EventsQuery, now: Now, boot_id: &str) -> bool {
+    let (mut at_ms, mut age_ms) = (event.at, now.wall_ms.saturating_sub(event.at));
+    if event.boot_id == boot_id {
+        age_ms = now.instant.0.saturating_sub(event.uptime_ms);
+        let then = Now { instant: BootInstant(event.uptime_ms), wall_ms: event.at };
+        if now.clock_jump_since(then).unsigned_abs() >= CLOCK_JUMP_MS {
+            at_ms = now.wall_ms.saturating_sub(age_ms);
+        }
+    } else if !event.boot_id.is_empty() {
+        age_ms = age_ms.max(now.instant.0);
+    }
+    query.since_ms.is_some_and(|since_ms| at_ms < since_ms)
+        || query.within.is_some_and(|within| age_ms > within.0)
 }
 
 fn write_events(

@@ -17,14 +17,14 @@ use crate::api::http::response::Reply;
 use crate::api::select::find_visible;
 use crate::api::state::ApiState;
 use crate::api::wire::{ExecBody, ExecControl, ExecResult, ExecSession, MessageResponse};
-use crate::domain::runtime::{Attach, EngineErrorKind, Input, Output, Size};
+use crate::domain::runtime::{Attach, EngineErrorKind, ExecCommand, Input, Output, Size};
 use crate::domain::status::{State, WorkloadStatus};
 use crate::limits;
 use crate::os::http::stdcopy::{self, Frames};
 use crate::os::{log_context, thread};
 
 /// Terminal size used when the client does not specify one.
-const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
+pub(super) const DEFAULT_TERMINAL_SIZE: Size = Size { columns: 80, rows: 24 };
 /// The Ctrl-D byte, which signals end of input on a terminal.
 const CONTROL_D: u8 = 4;
 
@@ -62,16 +62,7 @@ pub fn run(
     let attach = Attach { has_input: request.stdin, terminal: request.tty.then_some(size) };
     let Exec { output, input } = start_command(context, &workload, &request, attach)?;
     if let Some(input) = input.filter(|_| context.head.wants_upgrade) {
-        let (connection, permits) = (Arc::clone(context.connection), Arc::clone(context.permits));
-        let unread = io::Cursor::new(body.into_source().into_unread());
-        let forward = move || {
-            // Ignore errors from forwarding the client's input to the exec command. An error means
-            // that the connection closed or the command exited, and the thread that streams the
-            // output detects both.
-            let _ = forward_input(unread.chain(ClientInput(connection)), input, attach);
-            drop(permits);
-        };
-        thread::spawn("api-input", forward).map_err(thread_spawn_error)?;
+        spawn_input_forwarder(context, body, input, attach)?;
     }
     let (ExecBody { command, tty, .. }, client) = (request, log_context::current().caller);
     let started_at = context.backend().now().wall_ms;
@@ -85,7 +76,27 @@ pub fn run(
     Ok(())
 }
 
-fn terminal_size(columns: u16, rows: u16) -> Option<Size> {
+/// Forwards what the client sends after the request `body` to `input`, on a thread that ends when
+/// the connection is closed or canceled.
+pub(super) fn spawn_input_forwarder(
+    context: &RequestContext,
+    body: BodyReader<TimedReader>,
+    input: ExecInput,
+    attach: Attach,
+) -> ApiResult<()> {
+    let (connection, permits) = (Arc::clone(context.connection), Arc::clone(context.permits));
+    let unread = io::Cursor::new(body.into_source().into_unread());
+    let forward = move || {
+        // Ignore errors from forwarding the client's input to the command. An error means that the
+        // connection closed or the command exited, and the thread that streams the output detects
+        // both.
+        let _ = forward_input(unread.chain(ClientInput(connection)), input, attach);
+        drop(permits);
+    };
+    thread::spawn("api-input", forward).map(drop).map_err(thread_spawn_error)
+}
+
+pub(super) fn terminal_size(columns: u16, rows: u16) -> Option<Size> {
     (columns > 0 && rows > 0).then_some(Size { columns, rows })
 }
 
@@ -117,8 +128,10 @@ fn start_command(
     };
     let container = workload.container.id.clone().ok_or_else(not_running)?;
     let (backend, permits) = (Arc::clone(&context.state.backend), Arc::clone(context.permits));
-    let (arguments, (sender, receiver)) = (request.command.clone(), crossbeam_channel::bounded(0));
-    let start = move || drop((sender.send(backend.exec(&container, &arguments, attach)), permits));
+    let ExecBody { command: args, user, env, working_dir, .. } = request.clone();
+    let command = ExecCommand { args, user, env, working_dir };
+    let (sender, receiver) = crossbeam_channel::bounded(0);
+    let start = move || drop((sender.send(backend.exec(&container, &command, attach)), permits));
     thread::spawn("api-exec", start).map_err(thread_spawn_error)?;
     match receiver.recv_timeout(Duration::from_millis(limits::EXEC_START_MS)) {
         Ok(result) => result.map_err(|error| match error.kind {

@@ -1,5 +1,6 @@
 //! Request handlers, one module per resource.
 
+pub mod attach;
 pub mod catalog;
 pub mod cluster;
 pub mod control_plane;

@@ -129,7 +129,7 @@ fn current_run(workload: &WorkloadStatus) -> Option<Run> {
 
 /// Returns the final event of an output stream, with the exit code or error, or `None` if the
 /// workload has not finished.
-fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
+pub(super) fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
     let (exit_code, mut error) =
         (workload.container.exit_code, workload.container.exit_error.clone());
     if exit_code.is_none() && error.is_empty() {
@@ -138,7 +138,7 @@ fn exit_event(workload: &WorkloadStatus) -> Option<OutputEvent> {
     workload.has_ended().then(|| OutputEvent { exit_code, error, ..Default::default() })
 }
 
-fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusReader) -> String {
+pub(super) fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusReader) -> String {
     if let Some(problem) = backend.status().engine_problem() {
         problem
     } else if workload.waits.awaits_resume {

@@ -62,7 +62,22 @@ pub fn parse_exec_command(body: &[u8]) -> ApiResult<wire::ExecBody> {
         _ if body.command.iter().any(|argument| argument.contains('\0')) => {
             Err(invalid("an argument contains a NUL byte, which exec does not allow"))
         }
-        Some(_) => Ok(body),
+        Some(_) => check_exec_overrides(&body).map(|()| body).map_err(ApiError::invalid),
+    }
+}
+
+fn check_exec_overrides(body: &wire::ExecBody) -> Result<(), &'static str> {
+    let env = body.env.iter().flat_map(|(name, value)| [name, value]);
+    if env.chain(&body.user).chain(&body.working_dir).any(|text| text.contains('\0')) {
+        Err("the user, environment and working directory must not contain a NUL byte")
+    } else if body.env.keys().any(|name| name.is_empty() || name.contains('=')) {
+        Err("the name of an environment variable must not be empty or contain '='")
+    } else if body.user.as_ref().is_some_and(|user| user.split(':').any(str::is_empty)) {
+        Err("the user must be USER or USER:GROUP")
+    } else if body.working_dir.as_ref().is_some_and(|dir| !dir.starts_with('/')) {
+        Err("the working directory must be an absolute path")
+    } else {
+        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
 use crate::domain::ids::DnsLabel;
 use crate::domain::record::OneOffRun;
+use crate::domain::time::Millis;
 
 /// Criteria for listing workloads. A field that is `None` matches every workload.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,7 +29,7 @@ impl Filter {
 }
 
 /// The parameters of a request for a workload's log.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogsQuery {
     /// The workload's name, `application/name`, UID or UID prefix.
     pub name: String,
@@ -40,11 +41,27 @@ pub struct LogsQuery {
     pub since_ms: Option<u64>,
     /// Whether to prefix each log line with its timestamp.
     pub timestamps: bool,
+    /// Whether to send only the output of the workload's last run that has ended.
+    pub previous: bool,
+}
+
+/// The parameters of a request for an interactive one-off run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AttachQuery {
+    pub one_off: OneOffRun,
+    /// The initial width of the container's terminal in columns, or 0 for the default.
+    pub cols: u16,
+    /// The initial height of the container's terminal in rows, or 0 for the default.
+    pub rows: u16,
 }
 
 /// The parameters of a request for workload state transitions.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EventsQuery {
+    /// Send only the events at or after this time on the device's clock, in Unix milliseconds.
+    pub since_ms: Option<u64>,
+    /// Send only the events that are at most this old.
+    pub within: Option<Millis>,
     /// Send only workload state transitions whose sequence number is above this value.
     pub since: u64,
     /// Whether to keep streaming new workload state transitions.
@@ -79,9 +96,18 @@ pub(super) fn filter(query: &mut Query, states: &[&str]) -> ApiResult<Filter> {
 }
 
 pub(super) fn logs(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
+    let (lines, previous) = (log_lines(name, query)?, query.flag("previous")?);
+    if previous && lines.follow {
+        return Err(ApiError::invalid("previous and follow are mutually exclusive"));
+    }
+    Ok(LogsQuery { previous, ..lines })
+}
+
+/// Returns the options of a log request that also apply to the logs of several workloads.
+pub(super) fn log_lines(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
     let (follow, tail) = (query.flag("follow")?, query.number("tail")?);
     let (since_ms, timestamps) = (query.number("since")?, query.flag("timestamps")?);
-    Ok(LogsQuery { name: name.into(), follow, tail, since_ms, timestamps })
+    Ok(LogsQuery { name: name.into(), follow, tail, since_ms, timestamps, previous: false })
 }
 
 /// Returns the query options of a request to apply manifests, except for `overcommit`, which a
@@ -98,7 +124,15 @@ pub(super) fn run(query: &mut Query) -> ApiResult<(OneOffRun, Option<u128>)> {
     Ok((OneOffRun { auto_remove, timeout, timed_out: false }, id))
 }
 
+pub(super) fn attach(query: &mut Query) -> ApiResult<AttachQuery> {
+    let (auto_remove, timeout) = (query.flag("rm")?, query.duration("timeout")?);
+    let mut size = |name| query.parse(name, "a number up to 65535", |text| text.parse().ok());
+    let (cols, rows) = (size("cols")?.unwrap_or(0), size("rows")?.unwrap_or(0));
+    Ok(AttachQuery { one_off: OneOffRun { auto_remove, timeout, timed_out: false }, cols, rows })
+}
+
 pub(super) fn events(query: &mut Query) -> ApiResult<EventsQuery> {
     let since = query.number("since")?.unwrap_or(0);
-    Ok(EventsQuery { since, follow: query.flag("follow")? })
+    let (since_ms, within) = (query.number("sinceTime")?, query.duration("within")?);
+    Ok(EventsQuery { since, since_ms, within, follow: query.flag("follow")? })
 }

@@ -18,7 +18,7 @@ fn submit(request: Request) -> Route {
 
 fn logs(follow: bool, tail: Option<u64>) -> Route {
     let name = "web".into();
-    Streaming(Logs(LogsQuery { name, follow, tail, since_ms: None, timestamps: false }))
+    Streaming(Logs(LogsQuery { name, follow, tail, ..LogsQuery::default() }))
 }
 
 #[test]
@@ -49,7 +49,8 @@ fn every_route_is_parsed() {
     };
     let kill = |name: &str| change(WorkloadAction::Kill(name.to_owned()));
     let prune = |dry_run| Streaming(Inventory(PruneImages { dry_run }));
-    let events = |since, follow| Streaming(Events(EventsQuery { since, follow }));
+    let events =
+        |since, follow| Streaming(Events(EventsQuery { since, follow, ..EventsQuery::default() }));
     let table = [
         ("GET", "/health/live", Unary(Live)),
         ("GET", "/health/ready", Unary(Ready)),

@@ -1,5 +1,7 @@
 //! JSON types for running commands in containers.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
@@ -8,10 +10,19 @@ use super::common::is_zero;
 /// framing, and the last frame is an [`ExecResult`]. A client that upgraded the connection also
 /// sends frames: stdin data and [`ExecControl`] messages.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
-#[serde(deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ExecBody {
     /// The program to run in the container, and its arguments.
     pub command: Vec<String>,
+    /// The `USER[:GROUP]` to run the command as, by name or ID. Defaults to the container's user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Environment variables that are added to the container's, or replace them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, String>,
+    /// The absolute path of the command's working directory. Defaults to the container's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub working_dir: Option<String>,
     /// Whether to attach the stdin of the command run in the container.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub stdin: bool,

@@ -19,6 +19,9 @@ pub struct Workload {
     pub application: String,
     pub name: String,
     pub source: String,
+    /// Whether the workload was created by `bargee run`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub one_off: bool,
     pub node: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub engine: String,

@@ -26,8 +26,8 @@ bargee exec [OPTIONS] <NAME> [--] <COMMAND>...
        bargee exec --end <SESSION> <NAME>";
 
 const HELP: &str = "\
-The command runs with the workload's user and environment. When 'bargee exec' exits, the command \
-and its child processes are terminated.
+By default, the command runs with the workload's user, environment and working directory. When \
+'bargee exec' exits, the command and its child processes are terminated.
 
 Exits with the command's exit code, with 126 if the command cannot be executed, or with 127 if it \
 is not found.
@@ -35,6 +35,7 @@ is not found.
 Examples:
   bargee exec web -- ls -l /etc
   bargee exec -it web -- sh
+  bargee exec -u root -w /data -e DEBUG=1 web -- ./check
   bargee exec --cluster --node gateway-7 web -- hostname";
 
 /// Run a command in a running workload
@@ -52,6 +53,16 @@ pub(crate) struct Args {
     /// Allocate a pseudo-terminal; with -i, all keys go to the command, including Ctrl-C
     #[arg(short, long)]
     tty: bool,
+    /// Run as this user, by name or ID
+    #[arg(short, long, value_name = "USER[:GROUP]", conflicts_with = "sessions")]
+    user: Option<String>,
+    /// Set an environment variable (repeatable)
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_env)]
+    #[arg(conflicts_with = "sessions")]
+    env: Vec<(String, String)>,
+    /// Run in this directory of the container
+    #[arg(short, long, value_name = "DIR", conflicts_with = "sessions")]
+    workdir: Option<String>,
     /// List the workload's exec sessions
     #[arg(long, group = "sessions", conflicts_with_all = ["command", "interactive", "tty"])]
     pub(crate) list: bool,
@@ -84,28 +95,63 @@ impl Args {
     }
 
     fn execute(self, cx: &mut Context, path: &str) -> Result {
-        let Self { command, interactive, tty, scope, .. } = self;
+        let Self { command, user, env, workdir: working_dir, interactive, tty, scope, .. } = self;
         let (cols, rows) = if tty { terminal::size().unwrap_or_default() } else { (0, 0) };
-        let body = ExecBody { command, stdin: interactive, tty, cols, rows };
+        let env = env.into_iter().collect();
+        let body =
+            ExecBody { command, user, env, working_dir, stdin: interactive, tty, cols, rows };
         let body = serde_json::to_vec(&body).map_err(io::Error::from)?;
         if !interactive && !tty {
             let output = cx.stream(Request::Post(path, &body));
             return copy_output(output.map_err(|error| scope.error(error))?, cx.io);
         }
-
         let upgraded = cx.with_retry(|client| client.upgrade(path, &body));
         let (buffered, stream) = upgraded.map_err(|error| scope.error(error))?;
+        Session { buffered, stream, interactive, tty }.run(cx.io, |_, _| Ok(()))
+    }
+}
+
+pub(super) fn parse_env(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("expected NAME=VALUE"),
+    }
+}
+
+/// An upgraded connection to the agent that carries the input and output of a command.
+pub(super) struct Session {
+    /// The bytes that arrived together with the response headers.
+    pub buffered: Vec<u8>,
+    pub stream: UnixStream,
+    /// Whether stdin is forwarded to the command.
+    pub interactive: bool,
+    /// Whether the command has a terminal.
+    pub tty: bool,
+}
+
+impl Session {
+    /// Copies input and output until the command exits. The terminal keeps its mode, so that Ctrl-C
+    /// ends the session, until `await_start` has read the messages that precede the output.
+    pub(super) fn run(
+        self,
+        io: &mut Io,
+        await_start: impl FnOnce(&mut dyn Read, &mut Io) -> Result,
+    ) -> Result {
+        let Self { buffered, stream, interactive, tty } = self;
         let attach_error = |error| CliError::failed(format!("failed to forward input: {error}"));
         let caught_signal = disconnect_on_signal(&stream).map_err(attach_error)?;
-        let _raw_mode = if interactive && tty { RawMode::enable() } else { None };
         let input = InputSender(Arc::new(Mutex::new(stream.try_clone().map_err(attach_error)?)));
         if tty {
             input.clone().forward_resizes().map_err(attach_error)?;
         }
-        if interactive {
-            thread::spawn("input", move || input.forward_stdin()).map_err(attach_error)?;
-        }
-        let result = copy_output(io::Cursor::new(buffered).chain(stream), cx.io);
+        let mut output = io::Cursor::new(buffered).chain(stream);
+        let result = await_start(&mut output, io).and_then(|()| {
+            let _raw_mode = if interactive && tty { RawMode::enable() } else { None };
+            if interactive {
+                thread::spawn("input", move || input.forward_stdin()).map_err(attach_error)?;
+            }
+            copy_output(output, io)
+        });
         match caught_signal.get() {
             Some(signal) => Err(CliError::silent(Exit::from_signal(*signal))),
             None => result,
@@ -189,7 +235,7 @@ fn copy_output(stream: impl Read, io: &mut Io) -> Result {
 fn exit_status(end: &ExecResult) -> Result {
     match end.exit_code {
         Some(0) => Ok(()),
-        Some(code) => Err(CliError::silent(Exit::from_process(code))),
+        Some(code) => Err(CliError::new(Exit::from_process(code), &*end.error)),
         None => Err(CliError::failed(format!("the command's exit code is unknown: {}", end.error))),
     }
 }

@@ -1,13 +1,17 @@
 //! `bargee start`, `stop`, `restart`, `rebuild`, `kill` and `rm`. Each submits one task per
 //! workload and then waits for all of them. In a cluster, each waits for the workloads' instances.
 
+mod stages;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::stages::Target;
 use crate::api::http::query::encode;
 use crate::api::wire::{Accepted, Action, ClusterAccepted, List, Task, Workload};
+use crate::cli::application::ApplicationArg;
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
@@ -93,34 +97,64 @@ pub(crate) struct Targets {
 }
 
 #[derive(clap::Args)]
+#[command(mut_arg("names", |names| names.required(false).required_unless_present("application")))]
 pub(crate) struct ScopedTargets {
     #[command(flatten)]
     targets: Targets,
+    #[command(flatten)]
+    application: ApplicationArg,
     #[command(flatten)]
     scope: Scope,
 }
 
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let (Targets { names, no_wait }, scope) = self.targets();
-        // Skip duplicate workload names, because a second request for the same workload would
-        // supersede the first.
-        let mut seen = BTreeSet::new();
-        let names = names.iter().filter(|name| seen.insert(*name));
+        let (Targets { no_wait, .. }, scope) = self.targets();
+        let stages = self.stages(cx)?;
         if scope.is_cluster() {
-            return self.run_in_cluster(cx, &scope, names, !no_wait);
+            return self.run_in_cluster(cx, &scope, &stages, !no_wait);
         }
         let mut batch = Batch {
             command: &self,
             wait: !no_wait,
             submitted: VecDeque::new(),
             completed: Vec::new(),
+            unfinished: BTreeSet::new(),
             errors: ErrorCollector::default(),
         };
-        for name in names {
-            batch.submit(cx, name)?;
+        for stage in &stages {
+            batch.wait_for_all(cx)?;
+            stage.iter().try_for_each(|target| batch.submit(cx, target))?;
         }
         batch.finish(cx)
+    }
+
+    /// Returns the workloads to act on. Each stage is finished before the next one is submitted.
+    fn stages(&self, cx: &mut Context) -> Result<Vec<Vec<Target>>> {
+        let (Targets { names, .. }, scope) = self.targets();
+        let application = self.scoped().map(|it| it.application.clone()).unwrap_or_default();
+        let mut names: Vec<_> = names.iter().map(|name| application.qualify(name)).collect();
+        // Skip duplicate workload names, because a second request for the same workload would
+        // supersede the first.
+        let mut seen = BTreeSet::new();
+        names.retain(|name| seen.insert(name.clone()));
+        if application.name().is_none() {
+            return Ok(vec![names.into_iter().map(Target::named).collect()]);
+        }
+        let mut workloads = scope.list(cx).map_err(|error| scope.error(error))?;
+        application.retain(&mut workloads)?;
+        Ok(stages::plan(&workloads, &names, self.action()))
+    }
+
+    fn scoped(&self) -> Option<&ScopedTargets> {
+        match self {
+            Self::Start(scoped)
+            | Self::Restart(scoped)
+            | Self::Rebuild(scoped)
+            | Self::Stop { targets: scoped, .. }
+            | Self::Rm { targets: scoped, .. } => Some(scoped),
+            Self::Kill { .. } => None,
+        }
     }
 
     fn targets(&self) -> (&Targets, Scope) {
@@ -187,17 +221,34 @@ impl Command {
         }
     }
 
-    /// Has a coordinator store the action for each workload, and then waits for their instances.
-    fn run_in_cluster<'a>(
+    fn run_in_cluster(
         &self,
         cx: &mut Context,
         scope: &Scope,
-        names: impl Iterator<Item = &'a String>,
+        stages: &[Vec<Target>],
         wait: bool,
     ) -> Result {
-        let mut errors = ErrorCollector::default();
+        let (mut items, mut errors) = (Vec::new(), ErrorCollector::default());
+        for stage in stages {
+            items.extend(self.run_stage_in_cluster(cx, scope, stage, wait, &mut errors)?);
+        }
+        if cx.format.is_structured() {
+            cx.print_data(&List { items })?;
+        }
+        errors.finish()
+    }
+
+    /// Has a coordinator store the action for each workload, and then waits for their instances.
+    fn run_stage_in_cluster(
+        &self,
+        cx: &mut Context,
+        scope: &Scope,
+        stage: &[Target],
+        wait: bool,
+        errors: &mut ErrorCollector,
+    ) -> Result<Vec<ClusterAccepted>> {
         let mut stored: Vec<(ClusterAccepted, Vec<Workload>)> = Vec::new();
-        for name in names {
+        for Target { name, .. } in stage {
             match scope.instances(cx, name).and_then(|before| Ok((self.send(cx, name)?, before))) {
                 Ok(request) => stored.push(request),
                 Err(error) => errors.report(&scope.error(error), cx.io.stderr),
@@ -229,11 +280,7 @@ impl Command {
                 }
             }
         }
-        if cx.format.is_structured() {
-            let items = stored.into_iter().map(|(accepted, _)| accepted).collect();
-            cx.print_data(&List { items })?;
-        }
-        errors.finish()
+        Ok(stored.into_iter().map(|(accepted, _)| accepted).collect())
     }
 }
 
@@ -255,13 +302,16 @@ struct Batch<'a> {
     submitted: VecDeque<SubmittedTask<'a>>,
     /// The finished background tasks, collected only for JSON and YAML output.
     completed: Vec<Task>,
+    /// The workloads whose task has failed, or was not waited for.
+    unfinished: BTreeSet<&'a str>,
     errors: ErrorCollector,
 }
 
 impl<'a> Batch<'a> {
     /// Asks the agent to perform the command's action, such as a stop, on one workload. Retries
     /// while the agent's task queue is full.
-    fn submit(&mut self, cx: &mut Context, name: &'a str) -> Result {
+    fn submit(&mut self, cx: &mut Context, target: &'a Target) -> Result {
+        let name = target.name.as_str();
         // The agent remembers a limited number of finished tasks, so collect the oldest task's
         // result before submitting more.
         if self.wait && self.submitted.len() >= limits::TASK_QUEUE {
@@ -271,6 +321,12 @@ impl<'a> Batch<'a> {
         let error = loop {
             match self.command.send(cx, name) {
                 Ok(Accepted { task, revision }) => {
+                    if let Some(other) = target.blocked_by(&self.unfinished).filter(|_| self.wait) {
+                        let action = self.command.action();
+                        cx.io.note(&format!("{name}: {action} accepted; it depends on {other}"));
+                        self.unfinished.insert(name);
+                        return Ok(());
+                    }
                     let accepted_ms = cx.io.clock.now_ms();
                     self.submitted.push_back(SubmittedTask { name, task, revision, accepted_ms });
                     return Ok(());
@@ -289,6 +345,7 @@ impl<'a> Batch<'a> {
                 cx.io.clock.sleep_ms(limits::RETRY_AFTER_S * 1_000);
             }
         };
+        self.unfinished.insert(name);
         self.errors.report(&error, cx.io.stderr);
         Ok(())
     }
@@ -303,16 +360,25 @@ impl<'a> Batch<'a> {
                     cx.io.note(&format!("{}: {}", task.key, task.message));
                 }
             }
-            Err(error) => self.errors.report(&error, cx.io.stderr),
+            Err(error) => {
+                self.unfinished.insert(oldest.name);
+                self.errors.report(&error, cx.io.stderr);
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for all submitted tasks, unless `--no-wait` was given.
+    fn wait_for_all(&mut self, cx: &mut Context) -> Result {
+        while self.wait && !self.submitted.is_empty() {
+            self.wait_for_oldest(cx)?;
         }
         Ok(())
     }
 
     fn finish(mut self, cx: &mut Context) -> Result {
+        self.wait_for_all(cx)?;
         if self.wait {
-            while !self.submitted.is_empty() {
-                self.wait_for_oldest(cx)?;
-            }
             if cx.format.is_structured() {
                 cx.print_data(&List { items: self.completed })?;
             }

@@ -1,7 +1,9 @@
-//! Implements `bargee logs`, which shows the logs of a workload.
+//! Implements `bargee logs`, which shows the logs of workloads.
 
 use std::io::{ErrorKind, Read};
 
+use crate::api::http::query::encode;
+use crate::cli::application::ApplicationArg;
 use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
@@ -14,20 +16,30 @@ const HELP: &str = "\
 With --follow, the output continues across restarts and updates until the workload is stopped, \
 finishes or is removed. Lines like '[bargee: ...]' mark a new container or a possible gap.
 
+With several names, or with --application and no name, each line starts with its workload's name.
+
 Examples:
   bargee logs web --tail 100
   bargee logs -f --since 10m shop/web
+  bargee logs --previous web
+  bargee logs -f --application shop
   bargee logs --cluster --node gateway-7 web";
 
-/// Show the logs of a workload
+/// Show the logs of workloads
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// Workload name or UID
-    name: String,
+    /// Workload names or UIDs
+    #[arg(value_name = "NAME", required_unless_present = "application")]
+    names: Vec<String>,
+    #[command(flatten)]
+    application: ApplicationArg,
     /// Keep printing new output
     #[arg(short, long)]
     follow: bool,
+    /// Show the output of the last run that has ended, such as the one before a crash
+    #[arg(short, long, conflicts_with = "follow")]
+    previous: bool,
     /// Number of lines to show from the end of the log
     #[arg(short = 'n', long, value_name = "LINES", default_value = "all")]
     #[arg(value_parser = parse_tail)]
@@ -49,7 +61,7 @@ enum Tail {
 }
 
 #[derive(Clone, Copy)]
-enum Since {
+pub(super) enum Since {
     Ago(Millis),
     UnixMs(u64),
 }
@@ -61,7 +73,7 @@ fn parse_tail(text: &str) -> Result<Tail, &'static str> {
     }
 }
 
-fn parse_since(text: &str) -> Result<Since, &'static str> {
+pub(super) fn parse_since(text: &str) -> Result<Since, &'static str> {
     Millis::parse(text)
         .map(Since::Ago)
         .or_else(|| rfc3339::unix_ns(text).map(|ns| Since::UnixMs(ns / 1_000_000)))
@@ -69,10 +81,40 @@ fn parse_since(text: &str) -> Result<Since, &'static str> {
 }
 
 impl Args {
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
+        match self.names.len() {
+            1 => Ok(()),
+            _ if self.previous => Err("'--previous' requires exactly one NAME"),
+            _ if self.scope.is_cluster() => Err("'--cluster' requires exactly one NAME"),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the API path of the log, or of the combined logs.
+    fn path(&self, cx: &mut Context) -> Result<String> {
+        let mut names: Vec<_> =
+            self.names.iter().map(|name| self.application.qualify(name)).collect();
+        if self.application.name().is_some() {
+            let mut workloads = self.scope.list(cx)?;
+            self.application.retain(&mut workloads)?;
+            if names.is_empty() {
+                names.extend(workloads.into_iter().map(|workload| workload.uid));
+            }
+        }
+        Ok(match &*names {
+            [name] if !self.names.is_empty() => format!("{}/logs", workload_path(name)),
+            names => format!("/v1/logs/{}", encode(&names.join(","))),
+        })
+    }
+
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let Self { name, follow, tail, since, timestamps, scope } = self;
-        let mut path =
-            format!("{}/logs?follow={follow}&timestamps={timestamps}", workload_path(&name));
+        let mut path = self.path(cx)?;
+        let Self { follow, previous, tail, since, timestamps, scope, .. } = self;
+        path += &format!("?follow={follow}&timestamps={timestamps}");
+        // An older agent that is still running rejects a parameter that it does not know.
+        if previous {
+            path += "&previous=true";
+        }
         if let Tail::Lines(lines) = tail {
             path += &format!("&tail={lines}");
         }

@@ -71,6 +71,7 @@ pub(crate) fn new_container(
     NewContainer {
         name: container.name,
         image_id: container.image_id.map(ImageId::new),
+        attach: None,
         former_tag,
         labels,
         env: variables,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId, WorkloadKey};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
-use crate::domain::runtime::{ContainerDetails, EngineError};
+use crate::domain::runtime::{Attach, ContainerDetails, EngineError};
 use crate::domain::spec::{NetworkOptions, Port, StaticAddresses, WorkloadManifest};
 
 /// One engine operation for one workload.
@@ -159,6 +159,8 @@ pub struct NewContainer {
     /// The tag that the image had before an update removed it. Docker and Podman give it back to
     /// the image, unless another image has it.
     pub former_tag: Option<String>,
+    /// Set if a client of `bargee run -i` or `-t` attaches to the container before it starts.
+    pub attach: Option<Attach>,
     /// The container's labels, both the agent's and the user's.
     pub labels: BTreeMap<String, String>,
     /// The container's environment, including the variables that the agent injects.

@@ -125,6 +125,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         exit_code: exit.and_then(Exit::code).filter(|_| live.is_none()),
         exit_error: exit.map_or("", Exit::error).to_owned(),
         last_exit: exit.cloned().map(Box::new),
+        previous_run: workload.previous_run(context).map(Box::new),
     }
 }
 

@@ -206,6 +206,7 @@ impl Reconciler {
         for record in records {
             let mut workload = Workload::new(record);
             workload.restore(reconciler.cx.env.context());
+            workload.on_client_lost();
             workload.reschedule_update_after_boot(reconciler.cx.env.context());
             reconciler.engine.restore_wait(&reconciler.cx, &mut workload);
             reconciler.insert(workload);

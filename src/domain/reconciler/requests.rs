@@ -226,22 +226,23 @@ impl Reconciler {
     }
 
     /// Removes a finished `bargee run` job that has auto-remove set, if the client has not removed
-    /// it in time.
+    /// it in time. Also stops or removes an interactive job that has lost its client.
     pub(super) fn auto_remove_one_off(&mut self, uid: &Uid) {
         let now = self.cx.now();
         let can_commit = self.can_commit_changes();
         let poll_at = self.cx.deadline_in(limits::ONE_OFF_REMOVAL_POLL_INTERVAL_MS);
         let retry_at = if can_commit { self.cx.retry_at() } else { poll_at };
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
-        let Some(at) = workload.auto_remove_at() else { return };
+        let Some((at, action)) = workload.one_off_cleanup() else { return };
         if at <= now && !workload.must_wait(now) {
             // Set a retry time first, so that the job's removal is not retried immediately if its
             // commit fails.
             workload.postpone_until(retry_at);
             if can_commit {
-                let text = format!("removing finished one-off run {}", workload.key());
-                let removal = PendingChange::Action(uid.clone(), WorkloadAction::Remove);
-                self.admission.commit_internal(&mut self.cx, vec![removal], text);
+                let verb = if action.is_removal() { "removing" } else { "stopping" };
+                let text = format!("{verb} one-off run {}, which has no client", workload.key());
+                let change = PendingChange::Action(uid.clone(), action);
+                self.admission.commit_internal(&mut self.cx, vec![change], text);
             }
         }
         // The time of a finished job's automatic removal depends on its status, which was just

@@ -19,4 +19,4 @@ pub use health::{Health, HealthResult};
 pub use inventory::{ImageGcThresholds, ResourceUser, StoredImage, StoredVolume};
 pub use probe::{Probe, ProbeOutcome, ProbeResult, ProbeTarget};
 pub use redact::Environment;
-pub use streams::{Attach, Input, LogItem, Output, Size};
+pub use streams::{Attach, ExecCommand, Input, LogItem, Output, Size};

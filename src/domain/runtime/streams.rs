@@ -1,5 +1,37 @@
 //! Types for streaming container logs and the input and output of commands run in a container.
 
+use std::collections::BTreeMap;
+
+/// A command to run in a running container, in addition to the container's main process.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ExecCommand {
+    /// The program and its arguments.
+    pub args: Vec<String>,
+    /// The `USER[:GROUP]` to run as, by name or ID. `None` for the container's user.
+    pub user: Option<String>,
+    /// Environment variables that are added to the container's, or replace them.
+    pub env: BTreeMap<String, String>,
+    /// The absolute path of the directory to run in. `None` for the container's working directory.
+    pub working_dir: Option<String>,
+}
+
+impl ExecCommand {
+    /// Returns a command that runs with the container's user, environment and working directory.
+    pub fn new(args: &[String]) -> Self {
+        Self { args: args.to_vec(), ..Self::default() }
+    }
+
+    /// Returns true if the command has its own user, environment variables or working directory.
+    pub fn has_overrides(&self) -> bool {
+        self.user.is_some() || !self.env.is_empty() || self.working_dir.is_some()
+    }
+
+    /// Returns the command's own environment variables as `NAME=VALUE`.
+    pub fn env_entries(&self) -> Vec<String> {
+        self.env.iter().map(|(name, value)| format!("{name}={value}")).collect()
+    }
+}
+
 /// One item of output from a command running in a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {

@@ -28,6 +28,6 @@ pub use state::{RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};
 pub use workload::{
-    ContainerStatus, FailureStatus, PullProgress, PullStatus, RejectedResize, RolloutPhase,
-    RolloutStatus, WaitStatus, WorkloadStatus,
+    ContainerStatus, FailureStatus, PreviousRun, PullProgress, PullStatus, RejectedResize,
+    RolloutPhase, RolloutStatus, WaitStatus, WorkloadStatus,
 };

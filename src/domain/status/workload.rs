@@ -102,6 +102,29 @@ pub struct ContainerStatus {
     pub exit_error: String,
     /// The workload's last exit, which is kept while it runs again.
     pub last_exit: Option<Box<Exit>>,
+    /// The workload's last run that has ended, if the container of that run still exists.
+    pub previous_run: Option<Box<PreviousRun>>,
+}
+
+/// The part of a container's log that one run wrote. Docker and Podman append the output of every
+/// run of a container to the same log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PreviousRun {
+    /// The container whose log has the output of the run.
+    pub container: ContainerId,
+    /// A time just before the run wrote its first log line, in Unix nanoseconds.
+    pub from_ns: u64,
+    /// A time just before the container's next run wrote its first log line, if there is such a
+    /// run. This is less than `from_ns` if the device's clock was set back in between.
+    pub until_ns: Option<u64>,
+}
+
+impl PreviousRun {
+    /// Returns true if a log line with this timestamp belongs to the run.
+    pub fn contains(&self, at_ns: u64) -> bool {
+        at_ns >= self.from_ns
+            && self.until_ns.is_none_or(|until_ns| at_ns < until_ns || until_ns < self.from_ns)
+    }
 }
 
 impl ContainerStatus {

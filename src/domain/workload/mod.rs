@@ -24,6 +24,7 @@ mod one_off;
 mod operation;
 mod persist;
 mod ports;
+mod previous_run;
 mod pull;
 mod resize;
 pub mod restart;
@@ -102,6 +103,9 @@ pub struct Workload {
     network_owners: BTreeMap<DnsLabel, network_owner::OwnerState>,
     /// The workload's last published status.
     status: Option<Arc<WorkloadStatus>>,
+    /// True if the workload is an interactive `bargee run` job whose client was attached to an
+    /// earlier agent process.
+    has_lost_client: bool,
     persist: persist::PersistState,
     observed: observe::ObservedState,
     operation: operation::OperationState,
@@ -129,6 +133,7 @@ impl Workload {
             assigned_cpus: None,
             network_owners: BTreeMap::new(),
             status: None,
+            has_lost_client: false,
             persist: Default::default(),
             observed: Default::default(),
             operation: Default::default(),
@@ -236,6 +241,7 @@ impl Workload {
     pub fn reset_for_new_spec(&mut self, action: Option<&WorkloadAction>) {
         // The next reconcile pass determines what the new desired state has to wait for.
         self.catalog_gate = None;
+        self.has_lost_client &= self.record.desired == Desired::Running;
         match action {
             Some(WorkloadAction::Rebuild) => {
                 self.rollout.stopped_until_pulled = !self.may_be_running(Slot::Current)

@@ -2,6 +2,7 @@
 //! job that cannot be started finishes with an exit code that says so, and a job that exceeds its
 //! timeout is stopped.
 
+use crate::domain::protocol::WorkloadAction;
 use crate::domain::record::{Desired, Exit, ExitReason};
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind};
 use crate::domain::status::State;
@@ -92,9 +93,26 @@ impl Workload {
         self.record.one_off.is_some() && self.has_finished()
     }
 
+    /// Records that the agent has just started, so that no client is attached to the workload.
+    pub fn on_client_lost(&mut self) {
+        let spec = &self.record.manifest.spec;
+        self.has_lost_client = (spec.stdin || spec.tty) && !self.is_from_cluster();
+    }
+
+    /// Returns when and how the agent ends a `bargee run` job on behalf of its client. An
+    /// interactive job that has lost its client would wait for input forever, so it ends at once.
+    pub fn one_off_cleanup(&self) -> Option<(BootInstant, WorkloadAction)> {
+        let auto_remove = self.record.one_off?.auto_remove;
+        if self.has_lost_client && self.record.desired == Desired::Running && !self.has_finished() {
+            let action = if auto_remove { WorkloadAction::Remove } else { WorkloadAction::Stop };
+            return Some((BootInstant(0), action));
+        }
+        Some((self.auto_remove_at()?, WorkloadAction::Remove))
+    }
+
     /// Returns when the agent removes a finished `bargee run` job, in case the waiting client does
     /// not remove it first. A job of the cluster is removed by the cluster's leader instead.
-    pub fn auto_remove_at(&self) -> Option<BootInstant> {
+    pub(super) fn auto_remove_at(&self) -> Option<BootInstant> {
         self.record.one_off.filter(|one_off| one_off.auto_remove && !self.is_from_cluster())?;
         let status = self.status.as_ref().filter(|_| self.record.desired != Desired::Deleted)?;
         let is_finished = match status.state {

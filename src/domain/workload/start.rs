@@ -180,6 +180,7 @@ impl Workload {
         let manifest = self.manifest_of(slot).cloned();
         self.record_boot(context);
         self.observed.start_event_received = false;
+        self.observed.start_calls_ms = [context.now.wall_ms, self.observed.start_calls_ms[0]];
         self.observed.last_seen_running = Some(id.clone());
         let update = self.limits_for_start(slot);
         if let Some(update) = &update {

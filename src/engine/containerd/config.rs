@@ -191,6 +191,7 @@ mod tests {
             name: ContainerName::new("bargee-web-1"),
             manifest: Arc::new(declared),
             image_id: None,
+            attach: None,
             former_tag: None,
             labels: BTreeMap::from([("owner".to_owned(), "me".to_owned())]),
             env: BTreeMap::from([("A".to_owned(), "1".to_owned())]),

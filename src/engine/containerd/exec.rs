@@ -16,13 +16,13 @@ use serde_json::{Value, json};
 
 use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
-use super::runtime_spec;
 use super::wire::containerd;
+use super::{runtime_spec, user};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidResponse, InvalidSpec, Timeout, Transient,
 };
-use crate::domain::runtime::{Attach, EngineError, EngineResult, Input, Output, Size};
+use crate::domain::runtime::{Attach, EngineError, EngineResult, ExecCommand, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput, OutputPipes};
 use crate::os::{cgroup, clock, random};
 
@@ -62,7 +62,7 @@ pub(super) struct Exec {
 pub(super) fn start(
     client: &Arc<Client>,
     container: &ContainerId,
-    command: &[String],
+    command: &ExecCommand,
     attach: Attach,
 ) -> EngineResult<Exec> {
     let process = process_spec(client, container, command, attach.terminal)?;
@@ -152,11 +152,11 @@ fn input_writer(
 }
 
 /// Builds the OCI process specification for an exec by copying the container's own and replacing
-/// the command.
+/// the command, and whichever of the user, environment and working directory the command sets.
 fn process_spec(
     client: &Client,
     container: &ContainerId,
-    command: &[String],
+    command: &ExecCommand,
     terminal: Option<Size>,
 ) -> EngineResult<containerd::Any> {
     let rpc = Rpc::read(CALL, container.as_str(), EXEC);
@@ -165,7 +165,26 @@ fn process_spec(
     let (_, mut spec) = runtime_spec::read(client, &rpc)?;
     let process =
         spec.get_mut("process").and_then(Value::as_object_mut).ok_or_else(invalid_response)?;
-    process.insert("args".to_owned(), command.into());
+    process.insert("args".to_owned(), command.args.clone().into());
+    if let Some(dir) = &command.working_dir {
+        process.insert("cwd".to_owned(), dir.as_str().into());
+    }
+    if let Some(env) = process.entry("env").or_insert(json!([])).as_array_mut() {
+        let is_replaced = |entry: &str| {
+            entry.split_once('=').is_some_and(|(name, _)| command.env.contains_key(name))
+        };
+        env.retain(|entry| !entry.as_str().is_some_and(is_replaced));
+        env.extend(command.env_entries().into_iter().map(Value::from));
+    }
+    if let Some(name) = &command.user {
+        let pid = client.inspect(container.as_str())?.map_or(0, |details| details.pid);
+        let accounts = user::Accounts::read(container, pid).map_err(|error| {
+            let kind = if pid == 0 { Conflict } else { Transient };
+            rpc.error(kind, format!("failed to read the container's users and groups: {error}"))
+        })?;
+        let user = accounts.resolve(name, process.get("user").unwrap_or(&Value::Null));
+        process.insert("user".to_owned(), user.map_err(|text| rpc.error(InvalidSpec, text))?);
+    }
     process.insert("terminal".to_owned(), terminal.is_some().into());
     if let Some(Size { columns, rows }) = terminal {
         process.insert("consoleSize".to_owned(), json!({"width": columns, "height": rows}));

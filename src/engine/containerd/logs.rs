@@ -9,7 +9,7 @@ use super::client::{Client, Rpc};
 use super::log_rotation::{LogFiles, Reopen};
 use super::wire::cri::state::{CREATED, RUNNING};
 use super::{Containerd, log_rotation};
-use crate::domain::ids::ContainerId;
+use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, Transient};
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::engine::logs::files::{Follower, Log};
@@ -26,6 +26,12 @@ impl Containerd {
         }
     }
 
+    /// Returns the removed container of `workload` whose log was kept.
+    pub(crate) fn container_with_kept_log(&self, workload: &Uid) -> Option<ContainerId> {
+        let kept = self.dirs.kept_logs().into_iter().find(|log| log.workload == workload.as_str());
+        kept.map(|log| ContainerId::new(log.container))
+    }
+
     /// Opens the log files of a containerd container. See
     /// [`Engine::logs`](crate::engine::Engine::logs) for the errors.
     pub(crate) fn open_log(
@@ -36,7 +42,11 @@ impl Containerd {
         let log_error =
             |kind, text: String| EngineError::new(kind, "read the log of", id.as_str(), text);
         let Some(status) = self.client.container_status(id.as_str())? else {
-            return Err(log_error(ContainerNotFound, "no such container".into()));
+            let kept = self.dirs.kept_logs().into_iter().find(|log| log.container == id.as_str());
+            let dir = kept.and_then(|log| self.dirs.log_dir(&log.name));
+            let dir =
+                dir.ok_or_else(|| log_error(ContainerNotFound, "no such container".into()))?;
+            return Ok(Box::new(Log::new(dir, log_rotation::open_files, None, request)));
         };
         let Some(dir) = PathBuf::from(status.log_path).parent().map(PathBuf::from) else {
             return Err(log_error(Transient, "the container has no log file".into()));

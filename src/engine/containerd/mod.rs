@@ -30,9 +30,10 @@ mod resources;
 mod runtime_spec;
 mod security;
 mod state_dirs;
+mod user;
 mod wire;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 
@@ -50,9 +51,10 @@ use super::timeouts::Timeouts;
 use super::trust::{self, Trust, TrustFile};
 use crate::domain::ids::{ContainerId, EngineId, Uid};
 use crate::domain::runtime::anonymous_volume::VolumeOrigin;
+use crate::domain::runtime::container::label;
 use crate::domain::runtime::{
     Attach, Capabilities, ContainerDetails, ContainerSummary, EngineInfo, EngineResult,
-    StoredVolume,
+    ExecCommand, StoredVolume,
 };
 
 /// A client for containerd. Its methods are documented on [`Engine`](super::Engine).
@@ -129,7 +131,13 @@ impl Containerd {
             let dir = name.and_then(|name| self.dirs.log_dir(name));
             self.limit_log(&container.id, dir, &Annotations::decode(&container.annotations));
         }
-        self.dirs.remove_orphaned_logs(&convert::names(&sandboxes, &containers));
+        let kept_logs = self.dirs.kept_logs();
+        let owners = containers.iter().filter_map(|container| container.labels.get(label::UID));
+        let owners: BTreeSet<&str> = owners.map(String::as_str).collect();
+        let mut in_use = convert::names(&sandboxes, &containers);
+        let owned = kept_logs.iter().filter(|log| owners.contains(log.workload.as_str()));
+        in_use.extend(owned.map(|log| log.name.as_str()));
+        self.dirs.remove_orphaned_logs(&in_use);
         let listed = convert::list(sandboxes, containers);
         self.owners.replace_all(&listed);
         self.volume_adoption.call_once_force(|_| self.adopt_listed_volumes(&listed));
@@ -175,7 +183,7 @@ impl Containerd {
     pub(super) fn exec(
         &self,
         id: &ContainerId,
-        command: &[String],
+        command: &ExecCommand,
         attach: Attach,
     ) -> EngineResult<Box<dyn Exec>> {
         Ok(Box::new(exec::start(&self.client, id, command, attach)?))

@@ -9,11 +9,12 @@ use super::grpc::{Code, Status};
 use super::queries::is_full_id;
 use super::wire::{containerd, cri};
 use super::{Containerd, cni_cache};
-use crate::domain::ids::ContainerId;
+use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidSpec, Transient,
 };
 use crate::domain::runtime::EngineResult;
+use crate::domain::runtime::container::label;
 use crate::util::signal;
 
 const KILL: &str = "/containerd.services.tasks.v1.Tasks/Kill";
@@ -52,6 +53,15 @@ impl Containerd {
     /// Removes the container with this ID, or all containers with this name, together with their
     /// sandboxes and logs. See [`Engine::remove`](crate::engine::Engine::remove) for the errors.
     pub(crate) fn remove(&self, name_or_id: &str) -> EngineResult<()> {
+        self.remove_keeping_log(name_or_id, &|_| false)
+    }
+
+    /// See [`Engine::remove_keeping_log`](crate::engine::Engine::remove_keeping_log).
+    pub(crate) fn remove_keeping_log(
+        &self,
+        name_or_id: &str,
+        keep_log: &dyn Fn(&Uid) -> bool,
+    ) -> EngineResult<()> {
         let containers = self.client.find_containers(name_or_id)?;
         let (mut sandboxes, mut names) = (BTreeSet::new(), Vec::new());
         for container in &containers {
@@ -89,6 +99,15 @@ impl Containerd {
         for sandbox in &sandboxes {
             let rpc = Rpc::write("remove sandbox", sandbox, REMOVE_SANDBOX);
             self.client.call_by_id(&rpc, removal_error_kind)?;
+        }
+        for cri::Container { id, labels, metadata, .. } in &containers {
+            let Some((uid, metadata)) = labels.get(label::UID).zip(metadata.as_ref()) else {
+                continue;
+            };
+            match keep_log(&Uid::new(uid.as_str())) {
+                true => self.dirs.keep_log(&metadata.name, uid, id),
+                false => self.dirs.remove_kept_log(uid),
+            }
         }
         for name in names {
             self.dirs.remove_log(&name);

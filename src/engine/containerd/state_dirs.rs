@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use super::config::LOG_FILE;
@@ -17,6 +18,21 @@ use crate::os::{atomic_file, clock};
 /// The prefix given to a volume's directory while it is being deleted. No volume name starts with
 /// it.
 const DISCARDED_PREFIX: &str = ".discarded-";
+
+/// The prefix of the directory with the log of a removed container, which is named
+/// `previous.WORKLOAD_UID.CONTAINER_ID`. No container name starts with it.
+const KEPT_LOG_PREFIX: &str = "previous.";
+
+/// The log of a removed container, which is kept for `bargee logs --previous`.
+#[derive(Debug)]
+pub(super) struct KeptLog {
+    /// The name of the log's directory.
+    pub name: String,
+    /// The UID of the container's workload.
+    pub workload: String,
+    /// The container's ID.
+    pub container: String,
+}
 
 /// The directories that hold the logs and named volumes of containerd containers.
 #[derive(Debug)]
@@ -67,6 +83,38 @@ impl StateDirs {
             }
         }
         let _ = fs::remove_dir(&dir);
+    }
+
+    /// Lists the logs that were kept from removed containers.
+    pub fn kept_logs(&self) -> Vec<KeptLog> {
+        let parse = |entry: fs::DirEntry| {
+            let name = entry.file_name().into_string().ok()?;
+            let (workload, container) = name.strip_prefix(KEPT_LOG_PREFIX)?.split_once('.')?;
+            Some(KeptLog { workload: workload.into(), container: container.into(), name })
+        };
+        fs::read_dir(&self.logs).into_iter().flatten().flatten().filter_map(parse).collect()
+    }
+
+    /// Keeps the log of the removed container named `instance`, in place of the log that was kept
+    /// for its workload before. Does nothing if the container has no log, because it never ran.
+    pub fn keep_log(&self, instance: &str, workload: &str, container: &str) {
+        let from = self.log_dir(instance).filter(|dir| dir.join(LOG_FILE).exists());
+        let to = self.log_dir(&format!("{KEPT_LOG_PREFIX}{workload}.{container}"));
+        let Some((from, to)) = from.zip(to) else { return };
+        self.remove_kept_log(workload);
+        // Renew the directory's age, so that it is not removed as an orphan before the workload has
+        // its next container.
+        let now = UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
+        let renewed = fs::File::open(&from).and_then(|dir| dir.set_modified(now));
+        if let Err(error) = renewed.and_then(|()| fs::rename(&from, to)) {
+            log::warn!("failed to keep the log of removed container {instance}: {error}");
+        }
+    }
+
+    /// Removes the log that was kept from a removed container of the workload with this UID.
+    pub fn remove_kept_log(&self, workload: &str) {
+        let logs = self.kept_logs().into_iter().filter(|log| log.workload == workload);
+        logs.for_each(|log| self.remove_log(&log.name));
     }
 
     /// Removes the log directories of containers that are not in `names`. These are left behind
@@ -214,6 +262,24 @@ mod tests {
         let remaining = ["ours", "theirs", "young", "full"].map(|name| log_dir(name).exists());
         assert_eq!(remaining, [true, false, true, true]);
         assert!(log_dir("full").join("precious").exists());
+    }
+
+    #[test]
+    fn keeps_the_log_of_the_last_container_that_ran() {
+        let data = tempfile::tempdir().unwrap();
+        let dirs = StateDirs::new(data.path());
+        for (name, workload, has_run) in
+            [("a", "web", true), ("b", "web", true), ("c", "web", false), ("d", "db", true)]
+        {
+            let dir = PathBuf::from(dirs.create_log_dir(name).unwrap());
+            if has_run {
+                fs::File::create(dir.join(LOG_FILE)).unwrap();
+            }
+            dirs.keep_log(name, workload, &format!("id-{name}"));
+        }
+        dirs.remove_kept_log("db");
+        let [kept] = &dirs.kept_logs()[..] else { panic!("{:?}", dirs.kept_logs()) };
+        assert_eq!((&*kept.workload, &*kept.container), ("web", "id-b"));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::EngineErrorKind::{
     Conflict, ContainerNotFound, InvalidSpec, Unreachable,
 };
-use crate::domain::runtime::{Attach, EngineError, EngineResult, Input, Output, Size};
+use crate::domain::runtime::{Attach, EngineError, EngineResult, ExecCommand, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, EXEC_START_MS, LOG_CHUNK_BYTES,
@@ -29,9 +29,10 @@ use crate::os::http::stdcopy::{self, Frames};
 
 /// A detach key sequence that no user will type. Docker and Podman end an exec session when its
 /// input contains the detach keys (Ctrl-P Ctrl-Q by default), and this cannot be disabled.
-const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
+pub(super) const DETACH_KEYS: &str = "ctrl-^,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_,ctrl-^";
 
-const ERRORS: ErrorKinds = &[(400, InvalidSpec), (404, ContainerNotFound), (409, Conflict)];
+pub(super) const ERRORS: ErrorKinds =
+    &[(400, InvalidSpec), (404, ContainerNotFound), (409, Conflict)];
 
 /// The state of an exec command, from `GET /exec/{id}/json`.
 #[derive(Deserialize)]
@@ -77,7 +78,7 @@ enum ExecPhase {
 pub(super) fn start(
     transport: &Arc<Transport>,
     container: &ContainerId,
-    command: &[String],
+    command: &ExecCommand,
     attach: Attach,
 ) -> EngineResult<Exec> {
     let target = format!("{}/exec", url::container(container.as_str()));
@@ -88,7 +89,10 @@ pub(super) fn start(
         "AttachStderr": true,
         "Tty": tty,
         "DetachKeys": DETACH_KEYS,
-        "Cmd": command,
+        "Cmd": command.args,
+        "User": command.user,
+        "Env": Some(command.env_entries()).filter(|env| !env.is_empty()),
+        "WorkingDir": command.working_dir,
     });
     // Create the exec with the short timeout of read-only calls, because a caller expects an exec
     // command to start faster than a container.
@@ -117,18 +121,41 @@ pub(super) fn start(
     }
     if let Some(size) = attach.terminal {
         // Ignore errors from resizing the terminal: the exec command may have exited already.
-        let _ = resize(transport, &exec.id, size);
+        let _ = resize(transport, &exec.path(), size);
     }
     Ok(exec)
 }
 
-fn resize(transport: &Transport, id: &str, size: Size) -> EngineResult<()> {
-    let target = format!("/exec/{}/resize?h={}&w={}", url::escape(id), size.rows, size.columns);
-    let request = ApiRequest::post("resize terminal of", id, target);
+/// Resizes the terminal of the exec command or container that has the API path `path`.
+pub(super) fn resize(transport: &Transport, path: &str, size: Size) -> EngineResult<()> {
+    let target = format!("{path}/resize?h={}&w={}", size.rows, size.columns);
+    let request = ApiRequest::post("resize terminal of", path, target);
     transport.call(&request.with_timeout_class(TimeoutClass::Read)).map(drop)
 }
 
+/// Returns the input of the exec command or container that has the API path `path` and is attached
+/// to `stream`.
+pub(super) fn input_writer(
+    transport: Arc<Transport>,
+    path: String,
+    stream: &UnixStream,
+) -> io::Result<ExecInput> {
+    let mut stream = stream.try_clone()?;
+    // Writes to stdin have no timeout, because the command may take arbitrarily long to read its
+    // input.
+    stream.set_write_timeout(None)?;
+    Ok(Box::new(move |input| match input {
+        Input::Bytes(bytes) => stream.write_all(&bytes),
+        Input::End => stream.shutdown(Shutdown::Write),
+        Input::Resized(size) => resize(&transport, &path, size).map_err(io::Error::other),
+    }))
+}
+
 impl Exec {
+    fn path(&self) -> String {
+        format!("/exec/{}", url::escape(&self.id))
+    }
+
     /// Waits until the command's process has started. Docker upgrades the connection before it
     /// calls the container runtime, which can hang.
     fn wait_for_process(&self) -> EngineResult<()> {
@@ -250,16 +277,7 @@ impl exec::Exec for Exec {
         if self.attach == Attach::default() {
             return None;
         }
-        let (transport, id) = (Arc::clone(&self.transport), self.id.clone());
-        let mut stream = self.stream().try_clone().ok()?;
-        // Writes to an exec command's stdin have no timeout, because the command may take
-        // arbitrarily long to read its input.
-        stream.set_write_timeout(None).ok()?;
-        Some(Box::new(move |input| match input {
-            Input::Bytes(bytes) => stream.write_all(&bytes),
-            Input::End => stream.shutdown(Shutdown::Write),
-            Input::Resized(size) => resize(&transport, &id, size).map_err(io::Error::other),
-        }))
+        input_writer(Arc::clone(&self.transport), self.path(), self.stream()).ok()
     }
 
     fn kill(&mut self) -> EngineResult<()> {

@@ -2,6 +2,7 @@
 //! socket. Podman's differences are collected in the `podman` module.
 
 mod anonymous_volumes;
+mod attach;
 mod attachments;
 mod convert;
 mod create;
@@ -60,7 +61,7 @@ use crate::domain::runtime::EngineErrorKind::{
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineInfo,
-    EngineResult, Environment,
+    EngineResult, Environment, ExecCommand,
 };
 use crate::domain::time::BootInstant;
 use crate::limits::ENGINE_STATE_LAG_POLL_INTERVAL_MS;
@@ -231,6 +232,9 @@ impl Docker {
         let health_check =
             health_check.map(|check| if is_podman { &podman::HEALTH_CHECK } else { check });
         let mut body = create::request_body(new, health_check);
+        if let Some(streams) = new.attach {
+            attach::add_to_create_request(&mut body, streams);
+        }
         if is_podman {
             let ports = ports::without_wildcards(&new.manifest.spec.ports);
             body["HostConfig"]["PortBindings"] = serde_json::json!(create::port_bindings(&ports));
@@ -392,14 +396,15 @@ impl Docker {
     pub(super) fn exec(
         &self,
         id: &ContainerId,
-        command: &[String],
+        command: &ExecCommand,
         attach: Attach,
     ) -> EngineResult<Box<dyn Exec>> {
         if self.is_podman()
             && attach == Attach::default()
+            && !command.has_overrides()
             && let Some(container) = self.transport.inspect(id.as_str())?
             && let Some(exec) =
-                conmon::start(id, container.state.pid, command, self.transport.timeouts.read)?
+                conmon::start(id, container.state.pid, &command.args, self.transport.timeouts.read)?
         {
             return Ok(Box::new(exec));
         }

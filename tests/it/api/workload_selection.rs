@@ -84,3 +84,21 @@ fn prefix_of_two_uids_is_ambiguous() {
     assert_eq!(error.code.status(), 409);
     assert_eq!(error.message, format!("'2222' is ambiguous; it matches a/x ({DB}), a/y ({JOB})"));
 }
+
+#[test]
+fn unknown_name_suggests_a_similar_workload() {
+    let long = "a-service-whose-name-is-longer-than-most";
+    let views = [view("my-app", "my-web", WEB), view("lab", "my-web", DB), view("lab", long, JOB)];
+    let views = views.map(Arc::new);
+    for (name, suggestion) in [
+        ("my-wbe", Some("my-app/my-web")),
+        ("my.web", Some("my-app/my-web")),
+        ("my_app/my_web", Some("my-app/my-web")),
+        ("lba.my-web", Some("lab/my-web")),
+        (&long.replace('-', "_"), Some(&*format!("lab/{long}"))),
+        ("database", None),
+    ] {
+        let message = select(&views, name).unwrap_err().message;
+        assert_eq!(message.split('\'').nth(3), suggestion, "{message}");
+    }
+}

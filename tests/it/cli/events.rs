@@ -4,12 +4,14 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use bargee::cli::{Exit, Outcome};
+use bargee::domain::ids::BootId;
 use bargee::domain::runtime::Health;
 use bargee::domain::status::{State, Transition};
+use bargee::domain::time::BootInstant;
 use insta::assert_snapshot;
 
 use crate::cli::terminal::Terminal;
-use crate::support::fake_backend::{FakeBackend, serve, transition};
+use crate::support::fake_backend::{DB, FakeBackend, NOW, serve, transition, view};
 
 #[test]
 fn prints_one_event_per_line() {
@@ -28,6 +30,42 @@ fn prints_one_event_per_line() {
         "events --since 2 -o yaml",
         "events --since 4",
     ]));
+}
+
+#[test]
+fn filters_by_workload_and_by_time_on_the_boot_clock() {
+    let server = serve(FakeBackend::new().with([view("shop", "db", DB)]));
+    let event = |key: &str, boot, uptime_ms, at_ms| {
+        let base = Transition::clone(&transition(None, State::RunningOk, ""));
+        let (key, boot, at) = (key.to_owned(), BootId::new(boot), BootInstant(uptime_ms));
+        Arc::new(Transition { key, boot, at, at_ms, ..base })
+    };
+    // The device booted 100 s ago with its clock in 1970, and has set the clock since.
+    server.fake.set(|state| {
+        state.transitions = vec![
+            event("lab/removed", "earlier", 99_000, NOW.wall_ms - 300_000),
+            event("shop/db", "b007", 10_000, 10_000),
+            event("shop/web", "b007", 70_000, 70_000),
+            event("shop/db", "b007", 99_000, NOW.wall_ms - 1_000),
+        ];
+    });
+    let shown = |options: &str| {
+        let output = Terminal::of(&server).run(&format!("events {options}"));
+        (output.exit, output.out.lines().map(|line| &line[..1]).collect::<String>())
+    };
+    for (options, exit, numbers) in [
+        ("--since 1m", 0, "34"),
+        ("--since 2m", 0, "234"),
+        ("--since 10m", 0, "1234"),
+        ("--since 2026-11-30T12:02:04Z", 0, "34"),
+        ("db --since 1m", 0, "4"),
+        ("removed db", 0, "124"),
+        ("--application lab", 0, "1"),
+        ("--application lab db", 4, ""),
+        ("--application none", 4, ""),
+    ] {
+        assert_eq!(shown(options), (exit, numbers.to_owned()), "{options}");
+    }
 }
 
 #[test]

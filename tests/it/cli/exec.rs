@@ -1,7 +1,7 @@
 //! Tests of `bargee exec` and its API route.
 
 use bargee::domain::runtime::Output::{self, Err, Exited, Out};
-use bargee::domain::runtime::{EngineError, EngineErrorKind};
+use bargee::domain::runtime::{EngineError, EngineErrorKind, ExecCommand};
 use crossbeam_channel::Sender;
 use insta::assert_snapshot;
 
@@ -31,7 +31,7 @@ fn forwards_output_and_exit_code() {
     assert_eq!(output, CommandOutput::new(3, "a\nc", "b\n"));
     let received = server.fake.set(|state| state.streams.commands.clone());
     let argv = ["ls", "-l", "--color", "-o", "x", "/"].map(str::to_owned);
-    assert_eq!(received, [("c-web".to_owned(), argv.to_vec())]);
+    assert_eq!(received, [("c-web".to_owned(), ExecCommand::new(&argv))]);
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn double_dash_is_optional() {
     let (server, process) = agent();
     process.send(Ok(Exited(0))).unwrap();
     assert_eq!(Terminal::of(&server).run("exec web ls -- -l").exit, 0);
-    let received = server.fake.set(|state| state.streams.commands.remove(0).1);
+    let received = server.fake.set(|state| state.streams.commands.remove(0).1.args);
     assert_eq!(received, ["ls", "--", "-l"]);
 }
 
@@ -97,7 +97,9 @@ fn invalid_requests_are_rejected() {
     for (body, expected) in [
         ("", "the body must be"),
         (r#"{"command":[]}"#, "no program specified"),
-        (r#"{"command":["ls"],"user":"0"}"#, "unknown field `user`"),
+        (r#"{"command":["ls"],"uid":0}"#, "unknown field `uid`"),
+        (r#"{"command":["ls"],"workingDir":"etc"}"#, "must be an absolute path"),
+        (r#"{"command":["ls"],"env":{"A=B":""}}"#, "must not be empty or contain '='"),
         (r#"{"command":["ls"],"stdin":true}"#, "stdin requires a connection upgrade"),
     ] {
         let (status, message) = reject(PATH, body);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::status::{State, Transition, WorkloadStatus};
+use bargee::domain::status::{PreviousRun, State, Transition, WorkloadStatus};
 use insta::assert_snapshot;
 
 use crate::api::http::Connection;
@@ -176,4 +176,31 @@ fn truncated_log_is_a_failure() {
 fn workload_without_a_container_is_a_conflict() {
     let server = serve(FakeBackend::new().with([stopped("shop", "db", DB)]));
     assert_snapshot!(Terminal::of(&server).transcript(&["logs db"]));
+}
+
+#[test]
+fn previous_shows_only_the_last_run_that_ended() {
+    let previous = |from_ns, until_ns, options: &str| {
+        let run = PreviousRun { container: ContainerId::new("c-web"), from_ns, until_ns };
+        let web = modified(view("shop", "web", WEB), |status| {
+            status.container.previous_run = Some(Box::new(run));
+        });
+        let server = serve(FakeBackend::new().with([web]));
+        let lines = [(10, "a"), (20, "b"), (21, "c"), (30, "d"), (2, "1970"), (40, "e")];
+        server.fake.set(|state| append_log(state, "c-web", &lines));
+        Terminal::of(&server).run(&format!("logs web -p{options}")).out
+    };
+    assert_eq!(previous(20, Some(30), ""), "b\nc\n");
+    assert_eq!(previous(20, Some(30), " --tail 1"), "c\n");
+    assert_eq!(previous(30, Some(1), ""), "d\n", "the clock was set back before the next run");
+}
+
+#[test]
+fn previous_shows_a_failed_update_or_fails() {
+    let web = modified(view("shop", "web", WEB), |status| {
+        status.rollout.failed_update = Some((2, "".into()));
+        status.rollout.failed_output = "starting\nno config".into();
+    });
+    let server = serve(FakeBackend::new().with([web, view("shop", "db", DB)]));
+    assert_snapshot!(Terminal::of(&server).transcript(&["logs -p web", "logs -p db"]));
 }

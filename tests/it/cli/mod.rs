@@ -1,5 +1,6 @@
 //! CLI tests. Commands run in-process against the real API server with a fake backend.
 
+mod application;
 mod catalog;
 mod cluster;
 mod config;

@@ -9,6 +9,7 @@ use bargee::cli::{Exit, Outcome};
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::{Applied, Change, Rejection, WorkloadAction};
 use bargee::domain::record::OneOffRun;
+use bargee::domain::runtime::Output;
 use bargee::domain::status::{State, WorkloadStatus};
 use bargee::domain::time::Millis;
 use bargee::os::http::stdcopy::{ERR, OUT, SERVER, header};
@@ -17,8 +18,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
+use crate::api::http::Connection;
 use crate::cli::terminal::{ClosedPipe, CommandOutput, Terminal};
 use crate::support::fake_backend::{FakeBackend, JOB, TestServer, modified, serve, view};
+use crate::support::until;
 
 /// Returns the status of a workload that was created by `bargee run` and has exited.
 fn job(exit_code: i32, exit_error: &str) -> WorkloadStatus {
@@ -226,4 +229,28 @@ fn sigint_removes_a_workload_whose_creation_was_not_acknowledged() {
     assert_eq!(child.wait().unwrap().code(), Some(130));
     let actions = server.fake.set(|state| state.actions.clone());
     assert_eq!(actions, [(uid.as_str().to_owned(), WorkloadAction::Remove)]);
+}
+
+#[test]
+fn attached_run_reports_a_command_that_does_not_start() {
+    let server = agent(job(127, "no such command"), &[]);
+    let output = Terminal::of(&server).run("run --rm -i busybox nosuch");
+    assert_eq!(output, CommandOutput::new(127, "", "error: no such command\n"));
+    let actions = server.fake.set(|state| state.actions.clone());
+    assert_eq!(actions, [(JOB.to_owned(), WorkloadAction::Remove)]);
+}
+
+#[test]
+fn attached_run_is_stopped_when_its_client_disconnects() {
+    let running = modified(view("default", "job", JOB), |status| status.is_one_off = true);
+    let server = agent(running, &[]);
+    let (container, output) = crossbeam_channel::bounded(0);
+    server.fake.set(|state| state.streams.attached = Some(output));
+    let mut client = Connection::open(&server.socket);
+    let upgrade = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
+    client.request("POST", "/v1/deploy/microservices:attach", upgrade, b"manifest");
+    container.send(Output::Out(b"# ".to_vec())).unwrap();
+    drop(client);
+    let action = until("the stop", || server.fake.set(|state| state.actions.pop()));
+    assert_eq!(action, (JOB.to_owned(), WorkloadAction::Stop));
 }

@@ -67,7 +67,7 @@ fn usage_errors() {
         "deploy -f x --wait=soon",
         "ps -o dot",
         "logs web -o json",
-        "run -it busybox -- sh",
+        "logs --previous --application shop",
     ]));
 }
 
@@ -94,7 +94,7 @@ fn invalid_command_lines_exit_with_code_2() {
         ("deploy -f x --wait 5s", "unexpected argument '5s'"),
         ("deploy -f x --wait=0s", "expected a duration"),
         ("deploy -f x --wait --dry-run", "cannot be used with"),
-        ("logs a b", "unexpected argument 'b'"),
+        ("logs --cluster a b", "requires exactly one NAME"),
         ("logs a --tail some", "expected a number or 'all'"),
         ("logs a --since noon", "or a timestamp"),
         ("exec web", "<COMMAND>"),

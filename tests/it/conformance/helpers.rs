@@ -46,6 +46,7 @@ pub fn container(name: &str, command: &[&str]) -> NewContainer {
         name: ContainerName::new(instance),
         manifest: Arc::new(declared),
         image_id: None,
+        attach: None,
         former_tag: None,
         labels,
         env: BTreeMap::new(),

@@ -132,3 +132,17 @@ fn deploy_wait_redraws_progress_on_a_terminal() {
     assert!(screen.contains("0 of 1 done"), "{screen:?}");
     assert!(screen.contains("default/web created") && screen.contains('\x1b'), "{screen:?}");
 }
+
+#[test]
+#[ignore = "test.sh smoke"]
+fn user_environment_and_directory_can_be_set() {
+    let agent = agent_with_web();
+    let exec = |options: &[&str]| {
+        let line = "echo $(id -u):$(id -g) $A $PWD";
+        agent.run(&[&["exec"], options, &["web", "sh", "-c", line]].concat())
+    };
+    assert_eq!(exec(&["-u", "app", "-e", "A=b=c", "-w", "/etc"]).out, "1000:1000 b=c /etc\n");
+    assert_eq!(exec(&["-u", "7:nogroup"]).out, "7:65534 /\n");
+    let unknown = exec(&["-u", "nosuch"]);
+    assert!(unknown.code != 0 && unknown.err.contains("nosuch"), "{unknown:?}");
+}

@@ -196,3 +196,26 @@ fn secret_in_health_check_output_is_redacted_everywhere() {
     let all_output = [output, agent.ok(&["events"]), agent.flushed_log()].concat();
     assert!(!all_output.contains("horse"), "{all_output}");
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn previous_shows_the_run_before_a_restart_or_a_crash() {
+    let agent = Agent::on(shared());
+    let line = "echo >> /data/runs; echo run $(wc -l < /data/runs); trap 'echo bye; exit 1' TERM; \
+                while :; do sleep 0.1; done";
+    let web = Manifest::shell("web", line).with("volumes", ["previous:/data"]).fast_restart();
+    agent.deploy(&[web]);
+    let until_run = |number: u32| {
+        let last_line = format!("run {number}\n");
+        until(&last_line, || agent.run(&["logs", "web"]).out.ends_with(&last_line).then_some(()));
+        agent.until_running(&["web"]);
+    };
+    until_run(1);
+    assert_eq!(agent.run(&["logs", "--previous", "web"]).code, 5);
+    agent.ok(&["restart", "web"]);
+    until_run(2);
+    assert_eq!(agent.ok(&["logs", "--previous", "web"]), "run 1\nbye\n");
+    agent.ok(&["kill", "--signal", "TERM", "web"]);
+    until_run(3);
+    assert_eq!(agent.ok(&["logs", "--previous", "web"]), "run 2\nbye\n");
+}

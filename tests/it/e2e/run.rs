@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use crate::support::agent::{Agent, Lines, Output};
 use crate::support::engine::{IMAGE, Kind, TestEngine, shared};
+use crate::support::pty::Pty;
 use crate::support::{size_from_env, until};
 
 /// Runs a shell command with `bargee run` and the given options, and waits for it to finish.
@@ -198,5 +199,43 @@ fn many_runs_return_their_exit_codes_despite_agent_crashes() {
             agent.kill9_and_start();
         }
     }
+    wait_until_all_removed(&agent);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn interactive_run_has_stdin_and_a_terminal_and_ends_with_its_client() {
+    let mut agent = Agent::on(shared());
+    let line = "echo first; wc -c; echo last >&2; exit 3";
+    let input = "0123456789abcde\n".repeat(1 << 14);
+    let piped = agent.run_with_stdin(&["run", "--rm", "-i", IMAGE, "sh", "-c", line], &input);
+    if Kind::from_env() == Kind::Containerd {
+        assert_eq!((piped.code, agent.workloads().len()), (125, 0), "{piped:?}");
+        return;
+    }
+    assert_eq!((piped.code, &*piped.out), (3, "first\n262144\n"), "{piped:?}");
+    assert!(piped.err.ends_with("last\n"), "{piped:?}");
+    assert_eq!(agent.run(&["run", "--rm", "-it", IMAGE, "nosuch"]).code, 127);
+
+    let open_shell = |agent: &Agent| {
+        let line = "PS1='ready> ' exec sh";
+        let pty = Pty::run(agent.program().args(["run", "--rm", "-it", IMAGE, "sh", "-c", line]));
+        pty.until("ready> ");
+        pty
+    };
+    let mut pty = open_shell(&agent);
+    assert!(!pty.echoes(), "the terminal must be in raw mode");
+    pty.press("stty size\r");
+    pty.until("30 100\r\n");
+    pty.resize(132, 43);
+    pty.press("until stty size | grep '43 132'; do sleep 0.1; done; exit 9\r");
+    assert_eq!(pty.wait_for_exit_code(), 9);
+    assert!(pty.echoes(), "the terminal mode must be restored");
+
+    // Neither a killed client nor a killed agent leaves a container behind.
+    drop(open_shell(&agent));
+    let mut pty = open_shell(&agent);
+    agent.kill9_and_start();
+    assert_eq!(pty.wait_for_exit_code(), 125);
     wait_until_all_removed(&agent);
 }

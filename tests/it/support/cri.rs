@@ -86,6 +86,7 @@ pub fn run(engine: &Engine, name: &str, labels: BTreeMap<String, String>) -> Str
         name: ContainerName::new(name),
         manifest: Arc::new(workload_manifest),
         image_id: None,
+        attach: None,
         former_tag: None,
         labels,
         env: BTreeMap::new(),

@@ -15,9 +15,9 @@ use bargee::api::auth::AccessControl;
 use bargee::api::backend::counters::Counters;
 use bargee::api::backend::role::Role;
 use bargee::api::backend::{
-    ApplyOptions, Backend, BackendError, BackendResult, Changes, Commands, Exec, Identity,
-    Inventory, LogEntries, LogRequest, ManifestFile, NumberedTransition, PruneResult, StatusReader,
-    Streams, Usage, WithUsers,
+    ApplyOptions, Attached, Backend, BackendError, BackendResult, Changes, Commands, Exec,
+    Identity, Inventory, LogEntries, LogRequest, ManifestFile, NumberedTransition, PendingAttach,
+    PruneResult, StatusReader, Streams, Usage, WithUsers,
 };
 use bargee::api::wire::{Accepted, MessageResponse, Settings};
 use bargee::api::{self, ClusterOptions, Server, ServerOptions};
@@ -29,7 +29,8 @@ use bargee::domain::record::history::HistoryEntry;
 use bargee::domain::record::{Entry, OneOffRun};
 use bargee::domain::resources::Capacity;
 use bargee::domain::runtime::{
-    Attach, EngineError, EngineErrorKind, EngineInfo, LogItem, Output, StoredImage, StoredVolume,
+    Attach, EngineError, EngineErrorKind, EngineInfo, ExecCommand, LogItem, Output, Size,
+    StoredImage, StoredVolume,
 };
 use bargee::domain::spec::{ItemKind, WorkloadManifest};
 use bargee::domain::status::{
@@ -156,7 +157,10 @@ pub struct FakeStreams {
     /// that has exited.
     pub command: Option<Receiver<Result<Output, EngineError>>>,
     /// The container ID and command of every `exec` call that the fake backend received.
-    pub commands: Vec<(String, Vec<String>)>,
+    pub commands: Vec<(String, ExecCommand)>,
+    /// A channel that supplies the output of the next interactive run. `None` simulates a container
+    /// that does not start.
+    pub attached: Option<Receiver<Output>>,
 }
 
 impl FakeState {
@@ -182,6 +186,7 @@ impl FakeBackend {
             store_id: "5707e".into(),
             version: "9.9.9",
             token: TOKEN.into(),
+            boot_id: "b007".into(),
             capacity: Capacity { cpus: vec![0, 1, 2, 3], memory_bytes: 400 << 20 },
         };
         let status = NodeStatus {
@@ -345,6 +350,33 @@ impl Commands for FakeBackend {
         state.next_apply()
     }
 
+    fn run_attached(
+        &self,
+        files: &[ManifestFile],
+        one_off: OneOffRun,
+        _: Size,
+    ) -> BackendResult<PendingAttach> {
+        let uid = self.run_one_off(files, one_off, None)?.workloads.remove(0).uid;
+        let output = self.state.lock().streams.attached.take();
+        let wait = move |_| {
+            let (output, (end, ended)) = (output.clone()?, crossbeam_channel::bounded::<()>(0));
+            let next = move || {
+                crossbeam_channel::select! {
+                    recv(output) -> chunk => chunk.ok(),
+                    recv(ended) -> _ => None,
+                }
+            };
+            Some(Ok(Attached {
+                container: ContainerId::new("c-job"),
+                streams: Attach::default(),
+                output: Box::new(std::iter::from_fn(next)),
+                input: Box::new(|_| Ok(())),
+                close: Box::new(move || drop(end)),
+            }))
+        };
+        Ok(PendingAttach { uid, wait: Box::new(wait) })
+    }
+
     fn start_task(&self, request: Request) -> BackendResult<Accepted> {
         let mut state = self.state.lock();
         if let Request::Pull(image) = &request {
@@ -503,14 +535,18 @@ impl Streams for FakeBackend {
         Ok(Box::new(io::Cursor::new(frames)))
     }
 
+    fn container_with_kept_log(&self, _: &Uid) -> Option<ContainerId> {
+        None
+    }
+
     fn exec(
         &self,
         container: &ContainerId,
-        command: &[String],
+        command: &ExecCommand,
         _: Attach,
     ) -> Result<Exec, EngineError> {
         let mut state = self.state.lock();
-        state.streams.commands.push((container.to_string(), command.to_vec()));
+        state.streams.commands.push((container.to_string(), command.clone()));
         let not_running = || {
             EngineError::new(EngineErrorKind::Conflict, "run a command in", "c-web", "it has ended")
         };

@@ -2,7 +2,9 @@
 //! restarts and into replacement containers. No line is sent twice, and bargee inserts a note
 //! wherever lines may be missing.
 
+pub mod combined;
 mod cursor;
+mod previous;
 mod printer;
 
 use std::io;
@@ -10,6 +12,7 @@ use std::time::Duration;
 
 use self::cursor::{CursorGenerator, LogCursor};
 use self::printer::Printer;
+pub(super) use self::printer::TEXT_CONTENT_TYPE;
 use crate::api::backend::{LogEntries, LogRequest};
 use crate::api::context::{POLL_INTERVAL, RequestContext};
 use crate::api::error::{ApiError, ApiResult};
@@ -19,8 +22,8 @@ use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, LogItem};
 use crate::domain::status::{State, WorkloadStatus};
 use crate::limits::{MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
+use crate::os::cancel::Cancel;
 
-pub(super) const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const REMOVED_NOTE: &str =
     "lines may be missing here: the container was removed before they were read";
 
@@ -31,13 +34,12 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
     // stream does not miss a container started in between.
     let since = context.backend().last_transition();
     let workload = find_visible(context.backend(), &query.name, context.principal.role)?;
+    if query.previous {
+        return previous::send(context, query, &workload);
+    }
     if query.follow && (workload.container.id.is_some() || !has_finished(&workload)) {
         context.stream_response(TEXT_CONTENT_TYPE, |body| {
-            let (printer, positions) = (Printer::new(body, query), Vec::new());
-            let failed_generation =
-                workload.rollout.failed_update.as_ref().map(|(generation, _)| *generation);
-            Follower { context, printer, tail: query.tail, positions, since, failed_generation }
-                .follow(&workload.uid)
+            follow(Printer::new(body, query), &workload, since, &context.connection.cancel)
         });
         return Ok(());
     }
@@ -55,6 +57,21 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
         printer.flush().and(printed)
     });
     Ok(())
+}
+
+/// Prints a workload's log until the workload has finished. `since` is the number of the last state
+/// transition before the status `workload`, and `cancel` interrupts a wait for new lines.
+fn follow<'a>(
+    printer: Printer<'a>,
+    workload: &WorkloadStatus,
+    since: u64,
+    cancel: &'a Cancel,
+) -> io::Result<()> {
+    let (context, tail, positions) = (printer.body.context, printer.query.tail, Vec::new());
+    let failed_generation =
+        workload.rollout.failed_update.as_ref().map(|(generation, _)| *generation);
+    Follower { context, cancel, printer, tail, positions, since, failed_generation }
+        .follow(&workload.uid)
 }
 
 /// Returns true if the workload will write no more logs unless a user starts it again.
@@ -89,6 +106,7 @@ struct Run {
 /// Follows a workload's log across restarts and replacement containers.
 struct Follower<'a> {
     context: &'a RequestContext<'a>,
+    cancel: &'a Cancel,
     printer: Printer<'a>,
     /// The client's limit on how many existing log lines to send (`tail`). It applies only to the
     /// first container and is cleared once that container's log is opened.
@@ -311,7 +329,7 @@ impl Follower<'_> {
     /// Opens a container's log for reading, and finds the last line that was already sent to the
     /// client, if any. If log rotation has removed that line, all lines in the log count as unsent.
     fn open(&mut self, position: &mut LogPosition, follow: bool) -> EngineResult<OpenedLog> {
-        let (backend, cancel) = (self.context.backend(), &self.context.connection.cancel);
+        let (backend, cancel) = (self.context.backend(), self.cancel);
         let request =
             LogRequest { container: &position.container, follow: false, tail: None, cancel };
         let open_cursors = |tail| {

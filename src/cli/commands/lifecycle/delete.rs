@@ -1,9 +1,8 @@
 //! Implements `bargee delete`, which is `bargee rm` for the workloads that a set of files defines.
 
-use std::collections::BTreeMap;
-
-use super::{Command, ScopedTargets, Targets};
-use crate::api::wire::{List, Task, Workload};
+use super::{Command, ScopedTargets, Targets, stages};
+use crate::api::wire::{Action, List, Task};
+use crate::cli::application::ApplicationArg;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::input::{Contents, InputArgs};
@@ -44,7 +43,8 @@ impl Args {
         let Contents { workloads: keys, other_objects } = self.input.read_names(cx.io, &scope)?;
         let mut existing = scope.list(cx).map_err(|error| scope.error(error))?;
         existing.retain(|workload| keys.contains(&workload.key()));
-        let names = dependents_first(&existing);
+        let order = stages::plan(&existing, &[], Action::Remove).into_iter().flatten();
+        let names: Vec<_> = order.map(|target| target.name).collect();
         let mut errors = ErrorCollector::default();
         for key in keys.iter().filter(|key| !self.ignore_not_found && !names.contains(key)) {
             let error = CliError::new(Exit::NotFound, format!("workload '{key}' not found"));
@@ -71,26 +71,8 @@ impl Args {
     }
 
     fn remove(&self, cx: &mut Context, names: Vec<String>, scope: Scope) -> Result {
-        let targets = ScopedTargets { targets: Targets { names, no_wait: false }, scope };
+        let (targets, application) = (Targets { names, no_wait: false }, ApplicationArg::default());
+        let targets = ScopedTargets { targets, application, scope };
         Command::Rm { targets, cascade: false, force: false, volumes: self.volumes }.run(cx)
-    }
-}
-
-/// Returns the keys of `workloads`, each before the keys of the workloads that it depends on.
-fn dependents_first(workloads: &[Workload]) -> Vec<String> {
-    let mut remaining: BTreeMap<_, _> =
-        workloads.iter().map(|workload| (workload.key(), &workload.dependencies)).collect();
-    let mut order = Vec::new();
-    loop {
-        let is_needed =
-            |key: &str| remaining.values().any(|all| all.iter().any(|it| it.name == key));
-        let free: Vec<String> = remaining.keys().filter(|key| !is_needed(key)).cloned().collect();
-        if free.is_empty() {
-            // Workloads remain only if they depend on each other in a cycle.
-            order.extend(remaining.into_keys());
-            return order;
-        }
-        remaining.retain(|key, _| !free.contains(key));
-        order.extend(free);
     }
 }

@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use self::cluster::JobEnd;
 use self::output::OutputCopier;
+use super::exec::{Session, parse_env};
 use crate::api::wire::{Applied, ApplyBody, ApplyFile, OutputEvent};
 use crate::cli::client::{ApiError, Client, Request, workload_path};
 use crate::cli::context::Context;
@@ -24,7 +25,7 @@ use crate::cli::output::diagnostics;
 use crate::cli::scope::PlacementArgs;
 use crate::domain::time::Millis;
 use crate::limits;
-use crate::os::{random, signal, thread};
+use crate::os::{random, signal, terminal, thread};
 
 /// The exit code for a failure of `bargee run` itself, as in `docker run`.
 const RUN_FAILED: Exit = Exit::Process(125);
@@ -34,8 +35,10 @@ Creates a workload with the restart policy 'never', streams its output, and wait
 The run continues if the agent restarts. It starts again from the beginning after a power loss, an \
 engine restart, or an agent shutdown with 'shutdown.policy: drain'.
 
-Ctrl-C stops the workload; a second Ctrl-C exits without waiting. Stdin and terminals (-i, -t) are \
-not supported yet.
+Ctrl-C stops the workload; a second Ctrl-C exits without waiting.
+
+With -i or -t, the workload is stopped when this command or the agent exits. These options are not \
+available on containerd or with --cluster.
 
 With --cluster, the workload runs on the node that --node names, or on one node that matches \
 --selector, or else on any node.
@@ -49,6 +52,7 @@ Exits with the command's exit code, or with:
 
 Examples:
   bargee run --rm busybox -- echo hello
+  bargee run --rm -it busybox sh
   bargee run --rm -v data:/data --timeout 10m busybox -- du -sh /data
   bargee run --cluster --node gateway-7 --rm busybox -- uptime";
 
@@ -64,6 +68,12 @@ pub(crate) struct Args {
     /// Remove the workload when it exits (10 minutes later if this command was killed)
     #[arg(long)]
     rm: bool,
+    /// Forward stdin to the command
+    #[arg(short, long, conflicts_with = "cluster")]
+    interactive: bool,
+    /// Allocate a pseudo-terminal; with -i, all keys go to the command, including Ctrl-C
+    #[arg(short, long, conflicts_with = "cluster")]
+    tty: bool,
     /// Workload name [default: 'run-' and six random characters]
     #[arg(long)]
     name: Option<String>,
@@ -81,31 +91,13 @@ pub(crate) struct Args {
     timeout: Option<Millis>,
     #[command(flatten)]
     placement: PlacementArgs,
-    // `bargee run` accepts the unsupported `-i` and `-t` flags only to give Docker users a clear
-    // error.
-    #[arg(short, long, hide = true)]
-    interactive: bool,
-    #[arg(short, long, hide = true)]
-    tty: bool,
-}
-
-fn parse_env(text: &str) -> Result<(String, String), &'static str> {
-    match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("expected NAME=VALUE"),
-    }
 }
 
 impl Args {
-    pub(crate) fn validate(&self) -> Result<(), &'static str> {
-        if self.interactive || self.tty {
-            return Err("'--interactive' and '--tty' are not supported yet");
-        }
-        Ok(())
-    }
-
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        self.run_workload(cx).map_err(|error| match error.exit {
+        let is_attached = self.interactive || self.tty;
+        let result = if is_attached { self.run_attached(cx) } else { self.run_workload(cx) };
+        result.map_err(|error| match error.exit {
             Exit::Process(_) => error,
             // Other commands treat a closed output pipe as success, but `bargee run` exits as if
             // killed by SIGPIPE.
@@ -140,19 +132,41 @@ impl Args {
         if code == 0 { Ok(()) } else { Err(CliError::new(Exit::from_process(code), end.error)) }
     }
 
+    /// Runs the workload with stdin or a terminal. The agent stops or removes the workload when the
+    /// connection ends.
+    fn run_attached(&self, cx: &mut Context) -> Result {
+        let (cols, rows) = terminal::size().unwrap_or_default();
+        let query = self.query();
+        let path = format!("/v1/deploy/microservices:attach?{query}&cols={cols}&rows={rows}");
+        let body = self.body(random::number()?.into())?;
+        let (buffered, stream) = match cx.with_retry(|client| client.upgrade(&path, &body)) {
+            Err(ApiError::Rejected(422, detail)) => {
+                return Err(diagnostics::report(&detail, |error| error, &[], cx.io));
+            }
+            upgraded => upgraded?,
+        };
+        let session = Session { buffered, stream, interactive: self.interactive, tty: self.tty };
+        session.run(cx.io, output::await_start)
+    }
+
+    fn query(&self) -> String {
+        let timeout = self.timeout.map(|timeout| format!("&timeout={}ms", timeout.0));
+        format!("rm={}{}", self.rm, timeout.unwrap_or_default())
+    }
+
+    fn body(&self, id: u128) -> Result<Vec<u8>> {
+        let file = ApplyFile { name: "bargee run".to_owned(), text: self.manifest(id).to_string() };
+        manifest_files::encode(&ApplyBody { files: vec![file] })
+    }
+
     /// Creates the workload for `bargee run` and returns its UID. A random request ID makes the
     /// request safe to retry.
     fn create(&self, cx: &mut Context, signals: &Receiver<i32>) -> Result<String> {
         let mut id = [0; 16];
         random::fill(&mut id)?;
         let id = u128::from_be_bytes(id);
-        let mut path = format!("/v1/deploy/microservices:run?id={id:x}&rm={}", self.rm);
-        if let Some(timeout) = self.timeout {
-            path += &format!("&timeout={}ms", timeout.0);
-        }
-        let path = self.placement.path(&path);
-        let file = ApplyFile { name: "bargee run".to_owned(), text: self.manifest(id).to_string() };
-        let body = manifest_files::encode(&ApplyBody { files: vec![file] })?;
+        let path = format!("/v1/deploy/microservices:run?id={id:x}&{}", self.query());
+        let (path, body) = (self.placement.path(&path), self.body(id)?);
         let mut reconnect = Reconnect::default();
         loop {
             match cx.post::<Applied>(&path, &body) {
@@ -195,6 +209,11 @@ impl Args {
         });
         if let Some(application) = &self.application {
             manifest["metadata"]["application"] = json!(application);
+        }
+        for (field, is_set) in [("stdin", self.interactive), ("tty", self.tty)] {
+            if is_set {
+                manifest["spec"][field] = json!(true);
+            }
         }
         if !self.command.is_empty() {
             manifest["spec"]["command"] = json!(self.command);

@@ -7,6 +7,8 @@
 use std::io::{self, ErrorKind, Read};
 
 use crate::api::wire::OutputEvent;
+use crate::cli::client::stream_error;
+use crate::cli::error::{self, CliError, Exit};
 use crate::cli::io::Io;
 use crate::limits;
 use crate::os::http::stdcopy::{self, Frames};
@@ -114,6 +116,28 @@ impl OutputCopier {
             return None;
         }
         Some(end)
+    }
+}
+
+/// Reads the agent's messages about an interactive run until its container has started, and prints
+/// the reason for a long wait. Fails if the run ends without starting.
+pub(super) fn await_start(stream: &mut dyn Read, io: &mut Io) -> error::Result {
+    let (mut frames, mut copier) = (Frames::new(stream), OutputCopier::default());
+    loop {
+        let frame = frames.read_frame(limits::LOG_CHUNK_BYTES);
+        let event = frame.and_then(|frame| {
+            let (_, json) = frame.ok_or(ErrorKind::UnexpectedEof)?;
+            Ok(serde_json::from_slice::<OutputEvent>(&json)?)
+        });
+        let event = event.map_err(|error| stream_error("the command's output", &error))?;
+        if !event.container_id.is_empty() {
+            return Ok(());
+        }
+        if event.exit_code.is_some() || !event.error.is_empty() {
+            let exit = event.exit_code.map_or(Exit::Failure, Exit::from_process);
+            return Err(CliError::new(exit, event.error));
+        }
+        copier.handle_event(event, io);
     }
 }
 

@@ -289,3 +289,19 @@ fn ten_thousand_runs_do_not_leak_memory() {
     }
     assert!(sizes[9] < sizes[0] + sizes[0] / 10, "{sizes:?}");
 }
+
+#[test]
+fn interactive_run_ends_when_the_agent_restarts() {
+    let mut world = World::new();
+    for (name, one_off) in [("removed", AUTO_REMOVE), ("kept", OneOffRun::default())] {
+        let mut manifest = job(name);
+        Arc::make_mut(&mut manifest).spec.stdin = true;
+        try_run(&mut world, &manifest, name, one_off);
+    }
+    run(&mut world, "detached", AUTO_REMOVE);
+    assert_eq!(world.running_count(), 3);
+    world.crash_and_restart();
+    world.advance(60_000);
+    let states = (world.state("kept"), world.state("detached"), world.workload_statuses.len());
+    assert_eq!(states, (State::StoppedOk, State::RunningOk, 2));
+}

@@ -246,6 +246,7 @@ fn full_container() -> NewContainer {
             json: "{}".into(),
         }),
         image_id: None,
+        attach: None,
         former_tag: None,
         labels: labels(&[
             ("bargee.application", "shop"),

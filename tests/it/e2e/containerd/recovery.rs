@@ -20,10 +20,9 @@ fn crashed_container_is_recreated_and_counted_once() {
     let after = wait_until_recreated(&agent, before);
     assert_eq!(after.restart_count, 1);
     assert_eq!(after.last_error, "exitCode=137 oomKilled=false");
-    // The crashed container's log directory was removed with it, so only the new container's
-    // remains.
+    // The crashed container's log is kept beside that of the new container.
     let logs = fs::read_dir(agent.data_dir().join("logs")).unwrap();
-    assert_eq!(logs.count(), 1);
+    assert_eq!(logs.count(), 2);
     agent.ok(&["rm", "web"]);
     assert_nothing_left(&agent);
 }

@@ -59,6 +59,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             exit_code: None,
             exit_error: String::new(),
             last_exit: None,
+            previous_run: None,
         },
         pull: PullStatus::default(),
         waits: WaitStatus {

@@ -1,0 +1,95 @@
+//! Sends the output of a workload's last run that has ended (`bargee logs --previous`).
+
+use std::io;
+
+use super::printer::{Printer, TEXT_CONTENT_TYPE};
+use crate::api::backend::LogRequest;
+use crate::api::context::RequestContext;
+use crate::api::error::{ApiError, ApiResult};
+use crate::api::route::LogsQuery;
+use crate::domain::runtime::{EngineResult, LogItem};
+use crate::domain::status::{PreviousRun, WorkloadStatus};
+
+/// Fails if the workload has no such run, or the log of that run no longer exists.
+pub fn send(
+    context: &RequestContext,
+    query: &LogsQuery,
+    workload: &WorkloadStatus,
+) -> ApiResult<()> {
+    let removed = || {
+        let container = context.backend().container_with_kept_log(&workload.uid)?;
+        Some(PreviousRun { container, from_ns: 0, until_ns: None })
+    };
+    let Some(run) = workload.container.previous_run.as_deref().cloned().or_else(removed) else {
+        return send_failed_update(context, query, workload);
+    };
+    // The engine counts `tail` from the end of the whole log, so count the run's lines here.
+    let skipped = match query.tail {
+        Some(tail) => excess(lines(context, &run)?.take_while(Result::is_ok).count(), tail),
+        None => 0,
+    };
+    let mut lines = lines(context, &run)?.skip(skipped);
+    context.stream_response(TEXT_CONTENT_TYPE, |body| {
+        let mut printer = Printer::new(body, query);
+        let printed = lines
+            .try_for_each(|line| body.check_not_canceled().and_then(|()| printer.print(&line?)));
+        printer.flush().and(printed)
+    });
+    Ok(())
+}
+
+/// Returns how many of `count` lines precede the last `tail` ones.
+fn excess(count: usize, tail: u64) -> usize {
+    count.saturating_sub(usize::try_from(tail).unwrap_or(usize::MAX))
+}
+
+/// Returns the first consecutive log lines that belong to `run`.
+fn lines<'a>(
+    context: &RequestContext,
+    run: &'a PreviousRun,
+) -> EngineResult<impl Iterator<Item = io::Result<LogItem>> + use<'a>> {
+    let (container, cancel) = (&run.container, &context.connection.cancel);
+    let log =
+        context.backend().logs(LogRequest { container, follow: false, tail: None, cancel })?;
+    let is_outside = move |item: &io::Result<LogItem>| match item {
+        Ok(LogItem::Text(at_ns, _)) => !run.contains(*at_ns),
+        _ => false,
+    };
+    Ok(log.skip_while(is_outside).take_while(move |item| !is_outside(item)))
+}
+
+/// Sends the lines that the agent saved before it removed the container of a failed update.
+fn send_failed_update(
+    context: &RequestContext,
+    query: &LogsQuery,
+    workload: &WorkloadStatus,
+) -> ApiResult<()> {
+    let (key, output) = (&workload.manifest.key, &workload.rollout.failed_output);
+    let Some((generation, _)) = &workload.rollout.failed_update else {
+        return Err(ApiError::conflict(format!(
+            "{key} has no log of a previous run: its container has not been restarted, and the \
+             log of a replaced container is deleted with that container"
+        )));
+    };
+    if output.is_empty() {
+        let problem = match workload.rollout.output_pending {
+            true => "its output has not been read yet; try again",
+            false => "left no output",
+        };
+        return Err(ApiError::conflict(format!(
+            "{key} has no log of a previous run: generation {generation} failed and {problem}"
+        )));
+    }
+    // The saved lines have no timestamps.
+    let query = LogsQuery { timestamps: false, ..query.clone() };
+    let skipped = query.tail.map_or(0, |tail| excess(output.lines().count(), tail));
+    context.stream_response(TEXT_CONTENT_TYPE, |body| {
+        let mut printer = Printer::new(body, &query);
+        printer.note(&format!("the last lines of failed generation {generation}"))?;
+        for line in output.lines().skip(skipped) {
+            printer.print(&LogItem::Text(0, format!("{line}\n").into_bytes()))?;
+        }
+        printer.flush()
+    });
+    Ok(())
+}

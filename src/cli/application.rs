@@ -1,0 +1,55 @@
+//! The `--application` option, which selects the workloads of one application.
+
+use super::error::{CliError, Exit, Result};
+use crate::api::select::compose_spelling;
+use crate::api::wire::Workload;
+use crate::yaml::nearest::nearest;
+
+// This is not a doc comment, because clap would show that as help text.
+#[derive(clap::Args, Clone, Default)]
+pub(crate) struct ApplicationArg {
+    /// Use the workloads of this application or Compose project
+    #[arg(long, value_name = "APP", value_parser = parse)]
+    application: Option<String>,
+}
+
+fn parse(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Err("expected a name") } else { Ok(compose_spelling(text)) }
+}
+
+impl ApplicationArg {
+    /// Returns the application's name, with `my-app` for the Compose project `my_app`.
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.application.as_deref()
+    }
+
+    /// Returns `APPLICATION/NAME` for a bare workload name if the option was given, and otherwise
+    /// `name` as it is.
+    pub(crate) fn qualify(&self, name: &str) -> String {
+        match self.name() {
+            Some(application) if !name.starts_with(&format!("{application}/")) => {
+                format!("{application}/{name}")
+            }
+            _ => name.to_owned(),
+        }
+    }
+
+    /// Removes the workloads of other applications from `workloads`. Fails like [`Self::check`].
+    pub(crate) fn retain(&self, workloads: &mut Vec<Workload>) -> Result {
+        self.check(workloads.iter().map(|workload| workload.application.as_str()))?;
+        workloads.retain(|workload| self.name().is_none_or(|name| workload.application == name));
+        Ok(())
+    }
+
+    /// Fails with exit code 4 and a suggestion if the application is not among the `known` ones.
+    pub(crate) fn check<'a>(&self, known: impl Iterator<Item = &'a str> + Clone) -> Result {
+        let Some(name) = self.name().filter(|name| known.clone().all(|other| other != *name))
+        else {
+            return Ok(());
+        };
+        let suggestion = nearest(name, known).map(|other| format!("; did you mean '{other}'?"));
+        let message = format!("application '{name}' not found{}", suggestion.unwrap_or_default());
+        Err(CliError::new(Exit::NotFound, message)
+            .with_hint("run `bargee ps` to list all workloads"))
+    }
+}
