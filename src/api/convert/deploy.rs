@@ -5,8 +5,10 @@ use crate::api::backend::{Changes, StatusReader};
 use crate::api::convert::node::total_usage;
 use crate::api::convert::workload::failed_update;
 use crate::api::wire;
-use crate::domain::ids::EngineKind;
+use crate::domain::dependencies::warnings::missing_health_checks;
+use crate::domain::ids::{EngineKind, WorkloadKey};
 use crate::domain::protocol::{Applied, Change};
+use crate::domain::record::Desired;
 use crate::domain::spec::{ItemKind, WorkloadManifest};
 use crate::manifest::diff::{self, FieldChange};
 
@@ -15,6 +17,7 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     let mut warnings: Vec<_> =
         memory_overcommit_warning(backend, &changes.workloads).into_iter().collect();
     warnings.extend(unresolved_aliases_warning(backend, &changes.workloads));
+    warnings.extend(health_check_warnings(backend, changes));
     let mut converted = wire::Applied { warnings, ..changes_to_wire(changes) };
     for (item, applied) in converted.items.iter_mut().zip(&changes.workloads) {
         if matches!(applied.change, Change::Unchanged | Change::Started) {
@@ -23,6 +26,30 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
         }
     }
     converted
+}
+
+/// Returns a warning for each `healthy` dependency of the applied workloads that may have no health
+/// check.
+fn health_check_warnings(backend: &dyn StatusReader, changes: &Changes) -> Vec<String> {
+    let workloads = backend.workloads();
+    let find = |key: &WorkloadKey| {
+        let mut active = workloads.iter().filter(|status| status.desired != Desired::Deleted);
+        active.find(|status| status.manifest.key == *key)
+    };
+    let image_has_check = |manifest: &WorkloadManifest| {
+        find(&manifest.key).is_some_and(|status| {
+            let running_image = status.container.image.as_ref();
+            let running_image = running_image.unwrap_or(&status.manifest.spec.image);
+            let has_same_check = status.manifest.spec.health_check == manifest.spec.health_check;
+            status.health.is_some() && has_same_check && *running_image == manifest.spec.image
+        })
+    };
+    let applied: Vec<_> = changes.manifests.iter().map(|manifest| &**manifest).collect();
+    missing_health_checks(
+        &applied,
+        |key| find(key).map(|status| &*status.manifest),
+        image_has_check,
+    )
 }
 
 /// Returns the fields that differ between two manifests of a workload, in their JSON form.

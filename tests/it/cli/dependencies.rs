@@ -75,6 +75,20 @@ fn status_message(views: impl IntoIterator<Item = WorkloadStatus>) -> String {
 }
 
 #[test]
+fn deploy_warns_about_a_healthy_dependency_without_a_health_check() {
+    let with_image_check =
+        WorkloadStatus { health: Some(Health::Healthy), ..view("shop", "job", JOB) };
+    let server = serve(FakeBackend::new().with([view("shop", "db", DB), with_image_check]));
+    let dependencies = [("db", Condition::Healthy), ("job", Condition::Healthy)];
+    let web = with_dependencies(view("shop", "web", WEB), &dependencies);
+    server.fake.set(|state| state.applied_manifests = vec![web.manifest]);
+    let terminal = Terminal { stdin: "kind: Workload", ..Terminal::of(&server) };
+    let warnings = terminal.run("deploy -f - --dry-run").err;
+    assert!(warnings.contains("warning: shop/web waits for shop/db to be healthy"), "{warnings}");
+    assert!(!warnings.contains("shop/job"), "{warnings}");
+}
+
+#[test]
 fn api_shows_the_state_of_a_dependency_on_another_node() {
     let (met, state) = (BTreeSet::new(), "AgentDisconnected".to_owned());
     let known = [(shop("db"), RemoteDependency { met, state })].into();
