@@ -105,7 +105,7 @@ impl<'a, 'io> Context<'a, 'io> {
         send: impl Fn(&mut Self, &N) -> Result<MessageResponse, ApiError>,
     ) -> Result {
         let mut responses = Vec::new();
-        let mut errors = ErrorCollector::default();
+        let mut errors = ErrorCollector::new(self.io.stderr_style());
         for name in names {
             match send(self, name) {
                 Ok(done) if self.format.is_structured() => responses.push(done),
@@ -129,7 +129,7 @@ impl<'a, 'io> Context<'a, 'io> {
         fetch: impl Fn(&mut Self, &N) -> Result<Vec<T>>,
     ) -> Result {
         let mut objects = Vec::new();
-        let mut errors = ErrorCollector::default();
+        let mut errors = ErrorCollector::new(self.io.stderr_style());
         for name in names {
             match fetch(self, name) {
                 Ok(found) => objects.extend(found),

@@ -115,14 +115,18 @@ impl From<io::Error> for CliError {
 }
 
 /// Lets a command with several targets continue after an error. The first error sets the exit code.
-#[derive(Default)]
 pub(crate) struct ErrorCollector {
+    stderr_style: Style,
     first: Option<Exit>,
 }
 
 impl ErrorCollector {
+    pub(crate) fn new(stderr_style: Style) -> Self {
+        Self { stderr_style, first: None }
+    }
+
     pub(crate) fn report(&mut self, error: &CliError, stderr: &mut dyn Write) {
-        error.report(stderr);
+        error.report_in(self.stderr_style, stderr);
         self.first.get_or_insert(error.exit);
     }
 

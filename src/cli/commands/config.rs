@@ -25,7 +25,7 @@ impl Command {
         };
         let config = config.map_err(|errors| {
             for error in errors {
-                CliError::failed(error).report(io.stderr);
+                io.report(&CliError::failed(error));
             }
             CliError::silent(Exit::Failure)
         })?;

@@ -42,7 +42,7 @@ fn line(label: &'static str, value: impl Into<String>) -> Field {
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let (mut workloads, mut errors) = (Vec::new(), ErrorCollector::default());
+        let (mut workloads, mut errors) = (Vec::new(), ErrorCollector::new(cx.io.stderr_style()));
         for name in &self.names {
             match self.scope.instances(cx, name) {
                 Ok(instances) => workloads.extend(instances),

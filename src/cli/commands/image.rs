@@ -178,7 +178,7 @@ impl Read for ProgressReader<'_> {
 fn prune(cx: &mut Context, dry_run: bool) -> Result {
     cx.client.set_timeout_ms(limits::CLI_IMAGE_TIMEOUT_MS);
     let pruned: PrunedImages = cx.post(&format!("/v1/images:prune?dryRun={dry_run}"), b"")?;
-    let mut errors = ErrorCollector::default();
+    let mut errors = ErrorCollector::new(cx.io.stderr_style());
     for message in &pruned.failed {
         errors.report(&CliError::failed(message), cx.io.stderr);
     }

@@ -120,7 +120,7 @@ impl Command {
             submitted: VecDeque::new(),
             completed: Vec::new(),
             unfinished: BTreeSet::new(),
-            errors: ErrorCollector::default(),
+            errors: ErrorCollector::new(cx.io.stderr_style()),
         };
         for stage in &stages {
             batch.wait_for_all(cx)?;
@@ -228,7 +228,7 @@ impl Command {
         stages: &[Vec<Target>],
         wait: bool,
     ) -> Result {
-        let (mut items, mut errors) = (Vec::new(), ErrorCollector::default());
+        let (mut items, mut errors) = (Vec::new(), ErrorCollector::new(cx.io.stderr_style()));
         for stage in stages {
             items.extend(self.run_stage_in_cluster(cx, scope, stage, wait, &mut errors)?);
         }

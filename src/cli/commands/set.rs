@@ -159,7 +159,7 @@ fn wait_for_instances(cx: &mut Context, scope: &Scope, item: &AppliedWorkload) -
         _ if instance.quiesced => Err(quiesced_error(instance, "set")),
         _ => check_resize(cx, item, instance),
     })?;
-    let mut errors = ErrorCollector::default();
+    let mut errors = ErrorCollector::new(cx.io.stderr_style());
     for error in results.into_values().filter_map(Result::err) {
         errors.report(&error, cx.io.stderr);
     }

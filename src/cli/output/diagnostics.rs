@@ -5,6 +5,7 @@ use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 use crate::api::wire::{ErrorDetail, ManifestError};
 use crate::cli::error::CliError;
 use crate::cli::io::Io;
+use crate::cli::style::Style;
 use crate::cli::text::{self, sanitize};
 use crate::domain::spec::ValidationError;
 
@@ -75,11 +76,12 @@ pub(crate) fn print(problems: &[ValidationError], files: &[(String, String)], io
     for problem in problems {
         let file = files.iter().find(|(name, _)| *name == problem.file);
         let source_line = file.and_then(|(_, text)| source_line(problem, text));
-        let _ = writeln!(io.stderr, "{}", render(problem, source_line));
+        let rendered = render(problem, source_line, io.stderr_style());
+        let _ = writeln!(io.stderr, "{rendered}");
     }
 }
 
-fn render(problem: &ValidationError, source_line: Option<&str>) -> String {
+fn render(problem: &ValidationError, source_line: Option<&str>, style: Style) -> String {
     let ValidationError { file, line, field, message } = problem;
     let location = if *line > 0 { format!("{file}:{line}") } else { file.clone() };
     let title = sanitize(&text::join_nonempty(&[&location, field, message], ": "));
@@ -88,7 +90,8 @@ fn render(problem: &ValidationError, source_line: Option<&str>) -> String {
         let span = source.len() - source.trim_start().len()..source.trim_end().len();
         Snippet::source(source).line_start(*line).annotation(AnnotationKind::Primary.span(span))
     });
-    Renderer::plain().render(&[Level::ERROR.primary_title(title).elements(snippet)])
+    let renderer = if style == Style::Colored { Renderer::styled() } else { Renderer::plain() };
+    renderer.render(&[Level::ERROR.primary_title(title).elements(snippet)])
 }
 
 fn source_line<'a>(problem: &ValidationError, source: &'a str) -> Option<&'a str> {

@@ -159,7 +159,7 @@ fn print_changes(io: &mut Io, watches: &[RolloutWatch], printed: &mut BTreeMap<S
 }
 
 fn report_failures(cx: &mut Context, scope: &Scope, watches: &[RolloutWatch]) -> Result {
-    let mut queued = ErrorCollector::default();
+    let mut queued = ErrorCollector::new(cx.io.stderr_style());
     for watch in watches {
         if let WaitState::Queued(error) = watch.state() {
             queued.report(error, cx.io.stderr);
@@ -169,7 +169,7 @@ fn report_failures(cx: &mut Context, scope: &Scope, watches: &[RolloutWatch]) ->
     for watch in watches {
         let WaitState::Failed(message) = watch.state() else { continue };
         first_failed.get_or_insert(watch);
-        CliError::failed(message).report(cx.io.stderr);
+        cx.io.report(&CliError::failed(message));
         if !watch.failed_output.is_empty() {
             cx.io.note("last output:");
         }

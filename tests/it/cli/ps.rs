@@ -105,7 +105,7 @@ fn color_needs_a_terminal_that_supports_it() {
             ..Terminal::of(&server)
         };
         assert_eq!(terminal.run("ps").out.contains("\x1b[32mRunning\x1b[0m"), is_colored);
-        for command in ["stats unknown", "ps --unknown"] {
+        for command in ["stats unknown", "inspect unknown", "ps --unknown"] {
             let error = terminal.run(command).err;
             assert_eq!(error.starts_with("\x1b[31merror:\x1b[0m "), is_colored, "{error}");
         }

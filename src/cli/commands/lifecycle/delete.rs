@@ -45,7 +45,7 @@ impl Args {
         existing.retain(|workload| keys.contains(&workload.key()));
         let order = stages::plan(&existing, &[], Action::Remove).into_iter().flatten();
         let names: Vec<_> = order.map(|target| target.name).collect();
-        let mut errors = ErrorCollector::default();
+        let mut errors = ErrorCollector::new(cx.io.stderr_style());
         for key in keys.iter().filter(|key| !self.ignore_not_found && !names.contains(key)) {
             let error = CliError::new(Exit::NotFound, format!("workload '{key}' not found"));
             errors.report(&error, cx.io.stderr);
