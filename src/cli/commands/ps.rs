@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufReader};
 
 use crate::api::wire::{List, Reason, Severity, State, Workload};
+use crate::cli::application::ApplicationArg;
 use crate::cli::client::{Request, stream_error};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -50,9 +51,8 @@ pub(crate) struct Args {
     // Accepted for the habits of Docker users. All workloads are listed anyway.
     #[arg(short = 'a', long = "all", hide = true)]
     _all: bool,
-    /// List only the workloads of this application
-    #[arg(long, value_name = "APP")]
-    application: Option<String>,
+    #[command(flatten)]
+    application: ApplicationArg,
     /// List only the workloads from this source
     #[arg(long, conflicts_with = "cluster", value_parser = Source::ALL.map(Source::as_str))]
     source: Option<String>,
@@ -93,8 +93,10 @@ impl Args {
 
     fn list(&self, cx: &mut Context) -> Result<Vec<Workload>> {
         let mut items = self.scope.list(cx)?;
-        if let Some(name) = &self.application {
-            items.retain(|workload| workload.application == *name);
+        match self.application.name() {
+            // The user may start watching an application before deploying it.
+            Some(name) if self.watch => items.retain(|workload| workload.application == name),
+            _ => self.application.retain(&mut items)?,
         }
         items.retain(|workload| self.source.as_ref().is_none_or(|name| workload.source == *name));
         Ok(items)
