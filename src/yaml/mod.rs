@@ -9,6 +9,7 @@ use std::rc::Rc;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_INDICATORS, MANIFEST_NODES};
 use crate::util::text::quoted;
 
+mod brackets;
 pub(crate) mod field;
 mod json;
 pub(crate) mod nearest;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
+use super::brackets::indent_closing_lines;
 use super::field::join;
 use super::{Bounds, ComposeTag, Diagnostics, Entry, Node, Scalar, Value, too_long};
 
@@ -79,6 +80,7 @@ impl<'f> Reader<'f> {
         if self.check_text(text).is_err() {
             return documents;
         }
+        let text = &*indent_closing_lines(text);
         for event in Parser::new_from_str(text) {
             let (event, span) = match event {
                 Ok(read) => read,
