@@ -203,6 +203,22 @@ impl Manifests {
         Ok(Contents { workloads: keys().map(ToString::to_string).collect(), other_objects })
     }
 
+    /// Like [`Self::validate`], but only warns about a Compose project whose services are valid and
+    /// cannot all run on one device, because two of them publish the same host port.
+    pub(crate) fn validate_translation(&self, io: &mut Io) -> Result {
+        if self.project.is_some()
+            && self.files.len() == 1
+            && let Err(conflicts) = manifest::parse(&self.files, None)
+            && manifest::parse_for_cluster(&self.files, None).is_ok()
+        {
+            for conflict in conflicts {
+                io.warn(&format!("{}; a deploy to one device will fail", self.locate(conflict)));
+            }
+            return Ok(());
+        }
+        self.validate(io, &Scope::default(), None).map(drop)
+    }
+
     /// Posts the manifests to the API route `path`, and prints the agent's validation errors.
     pub(crate) fn apply(&self, cx: &mut Context, path: &str) -> Result<Applied> {
         let files = self.files.iter().cloned().map(|(name, text)| ApplyFile { name, text });

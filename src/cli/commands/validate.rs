@@ -65,7 +65,7 @@ impl Command {
             }
             Self::Convert { input } => {
                 let manifests = input.read(io)?;
-                manifests.validate(io, &Scope::default(), None)?;
+                manifests.validate_translation(io)?;
                 let end_line =
                     |text: &str| format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
                 io.print(&manifests.texts().map(end_line).collect::<Vec<_>>().join("---\n"))
