@@ -98,12 +98,18 @@ fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Optio
         }
         (retries != 0).then(|| Native::literal(field, retries.min(max)))
     };
+    let start_period = duration("start_period", 0);
+    let mut start_interval = duration("start_interval", MIN_HEALTH_PERIOD_MS);
+    if start_period.is_none() && start_interval.take().is_some() {
+        project
+            .warn(&members.get("start_interval")?, "is ignored, because start_period is not set");
+    }
     let mut pairs = vec![
         ("test", test.map(|(words, field)| Native::words(&field, words))),
         ("interval", duration("interval", MIN_HEALTH_PERIOD_MS)),
         ("timeout", duration("timeout", MIN_HEALTH_PERIOD_MS)),
-        ("startPeriod", duration("start_period", 0)),
-        ("startInterval", duration("start_interval", MIN_HEALTH_PERIOD_MS)),
+        ("startPeriod", start_period),
+        ("startInterval", start_interval),
         ("retries", read(&members, "retries", retries)),
     ];
     if restart_policy != NEVER && pairs.iter().any(|(_, value)| value.is_some()) {

@@ -137,8 +137,11 @@ fn short_mount(project: &Project, item: &Field) -> Option<Mount> {
     let text = item.text(SHORT_FORM)?;
     let (source, target, flags) = match text.split(':').collect::<Vec<_>>()[..] {
         [target] => return Some(Mount::new(item, Source::Anonymous, target, Options::default())),
-        [source, target] if !source.is_empty() => (source, target, "rw"),
-        [source, target, flags] if !source.is_empty() => (source, target, flags),
+        ["", ..] => {
+            return item.reject("the mount's source is empty; if it is a variable, set it in .env");
+        }
+        [source, target] => (source, target, "rw"),
+        [source, target, flags] => (source, target, flags),
         _ => return item.reject(must_be(SHORT_FORM, text)),
     };
     let mut options = Options { create: true, ..Options::default() };

@@ -93,6 +93,7 @@ fn key_without_effect_gets_a_warning_and_the_rest_is_valid() {
         ("pid: host, init: true", "init"),
         ("ipc: host, shm_size: 1g", "shm_size"),
         ("stop_grace_period: 2d", "stop_grace_period"),
+        ("healthcheck: {test: a, start_interval: 1s}", "healthcheck.start_interval"),
         ("healthcheck: {test: a, retries: 5000}", "healthcheck.retries"),
         ("deploy: {restart_policy: {condition: any, delay: 5s}}", "deploy.restart_policy.delay"),
         ("volumes: ['/a:/a:cached']", "volumes[0]"),
