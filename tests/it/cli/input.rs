@@ -107,3 +107,13 @@ fn relative_paths_cause_a_warning_only_for_a_remote_agent() {
     let output = terminal.run(&format!("--host {} deploy -f -", server.address));
     assert!(output.err.starts_with("warning: relative paths"), "{output:?}");
 }
+
+#[test]
+fn host_port_of_two_services_fails_validate_but_not_convert() {
+    let stdin = "name: shop\nservices:\n  a: &a {image: a, ports: ['80:80']}\n  b: *a\n";
+    let server = serve(FakeBackend::new());
+    let terminal = Terminal { stdin, ..Terminal::of(&server) };
+    let converted = terminal.run("convert -f -");
+    assert_eq!((converted.exit, converted.err.lines().count()), (0, 1));
+    assert_eq!(terminal.run("validate -f -").exit, 1);
+}
