@@ -8,9 +8,9 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
     adopt, agent, catalog, cluster, completion, config, confirm, controlplane, debug, deploy,
-    describe, diff, events, exec, graph, history, image, inspect, journal, lifecycle, logs, node,
-    pool, provision, ps, quiesce, registry, run, set, stats, status, token, validate, version,
-    volume,
+    describe, diff, doctor, events, exec, graph, history, image, inspect, journal, lifecycle, logs,
+    node, pool, provision, ps, quiesce, registry, run, set, stats, status, token, validate,
+    version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -68,6 +68,7 @@ pub(crate) enum Command {
     Validate(validate::Command),
     #[command(subcommand)]
     Config(config::Command),
+    Doctor(doctor::Args),
     Agent(agent::Args),
     Completion(completion::Args),
 }

@@ -66,13 +66,14 @@ pub fn run(args: Vec<OsString>, io: &mut Io) -> Outcome {
 }
 
 fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcome> {
-    if !matches!(command, Command::Client(_)) {
+    if !matches!(command, Command::Client(_) | Command::Doctor(_)) {
         global.reject_remote_options("does not apply to this command")?;
     }
     match command {
         Command::Agent(args) => return Ok(Outcome::Agent(Box::new(args.into_flags(global)))),
         Command::Validate(command) => command.run(global.format(), io)?,
         Command::Config(command) => command.run(global, io)?,
+        Command::Doctor(args) => args.run(global, io)?,
         Command::Completion(args) => args.run(<Cli as clap::CommandFactory>::command(), io)?,
         Command::Client(command) => run_client_command(global, command, io)?,
     }

@@ -23,6 +23,12 @@ pub const CLI_RECOVERING_POLL_MS: u64 = RETRY_AFTER_S * 1_000;
 pub const RUN_LOG_PREFIX_BYTES: usize = 1_024;
 /// How long `bargee run` keeps trying to reconnect to an agent that has stopped responding.
 pub const RUN_RECONNECT_MS: u64 = 60_000;
+/// How long `bargee doctor` waits for the agent or a container engine to respond.
+pub const DOCTOR_TIMEOUT_MS: u64 = 10_000;
+/// `bargee doctor` warns if the data directory has less free space than this.
+pub const DOCTOR_DISK_LOW_BYTES: u64 = 256 << 20;
+/// `bargee doctor` reports an error if the data directory has less free space than this.
+pub const DOCTOR_DISK_FULL_BYTES: u64 = 16 << 20;
 /// Maximum size of the user's reply to a prompt on the terminal.
 pub const MAX_PROMPT_REPLY_BYTES: u64 = 1 << 10;
 /// Maximum size of a non-streaming response that the CLI reads from the agent.

@@ -100,6 +100,19 @@ impl Version {
     }
 }
 
+/// Returns the names of the cgroup controllers that are mounted on this host, such as `memory`.
+pub fn controllers() -> Vec<String> {
+    let root = Path::new("/sys/fs/cgroup");
+    match std::fs::read_to_string(root.join("cgroup.controllers")) {
+        Ok(names) => names.split_whitespace().map(str::to_owned).collect(),
+        // On cgroup v1, each controller has a directory, or a symlink to one, under its name.
+        Err(_) => {
+            let entries = root.read_dir().into_iter().flatten().flatten();
+            entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+        }
+    }
+}
+
 /// Returns whether process `pid` is alive and belongs to container `id`. A zombie (exited but not
 /// yet reaped) does not count as alive, although it still has its PID.
 pub fn is_alive_in_container(proc: &Path, pid: u32, id: &str) -> bool {

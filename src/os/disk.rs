@@ -4,13 +4,33 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io};
 
-use nix::sys::statvfs::statvfs;
+use nix::sys::statvfs::{FsFlags, statvfs};
+
+/// How much more can be written to a file system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Space {
+    /// The number of bytes available to unprivileged users.
+    pub free_bytes: u64,
+    /// The number of files that can still be created. `None` if there is no limit, as on btrfs.
+    pub free_inodes: Option<u64>,
+    /// True if the file system is mounted read-only.
+    pub is_read_only: bool,
+}
+
+/// Measures the file system that contains `path`.
+pub fn space(path: &Path) -> io::Result<Space> {
+    let stats = statvfs(path)?;
+    Ok(Space {
+        free_bytes: stats.blocks_available().saturating_mul(stats.fragment_size()),
+        free_inodes: (stats.files() > 0).then(|| stats.files_available()),
+        is_read_only: stats.flags().contains(FsFlags::ST_RDONLY),
+    })
+}
 
 /// Returns the number of bytes available to unprivileged users on the file system that contains
 /// `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
-    let stats = statvfs(path)?;
-    Ok(stats.blocks_available().saturating_mul(stats.fragment_size()))
+    Ok(space(path)?.free_bytes)
 }
 
 /// Returns the size of the file system that contains `path`, in bytes.

@@ -1,6 +1,6 @@
-//! Operations that have no safe Rust API: allocator settings, the terminal size, the sender of
-//! socket data, and capturing another thread's stack. This is the only file in which `unsafe` is
-//! allowed.
+//! Operations that have no safe Rust API: allocator settings, the terminal size, the clock's NTP
+//! status, the sender of socket data, and capturing another thread's stack. This is the only file
+//! in which `unsafe` is allowed.
 #![allow(unsafe_code)]
 
 use std::env;
@@ -61,6 +61,18 @@ pub(crate) fn terminal_size(terminal: BorrowedFd<'_>) -> Option<(u16, u16)> {
     // SAFETY: `TIOCGWINSZ` writes exactly one `winsize`, and the pointer refers to one.
     let result = unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCGWINSZ, &raw mut size) };
     (result == 0).then_some((size.ws_col, size.ws_row))
+}
+
+/// Returns true if an NTP client has told the kernel that the wall clock is synchronized.
+pub(crate) fn is_clock_synchronized() -> bool {
+    // The kernel raises the maximum error to this value, in microseconds, when NTP is absent.
+    // `timedatectl` applies the same test.
+    const UNSYNCHRONIZED_ERROR_US: libc::c_long = 16_000_000;
+    // SAFETY: `timex` is a C struct of integers, for which zero is a valid value.
+    let mut state: libc::timex = unsafe { std::mem::zeroed() };
+    // SAFETY: the pointer refers to one `timex`. With `modes` set to 0, the call changes nothing.
+    let result = unsafe { libc::adjtimex(&raw mut state) };
+    result >= 0 && state.maxerror < UNSYNCHRONIZED_ERROR_US
 }
 
 /// Waits for data on a Unix socket that has `SO_PASSCRED` set, and returns the PID of the process

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::ClusterMembership;
 use super::common::is_zero;
 use super::controller::ControllerStatus;
-use super::enums::{AgentHealth, ProblemType};
+use super::enums::{AgentHealth, ClusterRole, ProblemType};
 
 /// A configured image registry. Its credentials are never returned.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -90,6 +90,13 @@ pub struct Status {
     /// Problems and notices that need the operator's attention.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
+}
+
+impl Status {
+    /// Returns false for an agent that is only a cluster's coordinator, and so uses no engine.
+    pub fn runs_workloads(&self) -> bool {
+        self.cluster.as_ref().is_none_or(|cluster| cluster.roles.contains(&ClusterRole::Node))
+    }
 }
 
 /// One reason why the agent's health is `degraded`.

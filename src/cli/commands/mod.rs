@@ -13,6 +13,7 @@ pub(crate) mod debug;
 pub(crate) mod deploy;
 pub(crate) mod describe;
 pub(crate) mod diff;
+pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod graph;

@@ -81,7 +81,7 @@ fn problem_rows(problems: &[Problem]) -> Vec<(&'static str, String)> {
 fn rows(status: &Status) -> Vec<(&'static str, String)> {
     let cluster = status.cluster.as_ref();
     let mut rows = vec![("node", status.node.clone()), ("version", status.version.clone())];
-    if cluster.is_none_or(|cluster| cluster.roles.contains(&ClusterRole::Node)) {
+    if status.runs_workloads() {
         rows.extend(workload_rows(status));
     } else {
         rows.push(ready_row(status));

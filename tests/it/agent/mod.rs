@@ -6,6 +6,7 @@ mod catalog_download;
 mod concurrency;
 mod control_plane;
 mod disk;
+mod doctor;
 mod engine_quirks;
 mod engine_unreachable;
 mod event_stream;

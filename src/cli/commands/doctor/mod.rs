@@ -1,0 +1,134 @@
+//! Implements `bargee doctor`, which checks the device for common problems and says how to fix
+//! each. It also works while the agent is down, which is when it is needed most.
+
+mod check;
+mod host;
+
+use std::path::Path;
+
+use self::check::{Check, Severity};
+use crate::api::wire::{Engine, List, Settings, Status};
+use crate::cli::client::Request;
+use crate::cli::context::Context;
+use crate::cli::error::{CliError, Exit, Result};
+use crate::cli::global::GlobalArgs;
+use crate::cli::io::Io;
+use crate::cli::style::Color;
+use crate::limits::DOCTOR_TIMEOUT_MS;
+use crate::os::{cgroup, disk, ffi};
+
+const HELP: &str = "\
+Checks the configuration, the agent, the container engine, cgroups, disk space, the clock and file \
+permissions. Changes nothing. Exits with 1 if a check fails; warnings do not affect the exit code. \
+With --host, only the agent and its engine are checked.";
+
+/// Check the device for common problems, and show how to fix them
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args;
+
+impl Args {
+    pub(crate) fn run(self, global: &GlobalArgs, io: &mut Io) -> Result {
+        let mut client = global.client(io)?;
+        client.set_timeout_ms(DOCTOR_TIMEOUT_MS);
+        let mut cx = Context::new(client, global.format(), io);
+        let status = cx.client.call::<Status>(Request::Get("/v1/system/status"));
+        let status = status.map_err(CliError::from);
+        let mut checks = agent(&status);
+        if cx.client.is_local() {
+            checks.extend(device(global, &cx, status.is_ok()));
+        }
+        let has_failed = checks.iter().any(|check| check.result == Severity::Error);
+        print(&mut cx, checks)?;
+        if has_failed { Err(CliError::silent(Exit::Failure)) } else { Ok(()) }
+    }
+}
+
+/// Checks the agent, and the container engine and node conditions that it reports.
+fn agent(status: &Result<Status>) -> Vec<Check> {
+    let status = match status {
+        Ok(status) => status,
+        Err(CliError { message, hint, .. }) => {
+            let remedy = hint.as_deref().unwrap_or("check the agent's log");
+            return vec![Check::error("agent", message, remedy)];
+        }
+    };
+    let mut checks = vec![Check::ok("agent", format!("version {} is running", status.version))];
+    if status.runs_workloads() {
+        checks.push(engine(&status.engine));
+    }
+    checks.extend(status.conditions.iter().map(|condition| {
+        let remedy = format!("see {} in docs/reference/conditions.md", condition.kind);
+        Check::warning("condition", &condition.message, remedy)
+    }));
+    checks
+}
+
+fn engine(engine: &Engine) -> Check {
+    if engine.up {
+        return Check::ok("engine", format!("{} {} is reachable", engine.name, engine.version));
+    }
+    if engine.connecting {
+        let remedy = "run `bargee doctor` again in a few seconds";
+        return Check::warning("engine", "the agent is still connecting to it", remedy);
+    }
+    let message = format!("the agent cannot reach the container engine: {}", engine.error);
+    Check::error("engine", message, host::ENGINE_REMEDY)
+}
+
+/// Checks the device on which the command runs.
+fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
+    let mut checks = Vec::new();
+    let mut settings = Vec::new();
+    match (cx.io.check_config)(global.config.as_deref()) {
+        Ok(config) => {
+            let remedy = "correct the setting in the config file or the environment";
+            checks.extend(config.warnings.iter().map(|one| Check::warning("config", one, remedy)));
+            if config.warnings.is_empty() {
+                checks.push(Check::ok("config", "valid"));
+            }
+            settings.extend(config.settings.into_iter().map(|one| (one.key, one.value)));
+        }
+        Err(errors) => {
+            let remedy = "correct it, then run `bargee config check`";
+            checks.extend(errors.into_iter().map(|one| Check::error("config", one, remedy)));
+        }
+    }
+    // A running agent may have been started with other flags and variables than this command.
+    if is_agent_up && let Ok(Settings(active)) = cx.client.call(Request::Get("/v1/system/config")) {
+        settings = active;
+    }
+    let setting = |key: &str| settings.iter().find(|(name, _)| name == key).map(|(_, value)| value);
+    if !is_agent_up {
+        checks.extend(setting("engineUrl").map(|urls| host::engine_sockets(urls)));
+    }
+    checks.push(host::cgroups(cgroup::Version::of_host(), &cgroup::controllers()));
+    if let Some(directory) = setting("dataDir") {
+        // The agent creates its data directory when it first starts.
+        let space = Path::new(directory).ancestors().find_map(|path| disk::space(path).ok());
+        checks.extend(space.map(|space| host::disk(directory, space)));
+    }
+    checks.push(host::clock(cx.io.clock.wall_ms(), ffi::is_clock_synchronized()));
+    let paths = ["api.socket", "dataDir", "manifestsDir"].into_iter().filter_map(setting);
+    checks.extend(host::permissions(paths.map(Path::new)));
+    checks
+}
+
+fn print(cx: &mut Context, checks: Vec<Check>) -> Result {
+    if cx.format.is_structured() {
+        return cx.print_data(&List { items: checks });
+    }
+    for Check { name, result, message, remedy } in checks {
+        let (word, color) = match result {
+            Severity::Ok => ("ok", Color::Green),
+            Severity::Warning => ("warning", Color::Yellow),
+            Severity::Error => ("error", Color::Red),
+        };
+        cx.io.print(&cx.io.stdout_style().paint(color, &format!("{word:<9}")))?;
+        cx.io.println(&format!("{name:<13}{message}"))?;
+        if !remedy.is_empty() {
+            cx.io.println(&format!("{:<22}fix: {remedy}", ""))?;
+        }
+    }
+    Ok(())
+}
