@@ -5,6 +5,7 @@ pub mod adoption;
 mod agent_shutdown;
 mod anonymous_volumes;
 mod catalog;
+mod compose;
 mod containerd;
 mod control_plane;
 pub mod convergence;
