@@ -223,7 +223,10 @@ set_up() {
         || die "the part $1 needs root; without root, run: cargo test"
     case $1 in
         lint) need_lint_tools ;;
-        system) need_commands promtool=prometheus faketime=faketime ;;
+        system)
+            need_commands promtool=prometheus faketime=faketime
+            need_packages python3-jsonschema
+            ;;
         crash | real-time) need_commands strace=strace ;;
         # Some tests on one engine migrate to another one.
         conformance | smoke | docker | podman | containerd) need_engines "${ENGINES[@]}" ;;

@@ -15,6 +15,7 @@ mod files;
 mod health;
 mod iofog;
 mod isolation;
+mod json_schema;
 mod mounts;
 mod networks;
 mod registry;

@@ -7,6 +7,7 @@ mod cluster_node;
 mod data_dir;
 mod history;
 mod iofog_node;
+mod json_schema;
 mod labels;
 mod round_trip;
 mod spec_hash;
