@@ -18,18 +18,18 @@ use crate::domain::status::WorkloadStatus;
 use crate::engine::Engine;
 use crate::engine::exec::Attachment;
 
-/// The clients that wait for their container to start, by the UID of their workload.
+/// The `bargee run` clients that are waiting for their container to start, by workload UID.
 #[derive(Default)]
 pub struct WaitingClients(Mutex<BTreeMap<Uid, Client>>);
 
-/// A client that waits for its container to start.
+/// A `bargee run` client that is waiting to be attached to its container.
 #[derive(Clone)]
 pub struct Client {
     pub attach: Attach,
     sender: Sender<EngineResult<Attached>>,
 }
 
-/// Keeps a client among the [`WaitingClients`] until dropped.
+/// A guard that removes its client from [`WaitingClients`] when dropped.
 pub struct Registration {
     clients: Arc<WaitingClients>,
     workload: Uid,
@@ -44,9 +44,9 @@ impl WaitingClients {
         Registration { clients: Arc::clone(self), workload, receiver }
     }
 
-    /// Returns the client to attach to a container for `manifest`, or `None` if the workload is not
-    /// an interactive one-off run. Fails if it is one but has no client, as after a reboot, because
-    /// its command would wait for input forever.
+    /// Returns the `bargee run` client to attach to the container for `manifest`, or `None` if the
+    /// workload is not an interactive one-off run. Fails if an interactive run has no client, as
+    /// after a reboot, because its command would wait for input forever.
     pub fn find(
         &self,
         manifest: &WorkloadManifest,
@@ -69,8 +69,8 @@ impl WaitingClients {
 }
 
 impl Client {
-    /// Attaches to a container and starts it. The client gets the connection unless the container
-    /// certainly did not start, in which case it waits for the next attempt.
+    /// Attaches to a container, starts it, and passes the connection to the client. If the start
+    /// definitely failed, the client keeps waiting for the next attempt.
     pub fn start(&self, engine: &Engine, id: &ContainerId) -> EngineResult<()> {
         // Start the container even if attaching failed. Podman prepares the container when a client
         // attaches, and only its start error tells a missing command from other failures.

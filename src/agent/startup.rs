@@ -196,7 +196,7 @@ fn create_backend(
         store_id: context.store.to_string(),
         version: env!("CARGO_PKG_VERSION"),
         token: process_token,
-        // The agent has read the boot ID before, and would not have started without it.
+        // The agent already read the boot ID during startup, and would have exited on failure.
         boot_id: boot::boot_id().unwrap_or_default(),
         capacity: capacity(config),
     };

@@ -21,7 +21,7 @@ const OVERRIDE_FILES: [&str; 4] = [
 /// A function that returns the contents of a file that a Compose project refers to.
 pub type ReadFile<'a> = &'a mut dyn FnMut(&Path) -> io::Result<Vec<u8>>;
 
-/// Returns the names of all files that a Compose project reads without referring to them.
+/// Returns the file names that Compose looks for by default, such as `compose.yaml` and `.env`.
 pub fn default_file_names() -> impl Iterator<Item = &'static str> {
     MAIN_FILES.into_iter().chain(OVERRIDE_FILES).chain([".env"])
 }
@@ -40,8 +40,8 @@ pub fn default_files(directory: &Path) -> Vec<PathBuf> {
     [main].into_iter().chain(find(OVERRIDE_FILES)).collect()
 }
 
-/// Reads a regular file, up to one byte more than the size limit. `/dev/null` is also accepted,
-/// because it is the usual way to turn off `.env`.
+/// Reads a regular file. Reads at most one byte past the size limit, so that the caller can detect
+/// an oversized file. Also accepts `/dev/null`, which is the usual way to disable `.env`.
 pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // Check the file type before opening the file, because opening a device can have side effects.
@@ -52,7 +52,7 @@ pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
         Ok(_) if path == Path::new("/dev/null") => {}
         Ok(meta) if meta.is_dir() => return Err(ErrorKind::IsADirectory.into()),
         Ok(_) => return Err(io::Error::other("not a regular file")),
-        // An optional file behind a broken link is unreadable, not absent.
+        // Report a broken symlink as an error, so that an optional file is not silently skipped.
         Err(error) if error.kind() == ErrorKind::NotFound && path.is_symlink() => {
             return Err(io::Error::other("the target of the symbolic link does not exist"));
         }

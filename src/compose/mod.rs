@@ -1,4 +1,4 @@
-//! Reads Docker Compose files and translates them to native manifests.
+//! Reads Docker Compose files and translates them to bargee manifests.
 //!
 //! `load` turns the files of a Compose project into one YAML tree, and `convert` renders that tree
 //! as manifest text. The caller validates the text like any other manifest, and uses
@@ -41,12 +41,12 @@ pub struct Input {
     pub environment: BTreeMap<String, String>,
 }
 
-/// A Compose project, translated to native manifests.
+/// A Compose project, translated to bargee manifests.
 #[derive(Debug)]
 pub struct Project {
     /// The application that the project's workloads belong to.
     pub application: String,
-    /// The native manifests as YAML text. They have not been validated.
+    /// The generated manifests as YAML text. They have not been validated.
     pub manifests: String,
     /// Problems in the Compose files that do not prevent the project from running.
     pub warnings: Vec<ValidationError>,
@@ -65,7 +65,8 @@ impl Project {
     /// that the manifest line came from.
     pub fn locate(&self, error: ValidationError) -> ValidationError {
         let (line, field) = self.origins.get(error.line).unwrap_or((0, error.field.as_str()));
-        // The message of a conflict ends with the location of the other definition.
+        // An error about conflicting definitions ends with the location of the other definition.
+        // Translate that location too.
         let other = error.message.rsplit_once(&format!(" in {}:", error.file));
         let message = other.and_then(|(start, line)| {
             let (file, line) = self.source_map.locate(self.origins.get(digits(line)?)?.0);
@@ -83,7 +84,7 @@ pub fn is_compose(text: &str) -> bool {
     let has_key = |key: &&str| match documents.first().map(|root| &root.value) {
         Some(Value::Mapping(entries)) => entries.iter().any(|entry| entry.key == *key),
         Some(_) => false,
-        // A file with a syntax error is recognized by its unindented lines.
+        // If the file has a YAML syntax error, look for top-level keys in its unindented lines.
         None => text.lines().any(|line| line.split_once(':').is_some_and(|(at, _)| at == *key)),
     };
     let compose_keys =
@@ -91,7 +92,7 @@ pub fn is_compose(text: &str) -> bool {
     compose_keys.iter().any(has_key) && !["kind", "apiVersion"].iter().any(has_key)
 }
 
-/// Translates a Compose project to native manifests, reading the files that it refers to from disk.
+/// Translates a Compose project to bargee manifests, reading the files that it refers to from disk.
 ///
 /// # Errors
 /// Returns the errors in the project's files, each with its file, line and field.

@@ -19,7 +19,7 @@ pub struct Source {
     name: String,
     kind: FileKind,
     pub text: Arc<str>,
-    /// The number to add to a line number in this file to get the project-wide line number.
+    /// Added to a line number in this file to make it unique across all files of the project.
     pub offset: usize,
 }
 
@@ -30,10 +30,10 @@ pub struct SourceMap {
 }
 
 impl SourceMap {
-    /// Adds a file and assigns it a range of project-wide line numbers.
+    /// Adds a file and assigns it a range of line numbers that no other file of the project uses.
     pub fn add(&mut self, name: &str, kind: FileKind, text: &str) -> Source {
-        // A file has at most one line per byte. The margin covers line 0, which means the whole
-        // file, and the lines that the YAML parser reports for the end of the file.
+        // Reserve one line number per byte of the previous file, plus a margin for line 0, which
+        // means the whole file, and for errors that the YAML parser reports past the last line.
         let offset = self.sources.last().map_or(0, |last| last.offset + last.text.len() + 4);
         let name = name.replace(char::is_control, "?");
         let source = Source { name, kind, text: text.into(), offset };
@@ -50,7 +50,7 @@ impl SourceMap {
     /// Converts diagnostics with project-wide line numbers to errors that name their file.
     pub fn locate_all(&self, diagnostics: Diagnostics) -> Vec<ValidationError> {
         let (mut kept, omitted) = diagnostics.into_parts();
-        // A value that several services inherit is reported once for each service.
+        // An invalid value that several services inherit causes the same error once per service.
         kept.dedup();
         if omitted > 0 {
             let message = format!("and {omitted} more");

@@ -86,10 +86,11 @@ pub const MAX_READ_ONLY_STREAMS: usize = 4;
 /// from other streaming requests, with a higher limit, because each needs little more than a
 /// thread.
 pub const MAX_WAITING_CLIENTS: usize = 64;
-/// Maximum number of logs that are open for all requests that combine the logs of several
-/// workloads. Each log needs a connection to the engine, and a thread while it is followed.
+/// Maximum number of container logs open at once, across all requests that combine the logs of
+/// several workloads. Each log needs a connection to the engine, and a thread while it is followed.
 pub const MAX_COMBINED_LOGS: usize = 128;
-/// How long the agent waits for the exit of an interactive run after its output has ended.
+/// How long the agent waits for the container of an interactive `bargee run` to exit after its
+/// output has ended.
 pub const ATTACHED_EXIT_MS: u64 = 30_000;
 /// Interval for checking whether a client that is waiting for events has disconnected.
 pub const EVENT_POLL_INTERVAL_MS: u64 = 1_000;

@@ -41,8 +41,7 @@ pub const ENGINE_STATE_LAG_MS: u64 = 1_000;
 pub const ENGINE_STATE_LAG_POLL_INTERVAL_MS: u64 = 10;
 /// How long a log directory is kept when its container does not exist.
 pub const LOG_ORPHAN_MS: u64 = 600_000;
-/// How long a container is assumed to have been writing its log before the start time that the
-/// engine reports.
+/// How much earlier than its engine-reported start time a container may have written log lines.
 pub const START_TIME_LAG_MS: u64 = 50;
 /// Maximum number of bytes that are read from a container's `/etc/passwd` or `/etc/group`.
 pub const USER_DATABASE_BYTES: u64 = 1 << 20;

@@ -30,7 +30,8 @@ pub const SECRET_NAMES_BYTES: usize = 4_000;
 pub const INTERPOLATION_BYTES: usize = BODY_BYTES;
 /// Maximum nesting depth of variable references, as in `${A:-${B}}`.
 pub const INTERPOLATION_DEPTH: usize = 16;
-/// Maximum number of files that one Compose project refers to, and of its YAML documents.
+/// Maximum number of files that one Compose project refers to. The same limit applies to the number
+/// of YAML documents in the project.
 pub const COMPOSE_FILES: usize = 256;
 /// Maximum length of a chain of `extends` or of `include` in a Compose project.
 pub const COMPOSE_REFERENCE_DEPTH: usize = 16;
@@ -52,10 +53,10 @@ pub const HEALTH_RETRIES_MAX: u32 = 100;
 pub const MAX_DEPENDENCIES: usize = 64;
 /// Maximum number of networks that one workload joins.
 pub const MAX_NETWORKS: usize = 32;
-/// Maximum number of ports that the ranges in one workload's `ports` or `expose` may stand for.
-/// Docker runs a proxy process for each published port.
+/// Maximum total number of ports in the port ranges of one workload's `ports` or `expose`. Docker
+/// runs a proxy process for each published port.
 pub const MAX_RANGE_PORTS: usize = 1_024;
-/// Maximum number of ports that the ranges in all manifests of one apply may stand for.
+/// Maximum total number of ports in the port ranges of all manifests that are applied together.
 pub const MAX_RANGE_PORTS_PER_APPLY: usize = 16 * MAX_RANGE_PORTS;
 /// Maximum size of a stored manifest. It is larger than the limit for input, because defaults are
 /// filled in and JSON escaping turns one byte into up to six.
@@ -83,7 +84,7 @@ const _: () = assert!(MANIFEST_NAME_BYTES * 2 < 1_024);
 const _: () = assert!(MANIFEST_DEBOUNCE_MS < MANIFEST_POLL_INTERVAL_MS);
 const _: () = assert!(MANIFEST_POLL_INTERVAL_MS < MANIFEST_WATCHED_POLL_INTERVAL_MS);
 const _: () = assert!(MANIFEST_WATCHED_POLL_INTERVAL_MS < MANIFEST_WRITING_MS);
-/// If more fields than this differ within one top-level manifest field, such as `spec.env`, a diff
-/// decides for all of them together whether they need a new container. Each decision parses the
-/// whole manifest.
+/// Maximum number of changes under one field, such as `spec.env`, that a manifest diff checks
+/// individually for whether they need a new container. Above this, they are checked as a group,
+/// because each check parses the whole manifest.
 pub const DIFF_FIELDS_HASHED: usize = 16;

@@ -1,7 +1,7 @@
 //! Compares two manifests of a workload field by field, for `bargee diff` and `bargee history`.
 //!
-//! No list says which fields need a new container. Instead, each changed field is copied into the
-//! other manifest by itself, to see whether that changes the spec hash.
+//! A container is replaced when the hash of its workload's spec changes. To find out which changes
+//! cause that, each changed field is applied to the other manifest alone and the hash is compared.
 
 use std::collections::BTreeSet;
 
@@ -29,15 +29,15 @@ pub struct FieldChange {
     pub new_container: bool,
 }
 
-/// One step on the path to a manifest field.
+/// One segment of a manifest field's path: a mapping key or a list index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step<'a> {
     Key(&'a str),
     Index(usize),
 }
 
-/// Returns the fields that differ between two manifests of one workload, sorted by path. The secret
-/// files whose content has changed come last.
+/// Returns the fields that differ between two manifests of one workload, sorted by path. Fields
+/// that refer to a secret file whose content has changed come last.
 pub fn changed_fields(old: &WorkloadManifest, new: &WorkloadManifest) -> Vec<FieldChange> {
     let (old_side, new_side) = (Side::new(old), Side::new(new));
     let mut paths = Vec::new();
@@ -55,7 +55,7 @@ pub fn changed_fields(old: &WorkloadManifest, new: &WorkloadManifest) -> Vec<Fie
         }));
     }
     for path in changed_secrets(&old.spec, &new.spec) {
-        // If the secret comes from another file now, that change is already listed.
+        // If the path of the secret file changed too, the field is already in the list.
         let paths = [format!("{path}.file"), path.clone()];
         match changes.iter_mut().find(|change| paths.contains(&change.path)) {
             Some(change) => change.new_container = true,
@@ -85,7 +85,7 @@ fn changed_secrets(old: &Spec, new: &Spec) -> Vec<String> {
 struct Side {
     json: Value,
     masked: Value,
-    /// The spec hash of `json`, which has no digests of secret files.
+    /// The hash of the manifest's spec, computed without the contents of secret files.
     hash: Option<SpecHash>,
 }
 
@@ -99,11 +99,13 @@ impl Side {
         Self { hash: hash_of(&json), json, masked }
     }
 
-    /// Returns whether the spec hash changes if the field at `path` gets its value from `other`.
-    /// Returns `None` if that field has no parent here, or the resulting manifest is invalid.
+    /// Returns whether copying the field at `path` from the manifest `other` changes this
+    /// manifest's spec hash. Returns `None` if the field's parent is missing or the result is
+    /// invalid.
     fn changes_hash_with(&self, other: &Self, path: &[Step]) -> Option<bool> {
         let (last, parents) = path.split_last()?;
-        // A mapping such as `healthCheck` counts as a whole if only one of the manifests has it.
+        // If only one manifest has the parent mapping, such as `healthCheck`, the caller tests that
+        // whole mapping instead.
         if field(&other.json, parents).is_null() {
             return None;
         }
@@ -125,16 +127,17 @@ fn hash_of(json: &Value) -> Option<SpecHash> {
     parse_stored(&json.to_string()).ok().map(|manifest| spec_hash(&manifest))
 }
 
-/// Returns true if the change of the field at `path` alters the spec hash. A field that cannot be
-/// changed by itself, because it depends on another one, is changed together with its parent.
+/// Returns true if changing the field at `path` alters the spec hash, and so needs a new container.
+/// If changing only that field makes the manifest invalid, its parent field is tested instead.
 fn changes_hash(old: &Side, new: &Side, path: &[Step]) -> bool {
     let mut paths = (1..=path.len()).rev().map(|length| &path[..length]);
     let test = |path| old.changes_hash_with(new, path).or_else(|| new.changes_hash_with(old, path));
     old.hash != new.hash && paths.find_map(test).unwrap_or(true)
 }
 
-/// Adds the path of each value that differs between `old` and `new`, which are at `path`. A list
-/// counts as one value, unless both lists have the same length and only mappings in them differ.
+/// Adds the path of each value that differs between `old` and `new` to `found`, prefixed with
+/// `path`. Two lists are compared item by item only if they have the same length and all differing
+/// items are mappings.
 fn collect_paths<'a>(
     old: &'a Value,
     new: &'a Value,

@@ -33,10 +33,10 @@ pub struct ParseContext<'a> {
     /// The application and name of the workload being parsed, once they are known.
     current_workload: Option<Rc<WorkloadKey>>,
     ports: BTreeMap<PortKey, PortClaim<'a>>,
-    /// The number of ports that port ranges have been expanded to.
+    /// The total number of ports in the port ranges parsed so far.
     range_ports: usize,
-    /// The first definition of each network, by application and key. A network with an `engineName`
-    /// is listed under that name, without an application.
+    /// The first definition of each network, by application and `spec.networks` key. A network with
+    /// an explicit `engineName` is keyed by that name alone, because applications can share it.
     networks: BTreeMap<(Option<DnsLabel>, String), (NetworkOptions, Location<'a>)>,
 }
 
@@ -173,8 +173,8 @@ impl<'a> ParseContext<'a> {
         self.current_workload.as_ref().map(|key| key.application.clone())
     }
 
-    /// Registers the options of the network that the workload being parsed lists under `key`.
-    /// Reports an error and returns false if another manifest being applied gives it other options.
+    /// Records the options of the current workload's network `key`. Reports an error and returns
+    /// false if another manifest in the same deploy defines that network with different options.
     pub fn claim_network(&mut self, field: &Field, key: &str, attachment: &Attachment) -> bool {
         let id = match (&attachment.engine_name, self.application()) {
             _ if attachment.external => return true,

@@ -1,7 +1,8 @@
 //! Keeps the most recent manifests of each workload, for `bargee history` and `bargee rollback`.
 //!
 //! A manifest is written in the same transaction as the workload's row, and is read only on
-//! request. `workloads.json` has no copy, so a rebuilt database starts with the current manifests.
+//! request. The backup file `workloads.json` has no history, so a database that is rebuilt from it
+//! has only the current manifests.
 
 use rusqlite::{Connection, OptionalExtension, Row, params};
 use serde::{Deserialize, Serialize};
@@ -96,7 +97,8 @@ pub(super) fn put(
     }
     let at_ms = if *generation == 1 { record.created_at_ms } else { now_ms };
     let (uid, generation, at_ms) = (uid.as_str(), generation.cast_signed(), at_ms.cast_signed());
-    // A commit with an unknown outcome may have left a generation that the agent never accepted.
+    // A commit that was reported as failed may still have been written. Delete any history entries
+    // that it left behind.
     let sql = "DELETE FROM history WHERE uid = ?1
                AND (generation > ?2 OR generation = ?2 AND sum != ?3)";
     connection.execute(sql, params![uid, generation, sum])?;
@@ -128,8 +130,8 @@ pub(super) fn delete(connection: &Connection, uid: &Uid) -> Result<(), WriteErro
     Ok(())
 }
 
-/// Makes the history agree with the stored workloads, `records`, after an upgrade or a repair of
-/// the database. Writes nothing if it already does.
+/// Updates the manifest history to match the stored workloads, `records`, after a database upgrade
+/// or repair. Writes nothing if the history already matches.
 pub(super) fn repair(
     connection: &Connection,
     records: &[WorkloadRecord],

@@ -18,16 +18,16 @@ pub struct Error {
     pub message: String,
 }
 
-/// Returns the variables of an env file. References to variables, and lines that have only a name,
-/// are resolved by `lookup` first and then by the file's earlier lines.
+/// Parses an env file and returns its variables. The value for a `$NAME` reference, or for a line
+/// with only a name, comes from `lookup`, or else from an earlier line of the file.
 pub fn parse(text: &str, lookup: Lookup<'_>) -> Result<BTreeMap<String, String>, Error> {
     let mut variables = BTreeMap::new();
     parse_into(text, lookup, &mut variables)?;
     Ok(variables)
 }
 
-/// Like [`parse`], but adds to the `variables` of earlier env files. Returns the lines whose value
-/// refers to an unset variable, which was replaced with an empty string.
+/// Like [`parse`], but adds to `variables`, which may hold the values of earlier env files. Returns
+/// the numbers of the lines on which an unset variable was replaced with an empty string.
 pub fn parse_into(
     text: &str,
     lookup: Lookup<'_>,
@@ -96,9 +96,9 @@ fn describe(error: &interpolate::Error) -> String {
 enum Statement<'a> {
     /// An empty line or a comment.
     Blank,
-    /// A name without a value.
+    /// A variable name without `=`. Its value is looked up, for example in the environment.
     Inherited(&'a str),
-    /// A name and its final value.
+    /// A variable name and a value that needs no substitution.
     Literal(&'a str, String),
     /// A name and a value in which variables have to be substituted.
     Template(&'a str, String),

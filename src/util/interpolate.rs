@@ -34,8 +34,8 @@ fn suffix(reason: &str) -> String {
     if reason.is_empty() { String::new() } else { format!(": {}", quoted(reason)) }
 }
 
-/// Substitutes variables in any number of texts, and limits the total size of the substituted
-/// values.
+/// Substitutes `$NAME` and `${NAME}` references in strings, and limits the total size of the
+/// substituted values across all calls.
 #[derive(Debug, Default)]
 pub struct Interpolator {
     substituted_bytes: usize,
@@ -105,7 +105,7 @@ impl Interpolator {
             self.unset.extend(value.is_none().then(|| name.to_owned()));
             return Ok(value.unwrap_or_default());
         }
-        // With a colon, an empty variable counts as unset.
+        // In `:-`, `:?` and `:+`, an empty variable counts as unset.
         let (value, modifier) = match modifier.strip_prefix(':') {
             Some(modifier) => (value.filter(|value| !value.is_empty()), modifier),
             None => (value, modifier),

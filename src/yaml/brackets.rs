@@ -20,7 +20,8 @@ pub(super) fn indent_closing_lines(text: &str) -> Cow<'_, str> {
     if !text.lines().any(is_closing) || Parser::new_from_str(text).all(|event| event.is_ok()) {
         return Cow::Borrowed(text);
     }
-    // Indentation is part of the value in a block scalar, so a trial run finds those lines first.
+    // Indenting a line inside a block scalar (`|` or `>`) would change its value, so parse once to
+    // find the lines to skip.
     let trial = indent(text, &BTreeSet::new());
     let mut block_lines = BTreeSet::new();
     for (event, span) in Parser::new_from_str(&trial).map_while(Result::ok) {
@@ -36,7 +37,8 @@ fn is_closing(line: &str) -> bool {
     line.starts_with([']', '}']) || matches!(line, "\"" | "'")
 }
 
-/// Indents the closing lines of `text` whose numbers, counting from 1, are not in `skipped`.
+/// Indents each line that starts with a closing bracket or quote by one space, except for the line
+/// numbers in `skipped`, which count from 1.
 fn indent(text: &str, skipped: &BTreeSet<usize>) -> String {
     let lines = text.split_inclusive('\n').zip(1..).flat_map(|(line, number)| {
         [if is_closing(line) && !skipped.contains(&number) { " " } else { "" }, line]

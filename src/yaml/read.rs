@@ -286,9 +286,10 @@ impl<'f> Reader<'f> {
         Ok(())
     }
 
-    /// Replaces the merge key (`<<`) at `index` with the entries of the mappings that it names. The
-    /// mapping's own keys take precedence, then those of the earlier merged mappings. The merged
-    /// entries have already been counted toward the size limits, as aliases.
+    /// Replaces the YAML merge key (`<<`) at `index` with the entries of the mappings that it
+    /// refers to. The mapping's own keys take precedence, and earlier merged mappings override
+    /// later ones. The merged entries were already counted toward the size limits when their
+    /// aliases were read.
     fn expand_merge_key(&mut self, entries: &mut Vec<Entry>, index: usize) {
         let Some(Entry { line, value, .. }) = entries.get(index).cloned() else { return };
         let sources = match &value.value {

@@ -78,7 +78,8 @@ impl Secrets {
             file.secret_digest = digest(name, &value)?;
         }
         for file in &mut manifest.spec.dotenv_files {
-            // Hash the variables and not the file's text, so that an edited comment is no change.
+            // Hash the variables, not the file's text, so that editing a comment in the file does
+            // not replace the container.
             let Ok(variables) = read_dotenv(&file.path) else { continue };
             let entries = variables.iter().map(|(name, value)| format!("{name}={value}\0"));
             file.secret_digest = digest("", &entries.collect::<String>())?;
@@ -138,8 +139,8 @@ impl FileValues {
         Ok(Self { dotenv, single: values(spec)? })
     }
 
-    /// Adds the variables to a new container's environment, and marks the secret ones in its
-    /// labels. A variable from `envFile` never overrides one that is set in another way.
+    /// Adds the variables to a new container's environment, and lists the names of the secret ones
+    /// in a container label. A variable from `envFile` never overrides one that is already set.
     pub fn add_to(mut self, new: &mut NewContainer) {
         new.env.extend(self.single);
         self.dotenv.retain(|name, _| !new.env.contains_key(name));

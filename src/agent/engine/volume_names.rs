@@ -1,8 +1,9 @@
-//! Remembers the volumes that workloads have mounted by `engineName`.
+//! Remembers the volumes that workloads have mounted with `engineName`, the mount option that sets
+//! a volume's exact name in the container engine.
 //!
-//! Neither the name nor the labels of such a volume identify it: Docker Compose may have created
-//! it, and a volume's labels cannot be changed. So that `bargee volume ls` and `bargee volume rm`
-//! still find it after its workload is gone, the agent keeps an empty file with the volume's name.
+//! Such a volume cannot be recognized by its name or labels: Docker Compose may have created it,
+//! and volume labels cannot be changed. The agent keeps an empty file named after each volume, so
+//! that `bargee volume ls` and `bargee volume rm` still find it after its workload is removed.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -23,8 +24,8 @@ impl VolumeNames {
         Self { dir: data_dir.join("volume-names") }
     }
 
-    /// Records each `engineName` of `spec`. A failure is only logged, so that a container can start
-    /// on a full disk. The next start tries again.
+    /// Records the name of each volume that the workload mounts with `engineName`. A failure is
+    /// only logged, so that a container can start on a full disk. The next start tries again.
     pub fn record(&self, spec: &Spec) {
         for mount in &spec.mounts {
             if let VolumeNaming::EngineName(name) = &mount.options.naming
@@ -49,7 +50,7 @@ impl VolumeNames {
         let _ = fs::remove_file(self.dir.join(name));
     }
 
-    /// Lists the volumes that have bargee's naming scheme or a recorded name.
+    /// Lists the engine's volumes that bargee named, or that a workload mounted with `engineName`.
     pub fn list_volumes(&self, engine: &Engine) -> EngineResult<Vec<StoredVolume>> {
         let failed = |error: io::Error| {
             let dir = self.dir.display().to_string();

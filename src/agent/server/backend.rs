@@ -74,7 +74,7 @@ impl AgentBackend {
         }
     }
 
-    /// Has the store writer thread call `read`, and waits for the result.
+    /// Runs `read` on the thread that owns the database, and waits for the result.
     fn read_store<T: Send + 'static>(
         &self,
         read: impl FnOnce(&mut Store) -> Result<T, StoreError> + Send + 'static,

@@ -1,8 +1,9 @@
-//! Writes the files of `spec.configs` to the data directory, from where containers mount them.
+//! Writes the config files that manifests define in `spec.configs` to the data directory, so that
+//! containers can bind-mount them.
 //!
-//! Each file is named after a hash of its content, mode and owner. It therefore never changes, and
-//! the old container of an update keeps its own files. A missing file is written again from the
-//! manifest before every create and start.
+//! Each file is named after a hash of its content, mode and owner. A file therefore never changes,
+//! and an update does not affect the files of the old container. A missing file is written again
+//! from the manifest before a container is created or started.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
@@ -22,7 +23,7 @@ use crate::util::text::hex;
 /// The directory with the inline config files of all workloads.
 pub struct InlineConfigs {
     dir: PathBuf,
-    /// Keeps two workers from writing the same file, and the cleanup from deleting a new file.
+    /// Prevents two workers from writing the same file, and cleanup from deleting a new file.
     lock: Mutex<()>,
 }
 
@@ -39,7 +40,7 @@ impl InlineConfigs {
         Mount { read_only: true, ..Mount::new(source, &config.target) }
     }
 
-    /// Durably writes those of `configs` whose files are missing.
+    /// Writes each config file that does not exist yet, and syncs it to disk.
     ///
     /// # Errors
     /// `HostPath`, so that the workload waits until the file can be written.
@@ -57,15 +58,15 @@ impl InlineConfigs {
         let _lock = self.lock.lock();
         let path = self.path(config);
         if !path.is_file() {
-            // The file has the permissions from the manifest, so only its directory can keep other
-            // users of the host out.
+            // The manifest sets the file's permissions, so only a private directory can prevent
+            // other users on the host from reading the file.
             DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
             self.dir.parent().map_or(Ok(()), atomic_file::sync_directory)?;
             let content = config.content.as_bytes();
             atomic_file::replace(&path, config.mode, &mut |out| out.write_all(content))?;
         }
-        // Check the owner each time, because a crash may have come between the write and the change
-        // of owner. The default ID 0 keeps the agent's own ID, because the agent may not be root.
+        // Check the owner every time, because the agent may have crashed between the write and the
+        // chown. The default UID or GID, 0, causes no chown, because the agent may not be root.
         let metadata = fs::metadata(&path)?;
         let changed =
             |wanted: u32, actual: u32| (wanted != 0 && wanted != actual).then_some(wanted);
@@ -75,8 +76,9 @@ impl InlineConfigs {
         }
     }
 
-    /// Deletes the files that no manifest from `in_use` defines. `in_use` is called only if there
-    /// are files, and returns `None` if it is unknown which manifests are in use.
+    /// Deletes the config files that no manifest uses. `in_use` returns the manifests in use, or
+    /// `None` if they are unknown, in which case nothing is deleted. It is called only if config
+    /// files exist.
     pub fn delete_unused(&self, in_use: impl FnOnce() -> Option<Vec<Arc<WorkloadManifest>>>) {
         let _lock = self.lock.lock();
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();

@@ -103,9 +103,9 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     Ok(items)
 }
 
-/// Returns every manifest that a container runs or may be started from. Returns `None` if one of
-/// this agent's containers among `items` belongs to no known workload, because the manifest of that
-/// container is unknown.
+/// Returns the manifests of all existing containers and of those that may still be started. Returns
+/// `None` if `items` has a container of this agent that belongs to no known workload, because that
+/// container's manifest is unknown.
 fn manifests_in_use(
     context: &AgentContext,
     items: &[ContainerSummary],

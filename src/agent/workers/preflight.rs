@@ -16,7 +16,8 @@ use crate::engine::Engine;
 /// A `HostPath` error naming the first path that is missing, or that must be on a mounted file
 /// system but is on the root file system.
 pub fn check(spec: &Spec) -> EngineResult<()> {
-    // Create directories last, because they may lie on a disk that another mount still waits for.
+    // Create missing directories last, because they may belong on a disk that is not mounted yet.
+    // The check of another mount then fails first.
     let mut to_create = Vec::new();
     for mount in &spec.mounts {
         match &mount.source {
@@ -31,7 +32,8 @@ pub fn check(spec: &Spec) -> EngineResult<()> {
     to_create.into_iter().try_for_each(|path| create_if_missing(path))
 }
 
-/// Checks that the external volumes of `spec` exist. Engines would create a missing one.
+/// Checks that a workload's external volumes exist, because the engine would silently create a
+/// missing one.
 ///
 /// # Errors
 /// `VolumeNotFound`, or the error of the engine call that looks up a volume.
@@ -54,8 +56,8 @@ fn create_if_missing(path: &str) -> EngineResult<()> {
     let Err(error) = DirBuilder::new().recursive(true).mode(0o755).create(path) else {
         return Ok(());
     };
-    // Leave the directory to the engine if the agent may not write there. The agent's systemd unit
-    // makes `/home` and `/etc` read-only.
+    // If the agent may not write there, let the engine create the directory. The agent's systemd
+    // unit makes `/home` and `/etc` read-only.
     if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) {
         return Ok(());
     }

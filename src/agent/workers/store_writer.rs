@@ -12,7 +12,7 @@ use crate::domain::protocol::{Commit, CommitError, Event};
 use crate::os::clock;
 use crate::store::{Requester, Store};
 
-/// A read of the store for an API request. The store writer thread runs it between two commits.
+/// A database query for an API request. The store writer thread runs it between two commits.
 pub type StoreRead = Box<dyn FnOnce(&mut Store) + Send>;
 
 /// Starts the store writer thread and returns the channel for batches of commits. The thread closes

@@ -7,7 +7,7 @@ use super::values::{self, given, items, read, text, text_at};
 use super::{Definitions, Project, keys, optional_section};
 use crate::yaml::field::{Field, Members};
 
-/// The definition of a secret or config.
+/// The source of a top-level Compose secret or config: a host file or inline content.
 pub enum File {
     HostPath(Native),
     Content(Native),
@@ -22,7 +22,7 @@ pub fn add_all(project: &Project, service: &Members, mounts: &mut Mounts) {
     }
 }
 
-/// Adds one secret or config to `mounts`. A relative target is below `directory`.
+/// Adds one secret or config to `mounts`. A relative target path is resolved against `directory`.
 fn add(
     project: &Project,
     definitions: &Definitions<File>,

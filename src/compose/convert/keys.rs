@@ -7,15 +7,16 @@ use crate::yaml::Value;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::did_you_mean;
 
-/// The keys that one kind of mapping in a Compose file may have. In each column, several keys are
-/// separated by spaces.
+/// The keys allowed in one kind of Compose mapping, such as a service or a health check. Each
+/// string of keys is a space-separated list.
 pub struct Keys {
     /// The keys that are converted, or that were already applied when the files were loaded.
     honored: &'static str,
-    /// Keys that do not affect the container and get a warning, with the reason.
+    /// Keys that only cause a warning because they do not affect the container, as
+    /// `(keys, reason)`.
     ignored: &'static [(&'static str, &'static str)],
-    /// Keys that would change how the container runs and are errors, with the value that is
-    /// accepted because it is the default, and the reason or advice.
+    /// Keys that cause an error because ignoring them would change how the container runs, as
+    /// `(keys, default value, reason or advice)`. Setting such a key to its default is allowed.
     unsupported: &'static [(&'static str, &'static str, &'static str)],
 }
 
@@ -147,7 +148,7 @@ pub const RESERVATIONS: Keys = Keys {
 pub const DEVICE_REQUEST: Keys = Keys {
     honored: "driver count device_ids capabilities",
     ignored: &[],
-    unsupported: &[("options", "", "GPUs are passed as CDI devices, which take none; remove it")],
+    unsupported: &[("options", "", "bargee cannot pass options to a GPU driver; remove it")],
 };
 
 pub const PORT: Keys = Keys {
@@ -182,13 +183,13 @@ pub const VOLUME: Keys = Keys {
     unsupported: &[],
 };
 
-/// The deprecated form `external: {name: ...}` of a volume or network.
+/// The keys of the deprecated form `external: {name: ...}` of a volume or network.
 pub const EXTERNAL: Keys = Keys::honored("name");
 
-/// An item of a service's `secrets` or `configs`.
+/// The keys of an item in a service's `secrets` or `configs`.
 pub const FILE_REFERENCE: Keys = Keys::honored("source target uid gid mode");
 
-/// The definition of a secret or config.
+/// The keys of a top-level secret or config.
 pub const FILE: Keys = Keys {
     honored: "file content environment",
     ignored: &[("name", SWARM), ("labels", NO_LABELS)],
@@ -198,7 +199,7 @@ pub const FILE: Keys = Keys {
     ],
 };
 
-/// A value of a service's `networks`.
+/// The keys of an entry in a service's `networks`.
 pub const ATTACHMENT: Keys = Keys {
     honored: "aliases ipv4_address ipv6_address mac_address priority",
     ignored: &[],

@@ -1,5 +1,5 @@
 //! Converts a Compose service's restart policy, stop settings, health check, dependencies and
-//! logging. Where the native defaults differ from Compose's, the Compose default is written out.
+//! logging. Where bargee's default differs from Compose's, the manifest sets Compose's explicitly.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ pub fn fields(
     ]
 }
 
-/// A native restart policy, and the value of `spec.restart` that has it.
+/// The name of a bargee restart policy, and the complete `spec.restart` value for the manifest.
 type Restart = (&'static str, Native);
 
 fn restart(field: &Field) -> Option<Restart> {
@@ -118,14 +118,14 @@ fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Optio
     Native::mapping(field, pairs)
 }
 
-/// Reads a health check's `test` in its list form.
+/// Reads a health check's `test`, and returns it as a list such as `[CMD-SHELL, command]`.
 fn test(field: &Field) -> Option<Vec<String>> {
     let mut words = if field.is_list() {
         items(field, |item| item.text("a string").map(str::to_owned))
     } else {
         vec!["CMD-SHELL".to_owned(), field.text("a command")?.to_owned()]
     };
-    // Docker passes any number of arguments to the shell, but the native form takes exactly one.
+    // Docker allows several arguments after `CMD-SHELL`, but a bargee manifest allows only one.
     if words.len() > 2 && words[0] == "CMD-SHELL" {
         words.splice(..1, ["CMD", "/bin/sh", "-c"].map(str::to_owned));
     }
@@ -133,7 +133,7 @@ fn test(field: &Field) -> Option<Vec<String>> {
 }
 
 /// Converts `depends_on`, and adds the dependencies that Compose derives from `links` and
-/// `volumes_from`. A dependency on a service is one on each of its replicas.
+/// `volumes_from`. Depending on a service means depending on all of its replicas.
 fn depends_on(project: &Project, services: &Services, service: &Service) -> Option<Native> {
     let (mut pairs, mut seen) = (Vec::new(), BTreeSet::new());
     let mut add = |target: &Service, field: &Field, condition: &str, restart: bool| {
@@ -141,7 +141,8 @@ fn depends_on(project: &Project, services: &Services, service: &Service) -> Opti
             return;
         }
         let name = Some(Native::text(field, condition));
-        // Of Compose's conditions, only `healthy` restarts the dependent by default.
+        // By default, bargee restarts a workload after an update of its dependency only if the
+        // condition is `healthy`. Set `onUpdate` if Compose's `restart` differs from that default.
         let value = if restart == (condition == HEALTHY) {
             name
         } else {
@@ -192,7 +193,8 @@ fn condition(field: &Field) -> Option<&'static str> {
 
 fn log(project: &Project, field: &Field) -> Option<Native> {
     let members = project.section(field, &keys::LOGGING)?;
-    // The native default is `json-file` on Docker, and also works on the other engines.
+    // Omit `json-file`: bargee uses it by default on Docker, and omitting the driver also works on
+    // the other engines.
     let driver = text_at(&members, "driver").filter(|driver| *driver != "json-file");
     let driver = members.get("driver").zip(driver).map(|(field, name)| Native::text(&field, name));
     let options = given(&members, "options");

@@ -1,8 +1,9 @@
-//! Converts a loaded Compose project to native manifests, one workload per service and replica.
+//! Converts a loaded Compose project to bargee manifests, with one workload for each replica of
+//! each service.
 //!
-//! This module reports only the errors that are specific to Compose. It leaves all other validation
-//! to the manifest decoder, whose errors [`Origins`] maps back to the Compose fields. Where Docker
-//! tolerates input that the decoder rejects, such as duplicates, the input is normalized here.
+//! This module reports only Compose-specific errors. The manifest parser validates everything else,
+//! and [`Origins`] maps its errors back to the Compose fields. Input that Docker tolerates but the
+//! manifest parser rejects, such as duplicate list items, is normalized here.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +35,7 @@ pub use output::Origins;
 use output::Writer;
 use values::{given, is_blank, read, text_at};
 
-/// A Compose project as native manifests.
+/// The bargee manifests generated from a Compose project.
 pub struct Converted {
     pub application: DnsLabel,
     /// The manifests as YAML documents. They have not been validated.
@@ -42,8 +43,9 @@ pub struct Converted {
     pub origins: Origins,
 }
 
-/// Converts the loaded Compose project `root`. `project_name` is the name that Docker Compose uses,
-/// which may contain underscores. Returns `None` after reporting errors to `root`.
+/// Converts the merged Compose YAML `root` to bargee manifests. `project_name` is the name that
+/// Docker Compose uses, which may contain underscores. On failure, adds the errors to the
+/// diagnostics of `root` and returns `None`.
 pub fn convert(root: &Field, project_name: &str, warnings: &mut Diagnostics) -> Option<Converted> {
     let top = root.mapping("a mapping with the key services")?;
     let [services, volumes, networks, secrets, configs] =
@@ -82,8 +84,8 @@ pub fn convert(root: &Field, project_name: &str, warnings: &mut Diagnostics) -> 
     (!root.has_errors()).then_some(Converted { application, manifests: text, origins })
 }
 
-/// Returns the workloads of the loaded Compose project `root` as `application/name`, without
-/// converting its services. An invalid name is left out, because it cannot have been deployed.
+/// Returns the names of a Compose project's workloads as `application/name`, without converting its
+/// services. Invalid names are skipped, because such workloads cannot have been deployed.
 pub fn workload_keys(root: &Field, project_name: &str) -> Vec<String> {
     let Ok(application) = dns_label(project_name) else { return Vec::new() };
     let services = root.mapping("a mapping").and_then(|top| given(&top, "services"));
@@ -111,8 +113,8 @@ impl Project<'_> {
         self.warnings.borrow_mut().add(field.line(), || field.path(), message);
     }
 
-    /// Reads a volume's or network's `external` and `name`. Returns whether it is external, and the
-    /// name that it has in the engine, if the Compose file gives one.
+    /// Returns whether a top-level Compose volume or network is `external`, and its explicit
+    /// `name`, if it has one.
     fn external_and_name(&self, definition: &Members) -> (bool, Option<String>) {
         let name = text_at(definition, "name").map(str::to_owned);
         match given(definition, "external") {
@@ -139,8 +141,8 @@ impl<'a, T> Definitions<'a, T> {
         Self { section, by_key: all.collect() }
     }
 
-    /// Returns the definition `key`, which `convert` converts on the first call. If there is no
-    /// such definition, reports an error at `reference`.
+    /// Returns the top-level volume, network, secret or config named `key`, converting it on first
+    /// use. If it is not defined, reports an error at `reference`, the field that uses it.
     fn get(
         &self,
         key: &str,
@@ -157,8 +159,9 @@ impl<'a, T> Definitions<'a, T> {
     }
 }
 
-/// Returns a "did you mean" hint for a name that the user chose. Only the first error gets one,
-/// because comparing every unknown name with every defined name takes quadratic time.
+/// Returns a "did you mean" hint for an undefined name, such as a misspelled service or volume.
+/// Only the project's first error gets a hint, because comparing every unknown name with every
+/// defined name takes quadratic time.
 fn suggestion<'k>(reference: &Field, name: &str, known: impl Iterator<Item = &'k str>) -> String {
     if reference.has_errors() {
         return String::new();
@@ -172,7 +175,7 @@ fn entries<'a>(field: Option<&'a Field<'a>>) -> Vec<(&'a str, Field<'a>)> {
     members.map(|members| members.all().collect()).unwrap_or_default()
 }
 
-/// A Compose service, with the parts that other services can refer to.
+/// A Compose service, with the data that is needed to convert the services that refer to it.
 struct Service<'a> {
     name: &'a str,
     field: &'a Field<'a>,
@@ -180,7 +183,7 @@ struct Service<'a> {
     /// The names of the service's workloads, one for each replica.
     workloads: Vec<DnsLabel>,
     mounts: mounts::Mounts,
-    /// The names under which the `links` of other services reach this service.
+    /// The aliases that other services give this service in their `links`.
     link_aliases: Vec<networks::Alias>,
 }
 
@@ -217,7 +220,7 @@ impl<'a> Services<'a> {
         services
     }
 
-    /// Returns the service `name`. If there is none, reports an error at `reference`.
+    /// Looks up a service by name. If there is none, reports an error at the field `reference`.
     fn find(&self, name: &str, reference: &Field) -> Option<&Service<'a>> {
         let Some(index) = self.by_name.get(name) else {
             let hint = suggestion(reference, name, self.by_name.keys().copied());
@@ -227,7 +230,7 @@ impl<'a> Services<'a> {
         self.all.get(*index)
     }
 
-    /// Returns the service whose `container_name` is `name`. If there is none, reports an error at
+    /// Looks up a service by its `container_name`. If there is none, reports an error at the field
     /// `reference`.
     fn find_container(&self, name: &str, reference: &Field) -> Option<&Service<'a>> {
         let Some(index) = self.by_container_name.get(name) else {
@@ -249,7 +252,8 @@ fn replicas(service: &Members) -> Option<usize> {
     read(service, "scale", count).or(replicas)
 }
 
-/// Returns the workload names of a service's replicas, and adds them to `taken`.
+/// Returns the workload name of each replica of a service, and adds the names to `taken`. Reports
+/// an error if a name is invalid or already taken.
 fn claim_names(
     service: &str,
     field: &Field,
@@ -276,7 +280,8 @@ fn dns_label(name: &str) -> Result<DnsLabel, &'static str> {
     DnsLabel::parse(name.to_ascii_lowercase().replace(['_', '.'], "-").trim_matches('-'))
 }
 
-/// Returns the entries of an optional mapping that may be blank, after checking its keys.
+/// Returns the entries of a Compose mapping after checking its keys against `keys`. Returns `None`
+/// if the mapping is missing or empty.
 fn optional_section<'f>(
     project: &Project,
     field: Option<&'f Field<'f>>,

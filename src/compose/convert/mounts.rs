@@ -13,13 +13,13 @@ use crate::yaml::field::{Field, Members};
 
 const SHORT_FORM: &str = "a mount such as data:/var/lib/app, ./conf:/etc/app:ro or /cache";
 
-/// The mounts that a Compose service declares itself.
+/// The mounts that a Compose service declares, not counting those inherited through `volumes_from`.
 #[derive(Default)]
 pub struct Mounts {
     pub volumes: Vec<Mount>,
-    /// The items of `spec.tmpfs`, each with its target.
+    /// The items of the manifest's `spec.tmpfs`, each with its path in the container.
     tmpfs: Vec<(String, Native)>,
-    /// The items of `spec.configs`, each with its target.
+    /// The items of the manifest's `spec.configs`, each with its path in the container.
     pub configs: Vec<(String, Native)>,
     /// The items of `volumes_from`.
     pub sources: Vec<VolumesFrom>,
@@ -27,7 +27,8 @@ pub struct Mounts {
 
 /// A volume or bind mount.
 pub struct Mount {
-    /// The target as a native value, which also records the Compose field of the whole mount.
+    /// The path in the container as a manifest value. It also records where the Compose file
+    /// declares the mount, for error messages.
     origin: Native,
     target: String,
     source: Source,
@@ -39,7 +40,7 @@ enum Source {
     /// The host file of a secret or config.
     File(Native),
     Volume(Volume),
-    /// A volume without a name, of which each replica has its own.
+    /// An anonymous volume. Each replica gets its own.
     Anonymous,
 }
 
@@ -52,7 +53,7 @@ struct Options {
     propagation: Option<String>,
 }
 
-/// A top-level volume, as entries of the long form of a native mount.
+/// A top-level Compose volume, converted to the `source` and options of a bargee manifest mount.
 #[derive(Clone)]
 pub struct Volume {
     source: Native,
@@ -66,7 +67,8 @@ pub struct VolumesFrom {
     read_only: bool,
 }
 
-/// A mount that a service has itself or inherits from `owner`.
+/// A mount of a service, either its own or inherited through `volumes_from`. `owner` is the service
+/// that declares the mount.
 pub struct UsedMount<'a> {
     owner: &'a Service<'a>,
     is_inherited: bool,
@@ -166,7 +168,8 @@ fn short_mount(project: &Project, item: &Field) -> Option<Mount> {
     Some(Mount::new(item, source, target, options))
 }
 
-/// Reads a mount in the long syntax. A mount of type `tmpfs` goes to `tmpfs` instead.
+/// Reads a `volumes` item in Compose's long syntax. A tmpfs mount is appended to the `tmpfs`
+/// argument instead of being returned.
 fn long_mount(project: &Project, item: &Field, tmpfs: &mut Vec<(String, Native)>) -> Option<Mount> {
     let members = project.section(item, &keys::MOUNT)?;
     let (kind, target) = (members.required_field("type")?, members.required_field("target")?);
@@ -206,8 +209,8 @@ fn long_mount(project: &Project, item: &Field, tmpfs: &mut Vec<(String, Native)>
     Some(Mount::new(item, source, target, options))
 }
 
-/// Looks up a top-level volume. It keeps the name that Docker Compose gives it in the engine, so
-/// that a project which moves to bargee keeps its data.
+/// Looks up and converts a top-level Compose volume. The volume keeps the name that Docker Compose
+/// would give it, so that a project keeps its data when it moves to bargee.
 fn named_volume(project: &Project, item: &Field, key: &str) -> Option<Source> {
     let volume = project.volumes.get(key, item, |field| {
         let members = optional_section(project, Some(field), &keys::VOLUME);
@@ -225,7 +228,7 @@ fn named_volume(project: &Project, item: &Field, key: &str) -> Option<Source> {
             ("driver", members.and_then(|members| read(members, "driver", driver))),
             ("driverOptions", members.and_then(|m| read(m, "driver_opts", values::string_map))),
         ];
-        // A native volume name begins with a letter or digit.
+        // A volume name in a bargee manifest must begin with a letter or digit.
         let prefix = if key.starts_with(['_', '.', '-']) { "volume" } else { "" };
         Some(Volume { source: Native::text(field, format!("{prefix}{key}")), settings })
     });
@@ -251,7 +254,8 @@ fn tmpfs(project: &Project, item: &Field) -> Option<(String, Native)> {
         _ => Some(option.to_owned()),
     };
     let mut options: Vec<String> = options.split(',').filter_map(convert).collect();
-    // A later option overrides an earlier one of the same name, and also its opposite.
+    // A later option overrides an earlier one with the same name or the opposite meaning, such as
+    // `exec` and `noexec`.
     keep_last(&mut options, |option| match option.split('=').next().unwrap_or_default() {
         "ro" => "rw".to_owned(),
         name => name.trim_start_matches("no").to_owned(),
@@ -274,8 +278,8 @@ pub fn clean_path(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Returns a service's own volumes and bind mounts, followed by those that it inherits through
-/// `volumes_from` for targets that are still free.
+/// Returns a service's own volumes and bind mounts, followed by those inherited through
+/// `volumes_from`. An inherited mount is skipped if its path in the container is already in use.
 pub fn with_inherited<'a>(
     project: &Project,
     services: &'a Services<'a>,
@@ -317,12 +321,12 @@ pub fn with_inherited<'a>(
     used
 }
 
-/// Returns `spec.volumes` for the replica with the index `replica`.
+/// Builds the manifest's `spec.volumes` for one replica of a service. `replica` counts from 0.
 pub fn volumes(field: &Field, mounts: &[UsedMount], replica: usize) -> Option<Native> {
     Native::list(field, mounts.iter().filter_map(|mount| mount.native(replica)))
 }
 
-/// Returns `spec.tmpfs` and `spec.configs`.
+/// Builds the manifest's `spec.tmpfs` and `spec.configs` for a service.
 pub fn other_fields(service: &Service) -> Vec<Pair> {
     let list = |items: &[(String, Native)]| {
         Native::list(service.field, items.iter().map(|(_, item)| item.clone()))
@@ -331,7 +335,7 @@ pub fn other_fields(service: &Service) -> Vec<Pair> {
 }
 
 impl UsedMount<'_> {
-    /// Returns the native mount, in the short form if that can express it.
+    /// Converts the mount to a `spec.volumes` item, using the `source:target` form if possible.
     fn native(&self, replica: usize) -> Option<Native> {
         let Mount { origin, target, source, options } = self.mount;
         let is_bind = matches!(source, Source::HostPath(_) | Source::File(_));
@@ -376,8 +380,8 @@ impl UsedMount<'_> {
     }
 }
 
-/// Returns the name of the volume that replaces a workload's anonymous volume, such as
-/// `db_var-lib-data`. If the name does not spell out the path exactly, it ends with a hash of it.
+/// Returns a name such as `db_var-lib-data` for the named volume that replaces an anonymous volume.
+/// If the mount path cannot be recovered from the name, a hash of the path is appended.
 fn anonymous_name(workload: &str, target: &str) -> String {
     const MAX_PATH_BYTES: usize = 48;
     let path = target.trim_start_matches('/');

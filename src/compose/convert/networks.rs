@@ -8,23 +8,25 @@ use super::{Project, Service, Services, entries, keys, optional_section};
 use crate::limits::MAX_NETWORKS;
 use crate::yaml::field::{Field, Members};
 
-/// The network that a service joins if it lists none. It is the application's own network.
+/// The network that a Compose service joins if it lists none. In bargee, this is the network that
+/// all workloads of one application share.
 const DEFAULT: &str = "default";
 
-/// A top-level network, as the entries that each workload on it repeats.
+/// The settings of a top-level Compose network, such as its driver and subnets. Manifests have no
+/// top-level networks, so the settings are copied into every workload that joins the network.
 pub type Network = Vec<Pair>;
 
-/// A name by which other containers reach a service, and its native value.
+/// A DNS alias of a service, as plain text and as a manifest value.
 pub type Alias = (String, Native);
 
 /// The meaning of a service's `network_mode`.
 pub enum Mode {
-    /// The service joins the networks that it lists, or else the default network.
+    /// The service joins the networks in its `networks` key, or the default network if it has none.
     Attached,
     Host,
     None,
-    /// The service joins another workload's network namespace, or a network that the Compose file
-    /// does not define. The value is that of `spec.network`.
+    /// The service shares another workload's network namespace (`is_shared`), or joins a network
+    /// that the Compose file does not define. `network` is the manifest's `spec.network` value.
     Other {
         network: String,
         is_shared: bool,
@@ -47,15 +49,15 @@ pub fn mode(services: &Services, service: &Service) -> Mode {
             _ => return Some(Mode::Other { network: text.to_owned(), is_shared: false }),
         };
         let Some(workload) = owner.workloads.first() else {
-            return field.reject("the service whose network this one joins has no container");
+            return field.reject("cannot share the network of a service that has no replicas");
         };
         Some(Mode::Other { network: format!("workload:{workload}"), is_shared: true })
     });
     mode.unwrap_or(Mode::Attached)
 }
 
-/// Returns the aliases that `links` such as `db:database` define, each with the index of the
-/// service that it names.
+/// Returns the DNS aliases that `links` items such as `db:database` define, each with the index of
+/// the linked service.
 pub fn link_aliases(services: &Services) -> Vec<(usize, Alias)> {
     let lists = services.all.iter().filter_map(|service| given(&service.members, "links"));
     // Invalid links are reported when the dependencies are converted.
@@ -102,7 +104,7 @@ pub fn fields(project: &Project, service: &Service, mode: &Mode) -> Vec<Pair> {
     ]
 }
 
-/// Converts a value of `extra_hosts`.
+/// Converts the IP address of one host name in `extra_hosts`.
 fn address(field: &Field) -> Option<Native> {
     let read = |field: &Field| Some(field.text("an IP address")?.to_owned());
     let addresses = if field.is_list() { items(field, read) } else { vec![read(field)?] };
@@ -113,7 +115,8 @@ fn address(field: &Field) -> Option<Native> {
     Some(Native::text(field, first))
 }
 
-/// Returns `spec.networks`, or `None` if the service just joins the application's network.
+/// Builds the manifest's `spec.networks`. Returns `None` if the service joins only the default
+/// network and needs no settings for it.
 fn attachments(
     project: &Project,
     service: &Service,
@@ -134,7 +137,8 @@ fn attachments(
     if all.is_empty() {
         all.push((DEFAULT, origin, None));
     }
-    // Compose gives the service's `mac_address` to the first network by priority and then by name.
+    // Compose applies the service's `mac_address` to the network with the highest `priority`. Ties
+    // are broken by network name.
     let primary = all.iter().min_by_key(|(key, _, members)| {
         let priority = members.as_ref().and_then(|members| read(members, "priority", integer));
         (std::cmp::Reverse(priority.unwrap_or(0)), *key)
@@ -160,7 +164,8 @@ fn attachments(
     Native::mapping(origin, pairs)
 }
 
-/// Returns the names, other than its workload's name, by which a service is reached on a network.
+/// Returns a service's DNS aliases on one network: its service name, `container_name`, `aliases`
+/// and link aliases. The workload's own name is left out, unless the service has several replicas.
 fn aliases(service: &Service, field: &Field, attachment: Option<&Members>) -> Option<Native> {
     let alias = |field: &Field| {
         let name = (!is_blank(field)).then(|| field.text("a host name"))??;

@@ -1,4 +1,5 @@
-//! Builds native manifests as trees that remember their Compose fields, and writes them as YAML.
+//! Builds bargee manifests and writes them as YAML. Each value records the Compose field that it
+//! came from, so that errors can point to the Compose file.
 
 use std::rc::Rc;
 
@@ -15,8 +16,8 @@ struct Origin {
     path: Rc<str>,
 }
 
-/// A value of a native manifest, and the Compose field that it was made from. Clones share the
-/// content, so a definition that many services use takes its memory only once.
+/// A value in a generated bargee manifest, with the location of the Compose field that it came
+/// from. Clones share their content, so a definition that many services use is stored only once.
 #[derive(Clone)]
 pub struct Native {
     origin: Origin,
@@ -32,7 +33,7 @@ enum Content {
     Mapping(Vec<(String, Native)>),
 }
 
-/// A key of a native mapping and its value. The key is left out if the value is `None`.
+/// A key and value in a generated manifest. The key is omitted if the value is `None`.
 pub type Pair = (&'static str, Option<Native>);
 
 impl Native {
@@ -80,7 +81,7 @@ impl Native {
         self.with(Content::Text(text.to_string()))
     }
 
-    /// Returns a literal that comes from the same Compose field as this value.
+    /// Returns an unquoted value, such as a number, from the same Compose field as this value.
     pub fn with_literal(&self, value: impl ToString) -> Self {
         self.with(Content::Literal(value.to_string()))
     }
@@ -94,8 +95,9 @@ impl Native {
         Self { origin: self.origin.clone(), content: Rc::new(content) }
     }
 
-    /// Formats a list or mapping in YAML's flow style. Returns `None` if it is too long, or if its
-    /// parts come from different Compose fields, which an error's line number must tell apart.
+    /// Formats a value on one line, in YAML's flow style. Returns `None` if a list or mapping is
+    /// too long, or if its parts come from different Compose fields. Such parts need separate
+    /// lines, because errors are mapped back to Compose fields by line number.
     fn inline(&self) -> Option<String> {
         let part = |part: &Self| match &*part.content {
             _ if part.origin != self.origin => None,
@@ -124,19 +126,19 @@ fn entries<K: Into<String>>(
     pairs.into_iter().filter_map(|(key, value)| Some((key.into(), value?))).collect()
 }
 
-/// The Compose line and field path of each line of the native manifests.
+/// Maps each line of the generated manifests to the line and path of its Compose field.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Origins(Vec<(usize, String)>);
 
 impl Origins {
-    /// Returns the Compose line and field path that `line` of the native manifests was made from.
-    /// Lines count from 1.
+    /// Returns the line and path of the Compose field that produced `line` of the generated
+    /// manifests. Lines count from 1.
     pub fn get(&self, line: usize) -> Option<(usize, &str)> {
         self.0.get(line.checked_sub(1)?).map(|(line, path)| (*line, path.as_str()))
     }
 }
 
-/// Writes native manifests as YAML documents, and records the origin of each line.
+/// Writes bargee manifests as YAML documents, and records which Compose field produced each line.
 #[derive(Default)]
 pub struct Writer {
     pub text: String,
@@ -144,7 +146,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Appends a manifest. Returns `None` as soon as the text is too large to deploy.
+    /// Appends a manifest. Returns `None` if the output exceeds the size limit of a deploy request.
     pub fn document(&mut self, manifest: &Native) -> Option<()> {
         if !self.text.is_empty() {
             self.line("---", manifest)?;
@@ -159,8 +161,8 @@ impl Writer {
         (self.text.len() <= BODY_BYTES).then_some(())
     }
 
-    /// Writes a list or mapping in YAML's block style. The first line begins with `first`, which
-    /// may end in the dash of an enclosing list, and the other lines begin with `indent`.
+    /// Writes a list or mapping in YAML's block style. `first` is the prefix of the first line, and
+    /// may end in the `- ` of an enclosing list item. `indent` is the prefix of the other lines.
     fn block(&mut self, value: &Native, first: &str, indent: &str) -> Option<()> {
         let children: Vec<(String, &Native)> = match &*value.content {
             Content::List(items) => items.iter().map(|item| ("-".to_owned(), item)).collect(),
@@ -235,8 +237,8 @@ fn string(text: &str) -> String {
     quoted + "\""
 }
 
-/// Formats a number, boolean, size or duration. An invalid value is quoted, so that the manifest
-/// decoder reports it and not a YAML syntax error.
+/// Formats a number, boolean, size or duration as YAML. An invalid value is quoted, so that the
+/// user gets a validation error for the field instead of a YAML syntax error.
 fn literal(text: &str) -> String {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let is_quantity = unsigned.starts_with(|c: char| c.is_ascii_digit())

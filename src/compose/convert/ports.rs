@@ -11,14 +11,15 @@ use crate::yaml::field::Field;
 
 /// A published port or range of ports.
 pub struct Port {
-    /// The port in native syntax. If there is a `pool`, it has the pool's first port.
+    /// The port mapping as a manifest value. If Compose gives a range of host ports for one
+    /// container port, `pool` is used instead.
     native: Native,
     text: String,
     pool: Option<Pool>,
 }
 
-/// A range of host ports for one container port. Docker picks any free port of the range. bargee
-/// gives each replica a fixed one.
+/// A range of host ports for one container port, as in `8000-8010:80`. Docker picks any free port
+/// in the range, whereas bargee assigns a fixed port to each replica.
 struct Pool {
     address: String,
     first: u16,
@@ -28,12 +29,13 @@ struct Pool {
 }
 
 impl Port {
-    /// Returns the native port for the replica with the index `replica`.
+    /// Returns the `spec.ports` item for one replica of the service. `replica` counts from 0.
     pub fn native(&self, replica: usize) -> Native {
         let Some(Pool { address, first, last, container }) = &self.pool else {
             return self.native.clone();
         };
-        // If there are more replicas than ports, the manifest decoder reports the conflict.
+        // If there are more replicas than host ports, the last port is reused and manifest
+        // validation reports the conflict.
         let host = (*first..=*last).nth(replica).unwrap_or(*last);
         self.native.with_text(binding(address, &host.to_string(), container))
     }

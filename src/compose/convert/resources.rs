@@ -8,12 +8,13 @@ use crate::yaml::field::{Field, Members};
 
 /// Docker's default for `cpu_period`, in microseconds.
 const DEFAULT_CPU_PERIOD_US: i64 = 100_000;
-/// Stands for `memswap_limit: -1`, because a native manifest has no value for unlimited swap.
+/// The swap limit that replaces `memswap_limit: -1`, because a bargee manifest cannot express
+/// unlimited swap.
 const UNLIMITED_SWAP: &str = "1024Ti";
 /// Maximum `count` of a GPU request.
 const MAX_GPUS: u8 = 64;
 
-/// The name of a device in the Container Device Interface (CDI), and its native value.
+/// A Container Device Interface (CDI) device name, as plain text and as a manifest value.
 type CdiDevice = (String, Native);
 
 pub fn fields(project: &Project, service: &Service, deploy: Option<&Members>) -> Vec<Pair> {
@@ -40,8 +41,8 @@ pub fn fields(project: &Project, service: &Service, deploy: Option<&Members>) ->
     ]
 }
 
-/// Returns the entries of `spec.resources`. A value under `deploy.resources` overrides the
-/// service's own key for the same limit.
+/// Builds the manifest's `spec.resources`. A limit under `deploy.resources` overrides the
+/// equivalent service-level key, such as `mem_limit`.
 fn resource_limits(
     service: &Members,
     limits: Option<&Members>,
@@ -77,12 +78,13 @@ fn cpus(field: &Field) -> Option<Native> {
     (count > 0.0).then(|| cores(field, count))
 }
 
-/// Rounds a number of CPUs to the native precision.
+/// Rounds a number of CPUs to what a bargee manifest allows: steps of 0.001, and at least 0.01.
 fn cores(field: &Field, count: f64) -> Native {
     Native::literal(field, ((count * 1000.0).round() / 1000.0).max(0.01))
 }
 
-/// Converts `devices`. Items that are CDI names, such as `nvidia.com/gpu=0`, go to `cdi` instead.
+/// Converts a service's `devices`. CDI device names, such as `nvidia.com/gpu=0`, are appended to
+/// `cdi` instead of being returned.
 fn devices(project: &Project, list: &Field, cdi: &mut Vec<CdiDevice>) -> Option<Native> {
     let mut devices = items(list, |item| {
         let (source, target, permissions) = if item.is_mapping() {
@@ -137,7 +139,7 @@ fn gpus(project: &Project, field: &Field) -> Vec<CdiDevice> {
     all.map(|()| device(field, "nvidia.com/gpu=all".to_owned())).into_iter().collect()
 }
 
-/// Returns the CDI names of the devices that one request selects.
+/// Returns the CDI device names for one GPU request, such as `{driver: nvidia, count: 2}`.
 fn request(request: &Members) -> Option<Vec<String>> {
     let strings = |list: &Field| Some(items(list, |item| item.text("a string").map(str::to_owned)));
     let ids = read(request, "device_ids", strings);

@@ -1,5 +1,5 @@
-//! Converts a Compose service's privileges and kernel settings. A setting that Docker ignores
-//! because of another one is left out, since the manifest decoder rejects such combinations.
+//! Converts a Compose service's privileges and kernel settings. Settings that have no effect in
+//! Docker, such as `shm_size` with `ipc: host`, are dropped, because manifests reject them.
 
 use std::collections::BTreeSet;
 
@@ -52,7 +52,7 @@ fn is_host(service: &Members, namespace: &str) -> bool {
     service.get(namespace).is_some_and(|field| values::is_word(&field, "host"))
 }
 
-/// Converts `pid` or `ipc`.
+/// Converts a service's `pid` or `ipc` namespace mode.
 fn namespace(field: &Field) -> Option<Native> {
     match field.text("host or private")? {
         "host" => Some(Native::text(field, "host")),
@@ -66,8 +66,8 @@ fn namespace(field: &Field) -> Option<Native> {
     }
 }
 
-/// Converts `cap_add` and `cap_drop`. If both name a capability, Docker adds it, except when
-/// `cap_add` also has `ALL`.
+/// Converts `cap_add` and `cap_drop`. As in Docker, a capability in both lists is added, unless
+/// `cap_add` contains `ALL`, in which case it is dropped.
 fn capabilities(project: &Project, service: &Members) -> (Option<Native>, Option<Native>) {
     let normalize = |name: &str| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
     let mut added = BTreeSet::new();
@@ -92,7 +92,7 @@ fn capabilities(project: &Project, service: &Members) -> (Option<Native>, Option
     (cap_add, cap_drop)
 }
 
-/// Converts a security option to one spelling, so that duplicates can be recognized.
+/// Normalizes the spelling of a `security_opt` item, so that duplicates can be detected.
 fn security_opt(item: &Field, text: &str) -> Option<String> {
     match text.split_once('=').or_else(|| text.split_once(':')) {
         Some((name @ "no-new-privileges", "true" | "True" | "TRUE" | "1")) => Some(name.to_owned()),

@@ -7,7 +7,7 @@ use super::{lifecycle, mounts, networks, ports, resources, security};
 use crate::util::text::must_be;
 use crate::yaml::field::{Field, Members};
 
-/// Returns the native manifest of each of a service's replicas.
+/// Returns one bargee manifest for each replica of a Compose service.
 pub fn manifests<'a>(
     project: &'a Project,
     services: &'a Services,
@@ -115,8 +115,8 @@ fn pull(project: &Project, field: &Field) -> Option<Native> {
     Some(Native::text(field, policy))
 }
 
-/// Converts a platform, in which Docker also accepts a single part and the kernel's names for
-/// architectures.
+/// Converts `platform` to the form `linux/arm64`. Like Docker, accepts an architecture without an
+/// OS, and the names `x86_64` and `aarch64`.
 fn platform(field: &Field) -> Option<Native> {
     let name = field.text("a platform such as linux/arm64")?.to_ascii_lowercase();
     let name = name.replace("x86_64", "amd64").replace("aarch64", "arm64");
@@ -124,8 +124,8 @@ fn platform(field: &Field) -> Option<Native> {
     (name != "linux/linux").then(|| Native::text(field, name))
 }
 
-/// Converts `entrypoint`. Unlike for other keys, an empty value has an effect: it clears the
-/// image's entrypoint.
+/// Converts `entrypoint`. An empty value clears the image's entrypoint, whereas for most Compose
+/// keys it means "not set".
 fn entrypoint(project: &Project, service: &Members) -> Option<Native> {
     let field = service.get("entrypoint").filter(|field| !is_null(field))?;
     let mut words = values::command(project, &field)?;
@@ -135,8 +135,8 @@ fn entrypoint(project: &Project, service: &Members) -> Option<Native> {
     Some(Native::words(&field, words))
 }
 
-/// Converts `user`, in which Docker accepts empty parts, as `$UID:$GID` leaves them when the
-/// variables are not set.
+/// Converts `user`. Like Docker, accepts an empty user or group, which `$UID:$GID` produces when
+/// the variables are not set.
 fn user(field: &Field) -> Option<Native> {
     let user = field.text("a user or user:group")?.trim_end_matches(':');
     let root = if user.starts_with(':') { "0" } else { "" };

@@ -1,4 +1,4 @@
-//! Tests the conversion of loaded Compose projects. Every output also passes the manifest decoder.
+//! Tests the conversion of Compose projects, and checks that the generated manifests are valid.
 
 use std::cell::RefCell;
 
@@ -12,7 +12,8 @@ fn fields(diagnostics: Diagnostics) -> Vec<String> {
     diagnostics.into_parts().0.into_iter().map(|diagnostic| diagnostic.field).collect()
 }
 
-/// Returns the converted project and the fields with warnings, or else the fields with errors.
+/// Converts a Compose file. Returns the result and the paths of the fields with warnings, or on
+/// failure the paths of the fields with errors.
 fn try_convert(compose: &str) -> Result<(Converted, Vec<String>), Vec<String>> {
     let (mut errors, mut warnings) = (RefCell::new(Diagnostics::default()), Diagnostics::default());
     let documents = yaml::read(compose, Bounds::FILE, errors.get_mut());
@@ -27,7 +28,7 @@ fn decode(converted: &Converted) -> Documents {
     manifest::parse(&files, None).unwrap_or_else(|e| panic!("{e:#?}\n{}", converted.manifests))
 }
 
-/// Returns a project with the service `web`, which has `keys`, and a second service `db`.
+/// Returns a Compose file with the services `web` and `db`. `keys` is extra YAML for `web`.
 fn project(keys: &str) -> String {
     format!("services:\n  web: {{image: app, {keys}}}\n  db: {{image: db, container_name: pg}}\n")
 }
@@ -184,7 +185,7 @@ fn any_string_survives_quoting() {
     }
 }
 
-/// The expected words are those that `docker compose config` prints.
+/// The expected arguments were taken from the output of `docker compose config`.
 #[test]
 fn command_string_is_split_as_in_compose() {
     for (text, words, operator) in [

@@ -21,7 +21,7 @@ pub fn is_blank(field: &Field) -> bool {
     }
 }
 
-/// Returns the text of a scalar. Reports no error for any other value.
+/// Returns the text of a YAML scalar. Returns `None` for a list or mapping, without an error.
 pub fn scalar<'a>(field: &Field<'a>) -> Option<&'a str> {
     match &field.node.value {
         Value::Scalar(scalar) => Some(&scalar.text),
@@ -37,13 +37,13 @@ pub fn is_null(field: &Field) -> bool {
     matches!(&field.node.value, Value::Scalar(scalar) if scalar.is_null())
 }
 
-/// Returns the value of `key`, unless it is missing or blank. Compose treats a blank value, which
-/// an unset variable often leaves behind, as not set.
+/// Returns the value of `key` in a Compose mapping, unless it is missing, null or empty. Compose
+/// treats an empty value, which often comes from an unset variable, as not set.
 pub fn given<'a>(members: &Members<'a>, key: &str) -> Option<Field<'a>> {
     members.get(key).filter(|field| !is_blank(field))
 }
 
-/// Reads `key` with `read`, unless it is missing or blank.
+/// Parses the value of `key` in a Compose mapping with `read`, unless it is missing, null or empty.
 pub fn read<T>(members: &Members, key: &str, read: impl FnOnce(&Field) -> Option<T>) -> Option<T> {
     read(&given(members, key)?)
 }
@@ -53,19 +53,19 @@ pub fn text_at<'a>(members: &Members<'a>, key: &str) -> Option<&'a str> {
     given(members, key)?.text("a string")
 }
 
-/// Copies a string.
+/// Converts a Compose string to a manifest string, unchanged.
 pub fn text(field: &Field) -> Option<Native> {
     Some(Native::text(field, field.text("a string")?))
 }
 
-/// Reads each item of a list with `read`, and leaves out those for which it returns `None`.
+/// Parses each item of a YAML list with `read`, skipping the items for which it returns `None`.
 pub fn items<T>(field: &Field, mut read: impl FnMut(&Field) -> Option<T>) -> Vec<T> {
     let all = field.list_of("a list", |_, item| Some(read(item)));
     all.into_iter().flatten().flatten().collect()
 }
 
-/// Converts a list of strings with `convert`. Blank items and duplicates are left out, because
-/// Docker tolerates them and a native manifest does not.
+/// Converts each string of a Compose list with `convert`. Empty items and duplicates are dropped,
+/// because Docker tolerates them and a bargee manifest does not.
 pub fn unique_strings(
     field: &Field,
     convert: impl Fn(&Field, &str) -> Option<String>,
@@ -78,7 +78,7 @@ pub fn unique_strings(
     Native::list(field, strings)
 }
 
-/// Copies a list of strings without its blank items and duplicates.
+/// Converts a Compose list of strings to a manifest list, dropping empty items and duplicates.
 pub fn strings(field: &Field) -> Option<Native> {
     unique_strings(field, |_, text| Some(text.to_owned()))
 }
@@ -89,7 +89,7 @@ pub fn map_values(field: &Field, convert: impl Fn(&Field) -> Option<Native>) -> 
     Native::mapping(field, members.all().map(|(key, value)| (key, convert(&value))))
 }
 
-/// Copies a mapping of strings, in which null is the empty string.
+/// Converts a Compose mapping of strings to a manifest mapping. Null becomes the empty string.
 pub fn string_map(field: &Field) -> Option<Native> {
     map_values(
         field,
@@ -97,7 +97,8 @@ pub fn string_map(field: &Field) -> Option<Native> {
     )
 }
 
-/// Removes each item whose key also belongs to a later item, which overrides it in Compose.
+/// Removes duplicates by `key`, keeping the last, because later list items override earlier ones in
+/// Compose.
 pub fn keep_last<T>(items: &mut Vec<T>, key: impl Fn(&T) -> String) {
     let mut seen = BTreeSet::new();
     items.reverse();
@@ -121,7 +122,8 @@ pub fn is_true(members: &Members, key: &str) -> bool {
     read(members, key, boolean).unwrap_or(false)
 }
 
-/// Converts a boolean whose native default is false.
+/// Converts a Compose boolean for a manifest field that defaults to false. Returns `None` for
+/// false, so that the field is omitted from the manifest.
 pub fn flag(field: &Field) -> Option<Native> {
     boolean(field)?.then(|| Native::literal(field, true))
 }
@@ -141,8 +143,8 @@ fn decimal(text: &str) -> Option<(f64, &str)> {
     Some((text[..end].parse().ok()?, &text[end..]))
 }
 
-/// Parses a size such as `512m`, `1.5G` or `64 KiB` into bytes. `base` is the value of the unit
-/// `k`: 1024 everywhere but in the options of a log driver, where Docker uses 1000.
+/// Parses a size such as `512m`, `1.5G` or `64 KiB` into bytes. `base` is the number of bytes in
+/// `1k`: Docker uses 1000 for log driver options and 1024 everywhere else.
 pub fn parse_bytes(text: &str, base: u64) -> Option<u64> {
     let (number, unit) = decimal(text)?;
     let unit = unit.trim_start().to_ascii_lowercase();
@@ -191,8 +193,8 @@ pub fn duration_ms(field: &Field) -> Option<u64> {
     field.parse_opt("a duration with a unit, such as 10s or 1m30s", parse_duration_ms)
 }
 
-/// Converts `ms`, the duration in `field`. A value outside the native range is moved into it, with
-/// a warning.
+/// Converts the duration `ms`, which was read from `field`, to a manifest value. A duration outside
+/// the range that bargee supports is clamped, with a warning.
 pub fn duration(project: &Project, field: &Field, ms: u64, min_ms: u64) -> Option<Native> {
     let limited = ms.clamp(min_ms, MAX_MANIFEST_DURATION_MS);
     if limited != ms {
@@ -231,8 +233,8 @@ pub fn command(project: &Project, field: &Field) -> Option<Vec<String>> {
     Some(words)
 }
 
-/// Splits a command string into words, and returns the shell operator at which it ends, if any.
-/// Returns `None` for an unclosed quote or escape.
+/// Splits a Compose command string into arguments. Stops at the first unquoted shell operator, such
+/// as `|`, and returns that operator too. Returns `None` for an unclosed quote or escape.
 ///
 /// Compose's rules differ from those of a POSIX shell, so a general-purpose crate would produce
 /// other arguments: `#` starts no comment, `\n` and `\t` are escapes, a backslash also escapes any

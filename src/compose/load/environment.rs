@@ -1,4 +1,5 @@
-//! Reads the env files of a Compose project, and fills in the values that come from its variables.
+//! Reads a Compose project's env files, and resolves the environment variables, labels, secrets and
+//! configs that take their values from those files or from the project's variables.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -22,8 +23,10 @@ enum Format {
 }
 
 impl Loader<'_> {
-    /// Returns the variables of a project: those of `env_files`, or else of the `.env` in the
-    /// scope's directory, overridden by those of the scope. Reports a missing file at `reference`.
+    /// Returns the variables for `${NAME}` substitution in a Compose project. They are read from
+    /// `env_files`, or from `.env` in the project directory if that list is empty. Variables
+    /// inherited from the environment or an including project (`scope.variables`) take precedence.
+    /// File errors are reported at the YAML node `reference`.
     pub(super) fn project_variables(
         &mut self,
         env_files: &[PathBuf],
@@ -55,7 +58,8 @@ impl Loader<'_> {
         Some(variables)
     }
 
-    /// Adds the variables of the env file that `reference` names to `variables`.
+    /// Parses an env file and adds its variables to `variables`. `reference` is the YAML node that
+    /// names the file, for error messages.
     fn parse_env_file(
         &mut self,
         source: &Source,
@@ -84,8 +88,9 @@ impl Loader<'_> {
         self.add_size(source.text.len() + bytes(variables), reference)
     }
 
-    /// Copies the project's variables to the `environment` entries that have no value, and to the
-    /// secrets and configs that name a variable. Those whose variable is not set are left alone.
+    /// Fills in values from the project's variables: for `environment` entries without a value, and
+    /// for secrets and configs with `environment: NAME`. An entry is unchanged if its variable is
+    /// unset.
     pub(super) fn inherit_variables(
         &mut self,
         root: &mut Node,
@@ -137,8 +142,9 @@ impl Loader<'_> {
         self.errors.is_empty().then_some(loaded)
     }
 
-    /// Merges the files that a service lists under `files_key` into its mapping at `key`, whose own
-    /// entries take precedence.
+    /// Merges a service's `env_file` into its `environment`, or its `label_file` into its `labels`,
+    /// as selected by `files_key` and `key`. Values in the Compose file override those from the
+    /// files.
     fn merge_files(
         &mut self,
         service: &mut Node,
@@ -185,8 +191,8 @@ impl Loader<'_> {
         Some(())
     }
 
-    /// Removes the secrets or configs whose variable is not set, and reports those that a service
-    /// uses.
+    /// Removes the secrets or configs whose `environment` variable is not set. Reports an error for
+    /// each one that a service uses.
     fn remove_unset_resources(&mut self, root: &mut Node, section: &str) {
         let services = tree::get(root, "services").into_iter().flat_map(|all| tree::entries(all));
         let used: BTreeSet<String> = services

@@ -6,7 +6,8 @@ use super::{Loader, Scope, field_path, tree};
 use crate::yaml::field::join;
 use crate::yaml::{ComposeTag, Entry, Node, Value};
 
-/// The mappings whose keys are names that the user chooses. In these, `x-` starts an ordinary name.
+/// The Compose mappings whose keys are user-defined names. In these, a key that starts with `x-` is
+/// an ordinary name, not an extension.
 const NAMED_ENTRIES: &[&str] = &[
     "annotations",
     "configs",
@@ -24,8 +25,9 @@ const NAMED_ENTRIES: &[&str] = &[
 ];
 
 impl Loader<'_> {
-    /// Returns a copy of `written`, the YAML value at the field path `path`, with its variables
-    /// substituted. Each copied node has its field path, and `offset` added to its line number.
+    /// Returns a copy of the YAML value `written` with its variables substituted. For error
+    /// messages, each copied node records its field path, starting from `path`, and has `offset`
+    /// added to its line number.
     pub(super) fn interpolate(
         &mut self,
         written: &Node,

@@ -1,7 +1,8 @@
 //! Merges normalized Compose files or services by the rules of the Compose specification: mappings
 //! are merged by key, lists are concatenated, and other values are replaced.
 //!
-//! `path` is always the list of keys that lead to a node, such as `["services", "web", "ports"]`.
+//! In this module, `path` is the list of keys that lead to a YAML node, such as
+//! `["services", "web", "ports"]`.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -12,8 +13,8 @@ use crate::yaml::{ComposeTag, Entry, Node, Value};
 
 pub const RESET: Option<ComposeTag> = Some(ComposeTag::Reset);
 
-/// Merges `later` into `earlier`. Values tagged `!reset` and duplicate list items remain in the
-/// result until [`finish`] is called, because the result may be merged again.
+/// Merges the Compose YAML value `later` into `earlier`. Values tagged `!reset` and duplicate list
+/// items remain in the result until [`finish`] is called, because the result may be merged again.
 pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Node {
     if later.tag.is_some() || earlier.tag == RESET || is_replaced(&earlier, &later, path) {
         return later;
@@ -34,7 +35,7 @@ pub fn merge(earlier: Node, later: Node, path: &[&str]) -> Node {
     Node { line: later.line, original_path: later.original_path, tag: None, value }
 }
 
-/// Returns true if `later` replaces `earlier` even if it is a list, a mapping or null.
+/// Returns true if Compose replaces the value at `path` instead of merging it, as for `command`.
 fn is_replaced(earlier: &Node, later: &Node, path: &[&str]) -> bool {
     match path {
         ["services", _, "command" | "entrypoint"]
@@ -66,7 +67,8 @@ fn merge_entries(earlier: Vec<Entry>, later: Vec<Entry>, path: &[&str]) -> Vec<E
     merged
 }
 
-/// Returns the later subnets of a network, each with the earlier settings of the same subnet.
+/// Merges two `ipam.config` lists. Only the subnets in `later` are kept, and each inherits the
+/// settings of the same subnet in `earlier`.
 fn merge_subnets(earlier: &[Rc<Node>], later: Vec<Rc<Node>>) -> Vec<Rc<Node>> {
     let mut earlier: BTreeMap<Option<String>, &Rc<Node>> =
         earlier.iter().map(|item| (subnet(item), item)).collect();
@@ -81,8 +83,7 @@ fn subnet(item: &Node) -> Option<String> {
     tree::get_text(item, "subnet").map(str::to_owned)
 }
 
-/// Completes a merge: removes the values tagged `!reset`, and the list items that a later item
-/// redefines.
+/// Completes a merge of Compose files: removes the values tagged `!reset` and duplicate list items.
 pub fn finish(node: &mut Node, path: &[&str]) {
     node.tag = None;
     match &mut node.value {
@@ -100,8 +101,8 @@ pub fn finish(node: &mut Node, path: &[&str]) {
     }
 }
 
-/// Returns the text that identifies an item of the list at `path`, or `None` if that list may
-/// contain duplicates.
+/// Returns the key that identifies duplicates in the Compose list at `path`, such as a volume's
+/// target path. Returns `None` if that list may contain duplicates.
 fn identity(item: &Node, path: &[&str]) -> Option<String> {
     let ["services", _, path @ ..] = path else { return None };
     let (short, field) = (tree::text(item), |key: &str| tree::get_text(item, key));
@@ -126,7 +127,8 @@ fn identity(item: &Node, path: &[&str]) -> Option<String> {
     }
 }
 
-/// Returns the host address, host port, container port and protocol of a port in either syntax.
+/// Returns a key for detecting duplicate `ports` items in the short or long syntax. It consists of
+/// the host address, host port, container port and protocol.
 fn port_identity(item: &Node) -> Option<String> {
     let [address, published, target, protocol] = match tree::text(item) {
         Some(text) => {

@@ -1,8 +1,9 @@
 //! Loads the files of a Compose project into one YAML tree, following the Compose specification.
 //!
-//! Each YAML document is interpolated, normalized, completed with its `include` and `extends`, and
-//! merged into the documents before it. Then the services of inactive profiles are dropped and env
-//! files are read. Every node keeps the line and field path at which the user wrote it.
+//! For each YAML document, the loader substitutes variables, normalizes the syntax, resolves
+//! `include` and `extends`, and merges the result into the earlier documents. It then drops the
+//! services of inactive profiles and reads the env files. Every node keeps its original line and
+//! field path for error messages.
 //!
 //! A method that returns `None` has reported an error.
 
@@ -44,37 +45,39 @@ pub struct Loaded {
     variables: Variables,
 }
 
-/// Loads one Compose project and collects its errors and warnings, with project-wide line numbers.
+/// Loads one Compose project and collects its errors and warnings. Their line numbers count across
+/// all files of the project, and [`SourceMap`] converts them back to a file and line.
 pub struct Loader<'a> {
     pub source_map: SourceMap,
     pub errors: Diagnostics,
     pub warnings: Diagnostics,
-    /// True if a relative path that is mounted into a container was made absolute.
+    /// True if the project mounts a relative host path, which the loader has made absolute.
     pub has_local_paths: bool,
     read_file: ReadFile<'a>,
-    /// The referenced files, with `None` for one that could not be read.
+    /// A cache of the files that the project refers to. `None` marks a file that could not be read.
     files: BTreeMap<PathBuf, Option<Source>>,
-    /// The YAML documents of each Compose file, by the file's line offset.
+    /// A cache of each Compose file's parsed YAML documents, keyed by [`Source::offset`].
     parsed: BTreeMap<usize, Vec<Document>>,
-    /// The files that are being included, outermost first.
+    /// The current chain of `include` files, outermost first, for detecting cycles.
     including: Vec<PathBuf>,
     interpolator: Interpolator,
     /// The unset variables that have been warned about.
     unset_variables: BTreeSet<String>,
     loaded_documents: usize,
-    /// The estimated memory of the files and YAML nodes so far.
+    /// The estimated memory use of the files and YAML nodes loaded so far, in bytes.
     bytes: usize,
 }
 
-/// A YAML document of a Compose file, as it was written.
+/// A parsed YAML document of a Compose file, before variables are substituted.
 #[derive(Clone)]
 struct Document {
     root: Rc<Node>,
-    /// The number that makes the document's line numbers project-wide.
+    /// Added to a line number in this file to make it unique across all files of the project.
     offset: usize,
 }
 
-/// The context in which a Compose file is interpreted.
+/// The base directory and the variables that apply to a Compose file. An included project has its
+/// own.
 #[derive(Clone, Copy)]
 struct Scope<'a> {
     /// The directory that relative paths start from.
@@ -152,7 +155,8 @@ impl<'a> Loader<'a> {
         })
     }
 
-    /// Merges the documents of the main project, or of an included one.
+    /// Resolves and merges the YAML documents of the main Compose project or of an included
+    /// project.
     fn merge_documents(&mut self, documents: &[Document], scope: Scope<'_>) -> Option<Node> {
         let mut merged = whole_project();
         for document in documents {
@@ -220,7 +224,8 @@ impl<'a> Loader<'a> {
         Some(documents)
     }
 
-    /// Counts `bytes` toward the project's size limit, and reports an excess at `node`.
+    /// Adds `bytes` to the project's estimated memory use. Reports an error at `node` if the total
+    /// exceeds the limit.
     fn add_size(&mut self, bytes: usize, node: &Node) -> Option<()> {
         self.bytes = self.bytes.saturating_add(bytes);
         if self.bytes <= COMPOSE_PROJECT_BYTES {
@@ -258,7 +263,8 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// Returns an empty mapping whose errors are reported for the first Compose file as a whole.
+/// Returns an empty YAML mapping without a location. An error reported at this node names the first
+/// Compose file, but no line or field.
 fn whole_project() -> Node {
     Node { line: 0, original_path: None, tag: None, value: Value::Mapping(Vec::new()) }
 }

@@ -1,4 +1,5 @@
-//! Rewrites the Compose keys that have several syntaxes to one syntax, so that they can be merged.
+//! Rewrites Compose keys that allow several syntaxes, such as `environment` as a list or a mapping,
+//! to a single syntax, so that files can be merged.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -45,8 +46,8 @@ impl Loader<'_> {
         self.resolve_service_paths(service, scope);
     }
 
-    /// If the value of `key` is a list, replaces it with a mapping. `to_entry` gets each item's
-    /// text and node.
+    /// If the value of `key` is a YAML list, replaces it with a mapping. `to_entry` converts each
+    /// list item to a mapping entry.
     fn list_to_mapping(
         &mut self,
         parent: &mut Node,
@@ -117,7 +118,8 @@ fn dependency(name: &str, item: &Node) -> Entry {
     tree::entry(name, tree::derived(item, Value::Mapping(defaults.into())))
 }
 
-/// Docker Compose passes an unquoted `True` or `FALSE` to the container in lowercase.
+/// Lowercases an unquoted boolean such as `True`, as Docker Compose does in environment variables
+/// and labels.
 fn lowercase_boolean(node: &mut Node) {
     if let Value::Scalar(scalar) = &mut node.value
         && !scalar.quoted

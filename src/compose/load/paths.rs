@@ -6,7 +6,7 @@ use super::{Loader, Scope, tree};
 use crate::yaml::Node;
 
 impl Loader<'_> {
-    /// Resolves the paths of a service's env files and bind mounts.
+    /// Makes the paths of a service's env files, label files and bind mounts absolute.
     pub(super) fn resolve_service_paths(&mut self, service: &mut Node, scope: Scope<'_>) {
         for key in ["env_file", "label_file"] {
             for item in tree::children_mut(service, key) {
@@ -28,7 +28,7 @@ impl Loader<'_> {
         }
     }
 
-    /// Resolves the paths of secrets, configs and volumes that are bound to a host directory.
+    /// Makes the host paths of top-level secrets, configs and bind-backed volumes absolute.
     pub(super) fn resolve_resource_paths(&mut self, root: &mut Node, scope: Scope<'_>) {
         for section in ["secrets", "configs"] {
             for resource in tree::children_mut(root, section) {
@@ -55,7 +55,8 @@ impl Loader<'_> {
         }
     }
 
-    /// Returns a volume in the short syntax with an absolute source, if its source was relative.
+    /// Rewrites a bind mount such as `./conf:/etc/app` to have an absolute host path. Returns
+    /// `None` if the mount's source is not a relative path.
     fn resolve_short_bind_mount(&mut self, volume: &Node, scope: Scope<'_>) -> Option<String> {
         let text = tree::text(volume).filter(|text| text.starts_with(['.', '~']))?;
         let (source, rest) = text.split_once(':')?;
@@ -68,7 +69,8 @@ impl Loader<'_> {
         Some(format!("{}:{rest}", source.display()))
     }
 
-    /// Returns the absolute path that `node` names. A leading `~` stands for the variable `HOME`.
+    /// Resolves the path in a YAML value against the Compose file's base directory. A leading `~`
+    /// expands to the variable `HOME`.
     pub(super) fn path(&mut self, node: &Node, scope: Scope<'_>) -> Option<PathBuf> {
         let Some(text) = tree::text(node).filter(|text| !text.is_empty()) else {
             return self.mismatch(node, "a path");

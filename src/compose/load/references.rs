@@ -12,14 +12,15 @@ use crate::util::text::quoted;
 use crate::yaml::field::join;
 use crate::yaml::{Node, Value};
 
-/// The top-level keys that an included project contributes.
+/// The top-level Compose keys that `include` imports from another project.
 const INCLUDED_SECTIONS: [&str; 6] =
     ["services", "networks", "volumes", "secrets", "configs", "models"];
 
 /// A service in a chain of `extends`.
 #[derive(PartialEq)]
 struct ServiceReference {
-    /// The file that defines the service, or `None` for the document in which the chain starts.
+    /// The file that defines the service, or `None` for the file in which the `extends` chain
+    /// starts.
     file: Option<PathBuf>,
     name: String,
 }
@@ -37,8 +38,8 @@ impl Loader<'_> {
         Some(())
     }
 
-    /// Resolves the `extends` of `service`, which is the last service in `chain`. `services` are
-    /// those of the document in which the chain starts.
+    /// Merges `service` with the service that it `extends`, recursively. `chain` lists the services
+    /// visited so far, ending with this one. `services` are the services of the chain's first file.
     fn extend(
         &mut self,
         mut service: Node,
@@ -83,7 +84,8 @@ impl Loader<'_> {
             return self.mismatch(&base, "a mapping");
         }
         let base = self.extend(base, services, chain, scope)?;
-        // A tag on the service as a whole applies to earlier files, not to the extended service.
+        // A `!reset` or `!override` tag on the whole service applies when Compose files are merged,
+        // not to `extends`.
         let tag = service.tag.take();
         Some(Node { tag, ..merge(base, service, &["services", name]) })
     }
@@ -120,13 +122,13 @@ impl Loader<'_> {
         for include in includes {
             let mut project = self.include(include, scope)?;
             tree::retain(&mut project, |entry| INCLUDED_SECTIONS.contains(&entry.key.as_str()));
-            // Of two included projects, the first takes precedence, as in Docker Compose.
+            // If two included projects set the same value, the first wins, as in Docker Compose.
             included = merge(project, included, &[]);
         }
         Some(merge(included, root, &[]))
     }
 
-    /// Loads the project that one item of `include` names. It has its own directory and `.env`.
+    /// Loads the Compose project for one `include` item, with its own base directory and `.env`.
     fn include(&mut self, include: &Rc<Node>, scope: Scope<'_>) -> Option<Node> {
         self.check_keys(include, &["path", "project_directory", "env_file"]);
         let files = self.paths(tree::get(include, "path").unwrap_or(include), scope)?;
@@ -163,7 +165,8 @@ impl Loader<'_> {
         tree::items(node).iter().map(|item| self.path(item, scope)).collect()
     }
 
-    /// Reads and parses the Compose file that `reference` names.
+    /// Reads and parses a Compose file for `include` or `extends`. A read error is reported at the
+    /// YAML node `reference`.
     fn documents(&mut self, file: &Path, reference: &Node) -> Option<Vec<Document>> {
         let documents = match self.read(file, FileKind::Compose) {
             Ok(source) => self.parse(&source)?,

@@ -33,7 +33,7 @@ pub fn entries_mut(node: &mut Node) -> &mut [Entry] {
     if let Value::Mapping(entries) = &mut node.value { entries } else { &mut [] }
 }
 
-/// Returns the items of a list, or any other node as the only item.
+/// Returns the items of a YAML list. Any other node is treated as a list of one item.
 pub fn items(node: &Rc<Node>) -> &[Rc<Node>] {
     if let Value::Sequence(items) = &node.value { items } else { std::slice::from_ref(node) }
 }
@@ -54,7 +54,7 @@ pub fn get_mut<'a>(node: &'a mut Node, key: &str) -> Option<&'a mut Node> {
     if is_null(&entry.value) { None } else { Some(Rc::make_mut(&mut entry.value)) }
 }
 
-/// Returns the items of the list, or the values of the mapping, at `key` for editing.
+/// Returns mutable references to the list items or mapping values under `key`.
 pub fn children_mut<'a>(node: &'a mut Node, key: &str) -> Vec<&'a mut Node> {
     match get_mut(node, key).map(|child| &mut child.value) {
         Some(Value::Sequence(items)) => items.iter_mut().map(Rc::make_mut).collect(),
@@ -79,7 +79,7 @@ pub fn take(node: &mut Node, key: &str) -> Option<Rc<Node>> {
     value
 }
 
-/// Sets `key` in a mapping.
+/// Sets `key` in a YAML mapping, replacing any existing value.
 pub fn set(node: &mut Node, key: &str, value: Node) {
     retain(node, |entry| entry.key != key);
     if let Value::Mapping(entries) = &mut node.value {
@@ -91,7 +91,8 @@ pub fn entry(key: &str, value: Node) -> Entry {
     Entry { key: key.to_owned(), line: value.line, value: Rc::new(value) }
 }
 
-/// Returns a node with `value` whose errors are reported at the location of `original`.
+/// Returns a new YAML node with `value` and the line and field path of `original`, so that errors
+/// point to what the user wrote.
 pub fn derived(original: &Node, value: Value) -> Node {
     Node { line: original.line, original_path: original.original_path.clone(), tag: None, value }
 }
@@ -104,8 +105,8 @@ pub fn null() -> Value {
     Value::Scalar(Scalar { text: String::new(), quoted: false })
 }
 
-/// Removes items with the same key, keeping the last one's value at the first one's position. Items
-/// without a key are kept.
+/// Removes duplicates by `key`. The last duplicate replaces the first, at the first one's position.
+/// Items for which `key` returns `None` are always kept.
 pub fn deduplicate<T>(items: Vec<T>, key: impl Fn(&T) -> Option<String>) -> Vec<T> {
     let (mut unique, mut positions) = (Vec::new(), BTreeMap::new());
     for item in items {

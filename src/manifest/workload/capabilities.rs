@@ -118,8 +118,8 @@ pub fn security_opts(field: &Field) -> Option<Vec<SecurityOpt>> {
     Some(list(field, (expected, SECURITY_OPT), security_opt)?.into_iter().flatten().collect())
 }
 
-/// Parses a security option, also in Docker's older form with a colon instead of `=`. Returns
-/// `None` for an option that only states the default.
+/// Parses a security option, written as `name=value` or in Docker's older form `name:value`.
+/// Returns `None` for an option that has no effect because it is the default.
 fn security_opt(text: &str) -> Result<Option<SecurityOpt>, String> {
     let invalid = || must_be(SECURITY_OPT, text);
     let name = |name: &str| is_single_word(name).then(|| name.to_owned()).ok_or_else(invalid);

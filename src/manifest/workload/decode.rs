@@ -49,7 +49,7 @@ const EDGELET_KINDS: &[(&str, Kind)] = &[
 ];
 /// The error message for a field or kind that is valid only in a cluster.
 const CLUSTER_ONLY: &str = "is only allowed in a cluster; use `bargee deploy --cluster`";
-/// The error message for a Compose file where a manifest is expected.
+/// The error message for a Compose file that is given in place of a bargee manifest.
 const COMPOSE_FILE: &str = "this is a Compose file, not a bargee manifest; deploy it with `bargee \
      deploy -f`, or translate it with `bargee convert`";
 

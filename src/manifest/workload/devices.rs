@@ -16,7 +16,7 @@ const DEVICE: &str = "a device such as /dev/ttyUSB0 or /dev/ttyUSB1:/dev/ttyS0:r
 const PERMISSIONS: &str = "a combination of r, w and m without repeats";
 const TMPFS: &str = "a tmpfs mount such as /tmp or /tmp:size=8Mi,mode=1777";
 
-/// The largest user or group ID. The next number means "unchanged" to chown(2).
+/// The largest valid user or group ID. chown(2) treats `u32::MAX` as "leave unchanged".
 pub const MAX_ID: u32 = u32::MAX - 1;
 
 /// Parses `spec.devices`. No two devices may have the same path in the container.
@@ -145,7 +145,7 @@ fn parse_tmpfs(text: &str) -> Result<Tmpfs, String> {
     Ok(tmpfs)
 }
 
-/// Parses permission bits in octal notation, of at most `max`.
+/// Parses octal file permissions. Returns `None` if they are invalid or greater than `max`.
 pub fn octal_mode(text: &str, max: u32) -> Option<u32> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit());
     u32::from_str_radix(text, 8).ok().filter(|mode| is_plain && *mode <= max)

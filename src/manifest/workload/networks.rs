@@ -24,11 +24,11 @@ use crate::yaml::field::{Field, Members};
 const WORKLOAD_PREFIX: &str = "workload:";
 /// The keys of a `spec.networks` entry that apply only when the agent creates the network.
 const OPTION_KEYS: [&str; 5] = ["driver", "driverOptions", "internal", "ipv6", "subnets"];
-/// The `spec` fields that are taken from the workload whose network namespace is shared.
+/// The `spec` fields that a workload cannot set if it shares another workload's network namespace.
 const OWNER_KEYS: [&str; 8] =
     ["ports", "expose", "hostname", "domainname", "extraHosts", "dns", "dnsSearch", "dnsOptions"];
 
-/// Parses `spec.network` or `spec.networks`. `spec` is the field that `members` belong to.
+/// Parses a workload's `spec.network` or `spec.networks`. `members` are the entries of `spec`.
 pub fn network(spec: &Field, members: &Members, context: &mut ParseContext) -> Network {
     let attached = members.optional("networks", |field| {
         if members.get("network").is_some() {
@@ -93,13 +93,13 @@ fn attachments(field: &Field, context: &mut ParseContext) -> Option<Network> {
     Some(if is_bridge { Network::Bridge } else { Network::Attached(all) })
 }
 
-/// Returns true if `text` is a valid alias, or a valid key in `spec.networks`.
+/// Returns true if `text` is a valid network alias, or a valid key in `spec.networks`.
 fn is_name(text: &str) -> bool {
     (1..=MANIFEST_NAME_BYTES).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
-/// Returns an error message if a workload cannot join an engine network called `name`.
+/// Returns an error message if `name` is reserved or invalid as a network name in the engine.
 fn engine_name_error(name: &str) -> Option<String> {
     let problem = match name {
         "default" | "bridge" | "host" | "none" => "is the name of a built-in network of the engine",
@@ -150,7 +150,8 @@ fn attachment(field: &Field) -> Option<Attachment> {
     }
 }
 
-/// Rejects static IP addresses that a network which the agent creates would not have.
+/// Rejects a static IP address that is outside the network's subnets, or an IPv6 address on a
+/// network without IPv6.
 fn check_addresses(members: &Members, attachment: &Attachment) -> Option<()> {
     let Attachment { addresses, options, engine_name, .. } = attachment;
     if engine_name.is_some() && options.subnets.is_empty() {
@@ -216,8 +217,9 @@ fn subnet(field: &Field) -> Option<Subnet> {
     members.get(outside)?.reject(format_args!("{outside} must be within the subnet {subnet}"))
 }
 
-/// Completes a spec with `network: workload:NAME`: makes it depend on that workload, and rejects
-/// the fields that only that workload can set. Returns any other spec unchanged.
+/// If a workload shares another's network (`network: workload:NAME`), adds a dependency on that
+/// workload and rejects fields such as `ports`, which must be set there. Otherwise returns `spec`
+/// unchanged.
 pub fn depend_on_owner(members: &Members, mut spec: Spec, context: &ParseContext) -> Option<Spec> {
     let Some(name) = spec.network.owner().cloned() else { return Some(spec) };
     let misplaced: Vec<_> = OWNER_KEYS.into_iter().filter_map(|key| members.get(key)).collect();
@@ -227,8 +229,8 @@ pub fn depend_on_owner(members: &Members, mut spec: Spec, context: &ParseContext
         ));
     }
     let key = WorkloadKey { application: context.application()?, name: name.clone() };
-    // The agent restarts the workload whenever its network owner restarts, so an update of the
-    // owner needs no further handling.
+    // The agent already restarts this workload whenever the workload that owns the network
+    // namespace restarts, so the dependency can ignore updates.
     let implied = Dependency { condition: Condition::Running, on_update: OnUpdate::Ignore };
     let dependency = spec.depends_on.entry(key).or_insert(implied);
     if matches!(dependency.condition, Condition::Succeeded | Condition::Failed) {

@@ -59,8 +59,8 @@ struct PortRange {
 }
 
 impl PortRange {
-    /// Returns the single ports, or reports an error for `item` if there are too many.
-    /// `range_ports` counts the ports of the ranges in the same list.
+    /// Expands the port range to individual ports. `range_ports` is the running total for all
+    /// ranges in the same list. Reports an error at `item` if there are too many ports.
     fn expand(
         self,
         item: &Field,

@@ -55,7 +55,8 @@ pub fn render_mount(mount: &Mount) -> Value {
     format!("{source}:{target}{options}").into()
 }
 
-/// Returns the mount options that differ from their defaults, as entries of the long form.
+/// Returns the mount options that differ from their defaults, as keys and values for the mount's
+/// long form, `{source, target, ...}`.
 fn set_options(options: &MountOptions) -> Vec<(&'static str, Value)> {
     let mut entries = vec![
         ("create", json!(options.create)),
@@ -146,7 +147,7 @@ fn option_conflict(mount: &Mount) -> Option<String> {
     }
     let waits_for_disk = matches!(mount.source, MountSource::Host { mounted: true, .. });
     let has_colon = source.contains(':') || mount.target.contains(':');
-    // The agent would delete such a volume together with the workload.
+    // Reject the name of an anonymous volume, which the agent deletes together with its workload.
     let names_anonymous_volume = options.naming != VolumeNaming::Prefixed
         && mount.volume_name("").is_some_and(|name| is_anonymous(&name));
     let conflict = if options.create && waits_for_disk {
@@ -169,8 +170,8 @@ pub fn target(field: &Field) -> Option<String> {
         .parse_opt("an absolute path other than /", |text| is_target(text).then(|| text.to_owned()))
 }
 
-/// Parses the options of a mount's short form. Returns whether the mount is read-only, whether it
-/// has the option `mounted`, and its other options.
+/// Parses the `OPTIONS` in `SOURCE:/path:OPTIONS`. Returns whether the mount is read-only, whether
+/// it has the option `mounted` (wait for a disk to be mounted), and its other options.
 fn short_options(text: &str) -> Result<(bool, bool, MountOptions), String> {
     let (mut read_only, mut mounted, mut options) = (None, false, MountOptions::default());
     for option in text.split(',') {

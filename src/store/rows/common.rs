@@ -19,8 +19,8 @@ pub fn as_raw_json(manifest: &str) -> Result<&RawValue, String> {
     serde_json::from_str(manifest).map_err(|error| format!("manifest is not valid JSON: {error}"))
 }
 
-/// Digests of environment values read from secret files, with the keys of `Spec::secret_files`.
-/// They are not part of the manifest text.
+/// Digests of the environment values that a workload reads from secret files, keyed as in
+/// `Spec::secret_files`. The digests are not part of the manifest text.
 pub type SecretDigests = BTreeMap<String, String>;
 
 /// Collects the digests of the secret files that a manifest refers to.

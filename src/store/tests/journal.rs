@@ -318,7 +318,7 @@ fn migration_adds_missing_journal_table() {
 
 #[test]
 fn journal_write_uses_one_transaction_and_few_pages() {
-    // Leave out enough of the record that its row fits in one database page.
+    // Omit two optional manifests, so that each workload's row fits in one database page.
     let full = |n| WorkloadRecord { pre_resize_manifest: None, next: None, ..full_record(n) };
     let test_dir = store_with(&(1..=100).map(full).collect::<Vec<_>>());
     let mut opened = test_dir.open();

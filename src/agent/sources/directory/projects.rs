@@ -1,8 +1,8 @@
 //! Tracks the Compose projects in the subdirectories of the manifests directory.
 //!
-//! A project is reported like one manifest file, under the name of its subdirectory. Only the
-//! project's inputs are watched: the files with Compose's default names, and those that it refers
-//! to. Other files in the subdirectory are often the data of its containers.
+//! Each project is treated like one manifest file, named after its subdirectory. Only the project's
+//! input files are watched: those with Compose's default names, and those that the Compose files
+//! refer to. Other files in the subdirectory are often container data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,7 +15,7 @@ use crate::domain::spec::ValidationError;
 use crate::limits::{MANIFEST_DEBOUNCE_MS, MANIFEST_WRITING_MS};
 use crate::manifest;
 
-/// Times in milliseconds on the boot clock, by the path in a change notification.
+/// The time of the latest change notification for each file path, in milliseconds since boot.
 type Notifications = BTreeMap<String, u64>;
 
 /// The cached state of the Compose projects, by the name of their subdirectory.
@@ -26,17 +26,17 @@ pub struct Projects(BTreeMap<String, TrackedProject>);
 struct TrackedProject {
     /// The fingerprints of the project's input files, including those that do not exist.
     inputs: BTreeMap<PathBuf, Fingerprint>,
-    /// False if the project has been deleted. It is reported as changing for the debounce period.
+    /// False if the project has been deleted. The deletion takes effect after the debounce period.
     exists: bool,
-    /// When a scan last found that an input had changed, in milliseconds on the boot clock.
+    /// When a scan last found a changed input file, in milliseconds since boot.
     changed_at_ms: u64,
-    /// The result of loading the project, or `None` if it has changed since.
+    /// The result of loading the project, or `None` if its files have changed since the last load.
     content: Option<FileState>,
 }
 
 impl Projects {
-    /// Returns the files to watch for changes to the known projects, and for a new project in one
-    /// of the `subdirectories` of `root`.
+    /// Returns the files to watch: the input files of the known Compose projects, and the default
+    /// Compose file names in each of the `subdirectories` of `root`, to detect new projects.
     pub fn files_to_watch(&self, root: &Path, subdirectories: &[String]) -> BTreeSet<PathBuf> {
         let defaults = subdirectories.iter().flat_map(|name| default_inputs(&root.join(name)));
         defaults.chain(self.0.values().flat_map(|project| project.inputs.keys().cloned())).collect()
@@ -72,8 +72,8 @@ impl Projects {
         });
     }
 
-    /// Loads the changed projects whose inputs have stopped changing. `writing` holds the latest
-    /// write to each file that is still open.
+    /// Loads each changed Compose project whose files have stopped changing. `writing` holds the
+    /// time of the latest write to each file that is still open.
     pub fn load_stable(
         &mut self,
         root: &Path,
@@ -92,8 +92,8 @@ impl Projects {
                 compose::read_file(path)
             });
             let inputs = fingerprints(paths);
-            // An input that changed while it was read, or that was not known before, may have been
-            // incomplete. Load the project again after another debounce period.
+            // If a file changed while it was read, or is newly referenced by the project, it may
+            // have been only partly written. Load the project again after another debounce period.
             if inputs.iter().all(|(path, current)| project.inputs.get(path) == Some(current)) {
                 project.content = Some(content);
             } else {
@@ -119,20 +119,20 @@ impl Projects {
 }
 
 impl TrackedProject {
-    /// Returns the time of the latest notification for any input of the project.
+    /// Returns the time of the latest change notification for any of the project's input files.
     fn latest(&self, notifications: &Notifications) -> Option<u64> {
         self.inputs.keys().filter_map(|path| notifications.get(path.to_str()?)).max().copied()
     }
 
-    /// Returns when the project can be loaded, or `None` if it has not changed.
+    /// Returns the earliest time to reload the Compose project, or `None` if it has not changed.
     fn load_at_ms(&self, writing: &Notifications) -> Option<u64> {
         let closed_at_ms = self.latest(writing).map_or(0, |written| written + MANIFEST_WRITING_MS);
         self.content.is_none().then(|| closed_at_ms.max(self.changed_at_ms + MANIFEST_DEBOUNCE_MS))
     }
 }
 
-/// Returns true if `directory` has a Compose file, or may have one but cannot be read. The latter
-/// is reported as an invalid project, so that its workloads are kept.
+/// Returns true if `directory` has a Compose file or cannot be read. An unreadable directory counts
+/// as an invalid project, not a deleted one, so that its workloads are kept.
 fn is_project(directory: &Path) -> bool {
     !compose::default_files(directory).is_empty() || (directory.is_symlink() && !directory.exists())
 }

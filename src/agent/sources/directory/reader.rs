@@ -252,7 +252,8 @@ impl Reader {
                 return Err(io::Error::other(text));
             }
         }
-        // Compose projects are read through their real path, which their bind mounts start from.
+        // Use an absolute path, because a Compose project's relative bind mounts are resolved
+        // against its directory.
         let root = compose::clean_path(&std::path::absolute(&self.path)?);
         self.notifications_reliable &=
             watch.watch_files(&self.projects.files_to_watch(&root, &subdirectories));
