@@ -82,7 +82,7 @@ impl RequestContext<'_> {
 pub struct BodyWriter<'a> {
     pub context: &'a RequestContext<'a>,
     is_chunked: bool,
-    /// Keeps the chunks apart if several threads write to the response.
+    /// Held during each write, so that HTTP chunks from different threads do not interleave.
     writing: Mutex<()>,
 }
 

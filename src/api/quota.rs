@@ -88,7 +88,7 @@ impl Default for Quotas {
 }
 
 impl Quotas {
-    /// Acquires the permits to read the logs of `count` workloads in one request.
+    /// Reserves quota for reading the logs of `count` workloads in one request.
     pub fn acquire_logs(&self, count: usize) -> ApiResult<Vec<Permit>> {
         (0..count).map(|_| self.combined_logs.acquire()).collect()
     }

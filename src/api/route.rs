@@ -48,7 +48,7 @@ pub enum UnaryRoute {
     },
     SetResources(String),
     ShowHistory(String),
-    /// Apply the workload's manifest of the generation `to` again.
+    /// Roll a workload back by reapplying the manifest that it had at generation `to`.
     RollBack {
         name: String,
         to: Option<u64>,

@@ -117,7 +117,7 @@ pub fn select<'a, T: Selectable>(workloads: &'a [T], name: &str) -> ApiResult<&'
     }
 }
 
-/// Returns the name that a Compose project or service has in bargee: `my-app` for `My_App`.
+/// Converts a Compose project or service name to a valid bargee name: `My_App` becomes `my-app`.
 pub fn compose_spelling(name: &str) -> String {
     name.to_ascii_lowercase().replace(['_', '.'], "-")
 }
@@ -143,7 +143,7 @@ fn suggest<'a>(
     else {
         return find(name, None);
     };
-    // A dot can also be a part of the name of a Compose service.
+    // The dot may be part of a Compose service name instead of a separator.
     closest(application, keys.clone().map(|key| key.application.as_str()).collect())
         .and_then(|application| find(own_name, Some(application)))
         .or_else(|| find(name, None))

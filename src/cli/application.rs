@@ -18,13 +18,14 @@ fn parse(text: &str) -> Result<String, &'static str> {
 }
 
 impl ApplicationArg {
-    /// Returns the application's name, with `my-app` for the Compose project `my_app`.
+    /// Returns the value of `--application`, normalized like a Compose project name (`my_app`
+    /// becomes `my-app`).
     pub(crate) fn name(&self) -> Option<&str> {
         self.application.as_deref()
     }
 
-    /// Returns `APPLICATION/NAME` for a bare workload name if the option was given, and otherwise
-    /// `name` as it is.
+    /// Prefixes a bare workload name with `APPLICATION/` if `--application` was given. Otherwise
+    /// returns `name` unchanged.
     pub(crate) fn qualify(&self, name: &str) -> String {
         match self.name() {
             Some(application) if !name.starts_with(&format!("{application}/")) => {
@@ -41,7 +42,8 @@ impl ApplicationArg {
         Ok(())
     }
 
-    /// Fails with exit code 4 and a suggestion if the application is not among the `known` ones.
+    /// Fails with exit code 4 and suggests a similar name if `--application` names an application
+    /// that is not in `known`.
     pub(crate) fn check<'a>(&self, known: impl Iterator<Item = &'a str> + Clone) -> Result {
         let Some(name) = self.name().filter(|name| known.clone().all(|other| other != *name))
         else {

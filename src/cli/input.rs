@@ -1,8 +1,8 @@
 //! The options that select manifests and Compose files, which `deploy`, `diff`, `delete`,
 //! `validate` and `convert` share.
 //!
-//! Compose files are translated here, so the agent only ever sees native manifests. Errors in the
-//! translation are shown at the line of the Compose file that caused them.
+//! The CLI translates Compose files to native manifests, so the agent never sees a Compose file. An
+//! error in a generated manifest is reported at the Compose file line that caused it.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ use crate::domain::ids::EngineKind;
 use crate::domain::spec::{ValidationError, WorkloadManifest};
 use crate::manifest;
 
-/// The file name under which the translation of a Compose project is parsed.
+/// The placeholder file name for the manifests generated from a Compose project.
 const TRANSLATION: &str = "the Compose project";
 
 /// The name and text of a file.
@@ -44,8 +44,8 @@ pub(crate) struct InputArgs {
 }
 
 impl InputArgs {
-    /// Reads the files, and translates the Compose files among them as one project. Prints the
-    /// translation's warnings.
+    /// Reads the input files, and translates all Compose files among them to manifests as one
+    /// project. Prints any warnings from the translation.
     pub(crate) fn read(&self, io: &mut Io) -> Result<Manifests> {
         let (mut files, input) = self.read_files(io)?;
         let Some(input) = input else { return Ok(Manifests { files, project: None }) };
@@ -57,8 +57,8 @@ impl InputArgs {
         Ok(Manifests { files, project: Some(project) })
     }
 
-    /// Like [`Self::read`], for manifests that are sent to an agent. Warns if they have paths of
-    /// this machine, but may run on another one.
+    /// Like [`Self::read`], but also warns if the Compose files use relative host paths and the
+    /// containers may run on another machine (a remote agent or a cluster).
     pub(crate) fn read_for_agent(&self, cx: &mut Context, scope: &Scope) -> Result<Manifests> {
         let manifests = self.read(cx.io)?;
         let has_local_paths = manifests.project.as_ref().is_some_and(|it| it.has_local_paths);
@@ -71,8 +71,9 @@ impl InputArgs {
         Ok(manifests)
     }
 
-    /// Returns the names of what the files define. Compose files are not translated, so they may
-    /// use keys that bargee does not support.
+    /// Returns the names of the workloads that the input files define, and a count of other
+    /// objects. Compose files are not translated, so they may use keys that bargee does not
+    /// support.
     pub(crate) fn read_names(&self, io: &mut Io, scope: &Scope) -> Result<Contents> {
         let (files, input) = self.read_files(io)?;
         let mut contents = match files.is_empty() {
@@ -158,7 +159,7 @@ pub(crate) struct Contents {
     pub(crate) other_objects: usize,
 }
 
-/// Native manifests that are not validated yet, including the translation of a Compose project.
+/// Native manifests that are not validated yet, including those generated from a Compose project.
 pub(crate) struct Manifests {
     files: Vec<File>,
     project: Option<Project>,
@@ -170,8 +171,8 @@ impl Manifests {
         self.files.iter().map(|(_, text)| text.as_str())
     }
 
-    /// Makes the checks that need no agent, and prints the errors. If `engine` is given, also
-    /// rejects the fields that it does not support.
+    /// Validates the manifests locally, without an agent, and prints the errors. If `engine` is
+    /// given, also rejects the fields that this container engine does not support.
     pub(crate) fn validate(
         &self,
         io: &mut Io,
@@ -203,8 +204,8 @@ impl Manifests {
         Ok(Contents { workloads: keys().map(ToString::to_string).collect(), other_objects })
     }
 
-    /// Like [`Self::validate`], but only warns about a Compose project whose services are valid and
-    /// cannot all run on one device, because two of them publish the same host port.
+    /// Like [`Self::validate`], but a host port conflict between otherwise valid Compose services
+    /// is a warning instead of an error, because the services could run on different cluster nodes.
     pub(crate) fn validate_translation(&self, io: &mut Io) -> Result {
         if self.project.is_some()
             && self.files.len() == 1
@@ -232,7 +233,8 @@ impl Manifests {
         })
     }
 
-    /// Moves an error in the translation of the Compose project to the Compose line that caused it.
+    /// Maps an error in a manifest generated from Compose files back to its Compose file and line.
+    /// Returns other errors unchanged.
     fn locate(&self, error: ValidationError) -> ValidationError {
         match &self.project {
             Some(project) if error.file == TRANSLATION => project.locate(error),

@@ -12,15 +12,15 @@ use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::spec::VolumeNaming;
 use crate::{limits, manifest};
 
-/// Lists the device's workloads before a removal, for [`left_behind`]. Returns none on an error,
-/// which the removal itself then reports.
+/// Lists the device's workloads before some are removed, as input for [`left_behind`]. Returns an
+/// empty list on error, because the removal request will report the same error.
 pub(crate) fn workloads_before_removal(cx: &Context) -> Vec<Workload> {
     let list = cx.client.call::<List<Workload>>(Request::Get("/v1/ms"));
     list.map(|list| list.items).unwrap_or_default()
 }
 
-/// Returns the volumes of those workloads in `before` that no longer exist. External volumes are
-/// left out, because bargee does not own them.
+/// Returns the volumes left behind by the workloads that were removed since the list `before` was
+/// taken. External volumes are excluded, because bargee does not own them.
 pub(crate) fn left_behind(cx: &mut Context, before: &[Workload]) -> Result<Vec<Volume>> {
     if before.is_empty() {
         return Ok(Vec::new());
@@ -54,7 +54,7 @@ fn named_volumes(workload: &Workload) -> Vec<String> {
     owned.filter_map(|mount| mount.volume_name(&prefix)).collect()
 }
 
-/// Deletes those of `volumes` that nothing uses, with their data. Returns the others.
+/// Deletes the unused volumes in `volumes`, with their data. Returns the volumes still in use.
 pub(crate) fn delete_unused(
     cx: &mut Context,
     volumes: Vec<Volume>,
@@ -82,7 +82,7 @@ pub(crate) fn report_kept(cx: &mut Context, volumes: &[Volume]) {
     }
 }
 
-/// Returns the name by which `bargee volume rm` knows a volume.
+/// Returns the name to pass to `bargee volume rm` for this volume.
 fn name(volume: &Volume) -> String {
     join_nonempty(&[&volume.application, &volume.name], "/")
 }

@@ -29,7 +29,8 @@ pub struct Attachment {
     pub output: Box<dyn Iterator<Item = Output> + Send>,
     /// Writes to the container's stdin and resizes its terminal.
     pub input: ExecInput,
-    /// Closes the connection, which unblocks `output` and `input`.
+    /// Closes the connection to the container, which ends any blocked read of `output` or write to
+    /// `input`.
     pub close: Box<dyn FnOnce() + Send>,
 }
 

@@ -330,9 +330,10 @@ impl Engine {
         dispatch!(self, client => client.remove(name_or_id))
     }
 
-    /// Like [`Engine::remove`]. On containerd, where every restart replaces the container, the log
-    /// of a container that has run stays readable if `keep_log` returns true for its workload. That
-    /// lasts until the workload's next container is removed.
+    /// Like [`Engine::remove`], but on containerd keeps the container's log if `keep_log` returns
+    /// true for its workload. Every restart replaces the container there, so
+    /// `bargee logs --previous` needs the kept log. It is deleted when the workload's next
+    /// container is removed.
     pub fn remove_keeping_log(
         &self,
         name_or_id: &str,
@@ -344,7 +345,8 @@ impl Engine {
         }
     }
 
-    /// Returns the removed container of a workload whose log [`Engine::remove_keeping_log`] kept.
+    /// Returns the ID of the workload's removed container, if [`Engine::remove_keeping_log`] kept
+    /// that container's log.
     pub fn container_with_kept_log(&self, workload: &Uid) -> Option<ContainerId> {
         match self {
             Self::Docker(_) => None,
@@ -352,8 +354,8 @@ impl Engine {
         }
     }
 
-    /// Removes the networks that the agent of `store` created for `spec.networks` and that no
-    /// container refers to, not even a stopped one.
+    /// Removes the networks that this agent (identified by its `store` ID) created for
+    /// `spec.networks`, unless a running or stopped container still uses them.
     pub fn prune_networks(&self, store: &StoreId) -> EngineResult<()> {
         match self {
             Self::Docker(docker) => docker.prune_networks(store.as_str()),

@@ -34,7 +34,8 @@ pub struct DirectoryWatch {
     /// The inotify instance, or `None` if the system could not provide one.
     inotify: Option<Inotify>,
     watched: Option<WatchDescriptor>,
-    /// The individually watched files, by the inotify watches on them and on their directories.
+    /// The files passed to `watch_files`, keyed by the inotify watch on the file itself or on one
+    /// of its parent directories.
     files: BTreeMap<WatchDescriptor, Vec<WatchedFile>>,
     /// The open `/proc/self/mountinfo`, which signals `POLLPRI` when the mount table changes.
     mounts: Option<File>,
@@ -45,7 +46,7 @@ pub struct DirectoryWatch {
 #[derive(Debug)]
 struct WatchedFile {
     path: String,
-    /// For a watch on a directory, the directory entry that leads to the file.
+    /// If the watch is on a parent directory, the name of the next path component toward the file.
     entry: Option<OsString>,
 }
 
@@ -239,7 +240,7 @@ impl DirectoryWatch {
         Some(classify(mask, name))
     }
 
-    /// Returns the changes that an inotify event means for the individually watched files.
+    /// Converts an inotify event to changes of the files that were passed to `watch_files`.
     fn file_changes(&self, event: &InotifyEvent) -> Vec<Change> {
         let files = self.files.get(&event.wd).into_iter().flatten();
         let affected = files.filter(|file| event.name.is_none() || event.name == file.entry);

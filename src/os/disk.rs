@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use nix::sys::statvfs::{FsFlags, statvfs};
 
-/// How much more can be written to a file system.
+/// The free space and free inodes of a file system, and whether it is writable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
     /// The number of bytes available to unprivileged users.

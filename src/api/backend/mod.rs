@@ -142,7 +142,8 @@ pub trait Streams {
     fn logs(&self, request: LogRequest) -> EngineResult<LogEntries>;
     /// Opens a container's log with stdout and stderr multiplexed in Docker's stdcopy format.
     fn framed_logs(&self, request: LogRequest) -> EngineResult<Box<dyn Read + Send>>;
-    /// Returns the last removed container of a workload, if its log can still be read.
+    /// Returns the ID of a workload's most recently removed container, if the agent kept that
+    /// container's log for `bargee logs --previous`.
     fn container_with_kept_log(&self, workload: &Uid) -> Option<ContainerId>;
     /// Starts a command in a container.
     fn exec(&self, id: &ContainerId, command: &ExecCommand, attach: Attach) -> EngineResult<Exec>;
@@ -170,7 +171,8 @@ pub struct Changes {
     pub items: Vec<AppliedItem>,
     /// The revision (count of changes) of the desired state that includes the applied manifests.
     pub revision: u64,
-    /// The workload manifests that [`Commands::apply`] parsed. Empty for other requests.
+    /// The workload manifests parsed from the files of a [`Commands::apply`] request. Empty in the
+    /// result of any other request.
     pub manifests: Vec<Arc<WorkloadManifest>>,
 }
 
@@ -191,13 +193,13 @@ pub struct Exec {
     pub input: Option<ExecInput>,
 }
 
-/// An interactive one-off run whose container has not started yet. Once this is dropped, the
-/// container can no longer start.
+/// A `bargee run -i` or `-t` job whose container has not started yet. Dropping this value prevents
+/// the container from starting.
 pub struct PendingAttach {
-    /// The UID of the run's workload.
+    /// The UID of the workload that was created for the `bargee run` job.
     pub uid: Uid,
-    /// Returns the connection to the run's container, or `None` if the container does not start
-    /// within the given timeout.
+    /// Waits for the job's container to start and returns the connection to it. Returns `None` if
+    /// the container does not start within the given timeout.
     pub wait: Box<dyn Fn(Duration) -> Option<EngineResult<Attached>>>,
 }
 
@@ -211,7 +213,8 @@ pub struct Attached {
     pub output: Box<dyn Iterator<Item = Output> + Send>,
     /// Writes to the container's stdin and resizes its terminal.
     pub input: ExecInput,
-    /// Closes the connection, which unblocks `output` and `input`.
+    /// Closes the connection to the container, which ends any blocked read of `output` or write to
+    /// `input`.
     pub close: Box<dyn FnOnce() + Send>,
 }
 

@@ -28,8 +28,8 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     converted
 }
 
-/// Returns a warning for each `healthy` dependency of the applied workloads that may have no health
-/// check.
+/// Returns a warning for each applied workload that waits for a dependency to become `healthy`, if
+/// that dependency may have no health check.
 fn health_check_warnings(backend: &dyn StatusReader, changes: &Changes) -> Vec<String> {
     let workloads = backend.workloads();
     let find = |key: &WorkloadKey| {
@@ -90,7 +90,8 @@ pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
     wire::Applied { revision, items, registries, models, knowledge, nodes, warnings }
 }
 
-/// Returns a warning if an applied workload has network aliases and the engine is containerd.
+/// Returns a warning if an applied workload has network aliases but the engine is containerd, where
+/// aliases do not resolve.
 fn unresolved_aliases_warning(backend: &dyn StatusReader, applied: &[Applied]) -> Option<String> {
     backend.status().engine_kind.filter(|kind| *kind == EngineKind::Containerd)?;
     let mut workloads = applied.iter().filter_map(|applied| backend.workload(&applied.uid));

@@ -13,10 +13,10 @@ use crate::domain::status::{ConditionType, NodeStatus, WorkloadStatus};
 use crate::domain::time::Now;
 use crate::util::text::count_of;
 
-/// The node conditions that only inform the user.
+/// The node conditions that are informational and do not make the agent's status `degraded`.
 const NOTICES: [ConditionType; 2] = [ConditionType::StoreNotice, ConditionType::Draining];
 
-/// Returns the problems of the agent and its engine.
+/// Returns the problems of the agent and its container engine that make the status `degraded`.
 pub(super) fn of_node(status: &NodeStatus, cluster: Option<&ClusterOptions>) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |kind, subject, message| problems.push(Problem { kind, subject, message });
@@ -57,7 +57,7 @@ pub(super) fn of_workloads(
         now,
         last_list: None,
         dependency_index: &DependencyIndex::new(all, &candidates),
-        // Clients with a read-only token get the agent's status too.
+        // Redact as for a read-only token, because such clients can also read the agent's status.
         role: Role::ReadOnly,
     };
     let problems = candidates.iter().filter_map(|status| {

@@ -124,7 +124,8 @@ pub fn workload(
     }
 }
 
-/// Returns the manifest of a workload from `source` as a client with `role` may see it.
+/// Returns a workload's manifest for an API response, or `None` unless the client is an
+/// administrator. Environment values are masked if the workload's `source` requires it.
 pub fn visible_manifest(
     manifest: &WorkloadManifest,
     source: Source,
@@ -155,7 +156,8 @@ fn observed_at(status: &WorkloadStatus, last_list: Option<BootInstant>) -> Optio
     Some(status.container.observed_at?).max(last_list.filter(|_| !status.container.is_unresponsive))
 }
 
-/// Returns the failed update to the workload's current generation, in its JSON form.
+/// Describes the failed update for an API response, if the update to the workload's current
+/// generation has failed.
 pub fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::FailedUpdate> {
     let (generation, error) = status.rollout.failed_update.as_ref()?;
     let output = status.rollout.failed_output.lines().filter(|_| role == Role::Admin);

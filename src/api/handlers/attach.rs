@@ -21,7 +21,8 @@ use crate::limits;
 use crate::os::clock;
 use crate::os::http::stdcopy;
 
-/// Runs the workload in the request body with the client attached to it.
+/// Creates the one-off workload that the request body describes, and attaches the client to its
+/// container.
 ///
 /// # Errors
 /// Fails if the client does not upgrade the connection, the engine is containerd, or the workload
@@ -62,7 +63,8 @@ fn failure(error: impl Into<String>) -> OutputEvent {
     OutputEvent { error: error.into(), ..OutputEvent::default() }
 }
 
-/// Returns the last message for the client if the run has ended or the session must end.
+/// Returns the final event (an exit code or an error) to send to the `bargee run` client, or `None`
+/// while the job and the session are still active.
 fn final_event(context: &RequestContext, uid: &Uid) -> Option<OutputEvent> {
     match context.backend().workload(uid) {
         _ if context.backend().is_stopping() => Some(failure("the agent is stopping")),
@@ -75,15 +77,17 @@ fn final_event(context: &RequestContext, uid: &Uid) -> Option<OutputEvent> {
     }
 }
 
-/// Tells the client what the run waits for until its container has started. The inner error is the
-/// last message for the client, if the container will not start.
+/// Waits for the container of an interactive `bargee run` job to start, and sends the client the
+/// reason for the delay meanwhile. If the container will not start, the inner `Err` holds the final
+/// event for the client.
 fn await_start(
     body: &BodyWriter,
     pending: PendingAttach,
 ) -> io::Result<Result<Attached, OutputEvent>> {
     let backend = body.context.backend();
     loop {
-        // Check for the end first: a container that has already exited still has output to send.
+        // Check whether the job has ended before checking for the connection, so that the output of
+        // a container that exits immediately is still sent.
         let end = final_event(body.context, &pending.uid);
         let timeout = if end.is_some() { Duration::ZERO } else { POLL_INTERVAL };
         match ((pending.wait)(timeout), end) {
@@ -99,7 +103,7 @@ fn await_start(
 }
 
 /// Copies input and output between the client and the container until the output ends. Returns the
-/// last message for the client.
+/// final event (an exit code or an error) to send to the client.
 fn relay(
     body: &BodyWriter,
     request: BodyReader<TimedReader>,
@@ -127,7 +131,7 @@ fn relay(
             Output::Exited(_) => break,
         }
     }
-    // The exit code comes from the workload's status, which also knows about a timeout.
+    // Take the exit code from the workload's status, which also shows whether the job timed out.
     let deadline_ms = clock::boot_ms() + limits::ATTACHED_EXIT_MS;
     while clock::boot_ms() < deadline_ms {
         let since = context.backend().last_transition();
@@ -139,8 +143,8 @@ fn relay(
     Ok(failure("the connection to the container was lost"))
 }
 
-/// When dropped, removes the workload of an interactive run, or stops it if it is to be kept. If
-/// the agent exits first, the next agent process does so.
+/// A guard that stops or removes the workload of an interactive `bargee run` job when dropped. If
+/// the agent exits first, it cleans up the workload after its restart.
 struct Cleanup<'a> {
     backend: &'a dyn Backend,
     uid: Uid,

@@ -48,7 +48,8 @@ pub(super) fn stream(
     Ok(())
 }
 
-/// Returns the sequence number after which the events are as recent as `query` asks for.
+/// Returns the sequence number after which to start sending events, so that events older than the
+/// time filter of `query` are skipped.
 fn skip_old_events(context: &RequestContext, query: EventsQuery, source: EventSource) -> u64 {
     if query.since_ms.is_none() && query.within.is_none() {
         return query.since;
@@ -59,8 +60,8 @@ fn skip_old_events(context: &RequestContext, query: EventsQuery, source: EventSo
     last_old.map_or(query.since, |event| event.seq)
 }
 
-/// Returns true if `event` is older than `query` asks for. The age of an event from the current
-/// boot is measured on the boot clock, because the device may have set its wall clock since.
+/// Returns true if `event` is too old for the time filter of `query`. The age of an event from the
+/// current boot is computed from the uptime, because the wall clock may have been changed since.
 fn is_too_old(event: &wire::Transition, query: EventsQuery, now: Now, boot_id: &str) -> bool {
     let (mut at_ms, mut age_ms) = (event.at, now.wall_ms.saturating_sub(event.at));
     if event.boot_id == boot_id {

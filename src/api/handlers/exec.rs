@@ -76,8 +76,8 @@ pub fn run(
     Ok(())
 }
 
-/// Forwards what the client sends after the request `body` to `input`, on a thread that ends when
-/// the connection is closed or canceled.
+/// Spawns a thread that forwards the client's stdin and terminal resizes, which follow the request
+/// `body`, to `input`. The thread ends when the connection is closed or canceled.
 pub(super) fn spawn_input_forwarder(
     context: &RequestContext,
     body: BodyReader<TimedReader>,

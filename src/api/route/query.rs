@@ -103,7 +103,7 @@ pub(super) fn logs(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
     Ok(LogsQuery { previous, ..lines })
 }
 
-/// Returns the options of a log request that also apply to the logs of several workloads.
+/// Parses the query parameters that are common to log requests for one and for several workloads.
 pub(super) fn log_lines(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
     let (follow, tail) = (query.flag("follow")?, query.number("tail")?);
     let (since_ms, timestamps) = (query.number("since")?, query.flag("timestamps")?);

@@ -73,7 +73,7 @@ impl Workload {
         if is_failure(reason) || is_unhealthy || self.is_blocked() {
             return Severity::Failing;
         }
-        // A workload stays failing while it is tried again, so that it does not flap.
+        // Keep reporting `Failing` while the agent retries, so that the severity does not flap.
         let is_retrying = !self.error_message.is_empty() && reason != Reason::NotInspected;
         match self.state {
             State::Failed => Severity::Failing,
@@ -87,8 +87,8 @@ impl Workload {
         }
     }
 
-    /// Returns the workload's reason, or `Unknown` if the reason contradicts the state. In a
-    /// cluster, the two come from different parts of a node's report.
+    /// Returns the reason for the workload's state, or `Unknown` if the two contradict each other.
+    /// That can happen in a cluster, where they come from different parts of a node's report.
     fn known_reason(&self) -> Reason {
         match self.reason {
             Reason::Running if self.state != State::Running => Reason::Unknown,
@@ -96,7 +96,7 @@ impl Workload {
         }
     }
 
-    /// Returns true if the workload waits for a dependency that will not be met without the user.
+    /// Returns true if the workload waits for a dependency that needs the user's intervention.
     fn is_blocked(&self) -> bool {
         self.dependencies.iter().any(|dependency| !dependency.blocked_reason.is_empty())
     }

@@ -33,7 +33,8 @@ pub(crate) struct Args {
     scope: Scope,
 }
 
-/// A label and its lines. Empty lines are not printed, and neither is a label without lines.
+/// A label and its value lines in the output of `bargee describe`. Empty lines are skipped, and a
+/// field without any lines is omitted.
 type Field = (&'static str, Vec<String>);
 
 fn line(label: &'static str, value: impl Into<String>) -> Field {
@@ -192,7 +193,7 @@ fn container_fields(workload: &Workload, spec: &Value) -> Vec<Field> {
     ]
 }
 
-/// Formats a string or number of a manifest. Other values give an empty string.
+/// Formats a string or number from a manifest. Returns an empty string for other JSON types.
 fn plain(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -234,7 +235,7 @@ fn dependency(dependency: &Dependency) -> String {
 }
 
 fn recent_events(cx: &Context, workload: &Workload, events: &[Transition]) -> Vec<String> {
-    // The events of a cluster have the ID of the instance in place of the workload's UID.
+    // Cluster events identify a workload by its instance ID instead of its UID.
     let id = workload.cluster.as_ref().map_or(&workload.uid, |instance| &instance.id);
     let is_own = |event: &&Transition| event.uid == *id && event.node == node_of(workload);
     let own: Vec<_> = events.iter().filter(is_own).collect();

@@ -50,7 +50,7 @@ fn parse_start(text: &str) -> Result<Start, &'static str> {
     text.parse().map(Start::AfterSeq).or_else(|_| parse_since(text).map(Start::Time))
 }
 
-/// Returns the events that the agent sends for a query string, each also as JSON.
+/// Requests events from the agent with a query string, and returns each in parsed and JSON form.
 fn read_events(
     cx: &mut Context,
     scope: &Scope,

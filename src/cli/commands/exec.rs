@@ -130,8 +130,9 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Copies input and output until the command exits. The terminal keeps its mode, so that Ctrl-C
-    /// ends the session, until `await_start` has read the messages that precede the output.
+    /// Copies input and output until the remote command exits. `await_start` first reads the
+    /// agent's progress messages. The local terminal enters raw mode only after that, so that
+    /// Ctrl-C can still abort the wait.
     pub(super) fn run(
         self,
         io: &mut Io,

@@ -16,7 +16,7 @@ use crate::limits;
 use crate::util::rfc3339;
 use crate::util::text::join_limited;
 
-/// Maximum number of changed fields that the table names for one generation.
+/// Maximum number of changed manifest fields that `bargee history` lists for one generation.
 const MAX_FIELDS_LISTED: usize = 4;
 
 const HISTORY_HELP: &str = "\
@@ -118,7 +118,7 @@ impl RollbackArgs {
         let to = to.map(|to| format!("&to={to}")).unwrap_or_default();
         let path = format!("{}/rollback?overcommit={overcommit}{to}", workload_path(&name));
         let applied: Applied = match cx.post(&path, b"") {
-            // If the workload exists, the generation was not found.
+            // A 404 for a workload that exists means that the requested generation was not found.
             Err(error @ ApiError::Rejected(404, _))
                 if Scope::default().instances(cx, &name).is_ok() =>
             {

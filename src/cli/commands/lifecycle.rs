@@ -129,7 +129,8 @@ impl Command {
         batch.finish(cx)
     }
 
-    /// Returns the workloads to act on. Each stage is finished before the next one is submitted.
+    /// Returns the workloads to act on, grouped into stages. The command finishes one stage before
+    /// it sends the requests for the next.
     fn stages(&self, cx: &mut Context) -> Result<Vec<Vec<Target>>> {
         let (Targets { names, .. }, scope) = self.targets();
         let application = self.scoped().map(|it| it.application.clone()).unwrap_or_default();
@@ -168,7 +169,8 @@ impl Command {
         }
     }
 
-    /// Like [`Self::run`], but after a removal also names the volumes that were kept.
+    /// Like [`Self::run`], but after removing workloads also lists the volumes that they left
+    /// behind.
     pub(crate) fn run_and_report_volumes(self, cx: &mut Context) -> Result {
         let (Targets { no_wait, .. }, scope) = self.targets();
         if self.action() != Action::Remove || *no_wait || scope.is_cluster() {
@@ -176,7 +178,7 @@ impl Command {
         }
         let before = volumes::workloads_before_removal(cx);
         let result = self.run(cx);
-        // A removal does not fail because its volumes cannot be listed afterward.
+        // Ignore a failure to list the volumes, because it must not make the removal fail.
         let kept = volumes::left_behind(cx, &before).unwrap_or_default();
         volumes::report_kept(cx, &kept);
         result
@@ -238,7 +240,8 @@ impl Command {
         errors.finish()
     }
 
-    /// Has a coordinator store the action for each workload, and then waits for their instances.
+    /// Sends the action (such as stop or restart) for each workload in `stage` to the cluster
+    /// coordinator, then waits for the workloads' instances if `wait` is set.
     fn run_stage_in_cluster(
         &self,
         cx: &mut Context,
@@ -302,7 +305,8 @@ struct Batch<'a> {
     submitted: VecDeque<SubmittedTask<'a>>,
     /// The finished background tasks, collected only for JSON and YAML output.
     completed: Vec<Task>,
-    /// The workloads whose task has failed, or was not waited for.
+    /// The names of the workloads whose action failed, or whose result the command did not wait
+    /// for.
     unfinished: BTreeSet<&'a str>,
     errors: ErrorCollector,
 }

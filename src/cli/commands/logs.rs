@@ -90,7 +90,7 @@ impl Args {
         }
     }
 
-    /// Returns the API path of the log, or of the combined logs.
+    /// Returns the API request path for the log of one workload, or the combined logs of several.
     fn path(&self, cx: &mut Context) -> Result<String> {
         let mut names: Vec<_> =
             self.names.iter().map(|name| self.application.qualify(name)).collect();
@@ -111,7 +111,7 @@ impl Args {
         let mut path = self.path(cx)?;
         let Self { follow, previous, tail, since, timestamps, scope, .. } = self;
         path += &format!("?follow={follow}&timestamps={timestamps}");
-        // An older agent that is still running rejects a parameter that it does not know.
+        // Send `previous` only if it is set, because older agents reject unknown query parameters.
         if previous {
             path += "&previous=true";
         }

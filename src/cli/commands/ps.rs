@@ -32,8 +32,8 @@ const FREE_TEXT: [&str; 3] = ["IMAGE", "PORTS", "MESSAGE"];
 const COMFORTABLE_TEXT_WIDTH: usize = 40;
 const MIN_TEXT_WIDTH: usize = 16;
 
-/// The columns that are left out on a narrow terminal, in order. Each one stays if the table fits
-/// once the `FREE_TEXT` columns are shortened to the given width.
+/// The columns to drop, in this order, if the terminal is too narrow. A column is kept if the table
+/// fits after truncating the `FREE_TEXT` columns to the width listed with that column.
 const OPTIONAL_COLUMNS: [(&str, usize); 7] = [
     ("SOURCE", COMFORTABLE_TEXT_WIDTH),
     ("CPU", COMFORTABLE_TEXT_WIDTH),
@@ -48,7 +48,7 @@ const OPTIONAL_COLUMNS: [(&str, usize); 7] = [
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    // Accepted for the habits of Docker users. All workloads are listed anyway.
+    // Accepted for compatibility with `docker ps -a`. All workloads are always listed.
     #[arg(short = 'a', long = "all", hide = true)]
     _all: bool,
     #[command(flatten)]
@@ -102,8 +102,8 @@ impl Args {
         Ok(items)
     }
 
-    /// Lists the workloads again after each event. The stream's keep-alives count too, because a
-    /// workload's reason can change without an event.
+    /// Redraws the workload list after each event from the agent. Keep-alives also trigger a
+    /// redraw, because a workload's status can change without an event.
     fn watch(&self, cx: &mut Context) -> Result {
         let mut screen = Screen::default();
         let mut refresh = |cx: &mut Context| -> Result {
@@ -112,7 +112,8 @@ impl Args {
             screen.show(cx.io, output)
         };
         refresh(cx)?;
-        // The stream begins with the past events, so none since the first list is missed.
+        // The event stream replays past events first, so no change since the first listing is
+        // missed.
         let path = self.scope.path("/v1/events?follow=true");
         let mut events = BufReader::new(cx.stream(Request::Get(&path))?);
         loop {
@@ -175,7 +176,7 @@ fn full_table(cx: &Context, items: &[Workload]) -> Table {
         column("CPU", &|item| item.cpu_usage.map(text::percent).unwrap_or_default()),
         column("MEMORY", &|item| item.memory_usage.map(text::bytes).unwrap_or_default()),
         column("SOURCE", &|item| item.source.clone()),
-        // The end of an image reference has the name and the tag.
+        // Truncate the start of an image reference, because the name and tag are at its end.
         column("IMAGE", &|item| item.image.clone()).with_ellipsis(Ellipsis::Start),
         column("PORTS", &|item| item.ports.join(", ")),
         column("MESSAGE", &message),
@@ -206,8 +207,8 @@ fn message(workload: &Workload) -> String {
     text::join_nonempty(&[&workload.state_info, &pull, &failure], "; ")
 }
 
-/// Returns true if a failing workload is in the middle of another attempt, during which its status
-/// message describes that attempt and not the failure.
+/// Returns true if the agent is currently retrying a failed workload. The workload's status message
+/// then describes the retry instead of the failure.
 fn is_retrying(workload: &Workload) -> bool {
     use Reason::{ContainerCreating, ContainerStarting, ImagePullQueued, PullingImage, Queued};
     let attempts = [Queued, ImagePullQueued, PullingImage, ContainerCreating, ContainerStarting];

@@ -28,8 +28,8 @@ pub(crate) struct Args {
     no_stream: bool,
 }
 
-/// A workload's usage and limits, under the names and in the units of [`Workload`]. Unknown values
-/// and missing limits are `null`.
+/// A workload's CPU and memory usage and limits, with the same field names and units as
+/// [`Workload`]. Unknown values and unset limits are `null`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Stats {

@@ -25,7 +25,7 @@ pub(crate) struct Args;
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let status = cx.status()?;
-        // An older agent, still running after an upgrade of the binary, reports no health.
+        // An older agent that is still running after a binary upgrade does not report its health.
         if !cx.format.is_structured() && status.health != AgentHealth::Unknown {
             let color = match status.health {
                 AgentHealth::Ok => Color::Green,
@@ -66,7 +66,8 @@ fn is_of_workload(problem: &Problem) -> bool {
     WORKLOAD_PROBLEMS.iter().any(|(kind, _)| *kind == problem.kind)
 }
 
-/// Returns the rows for the workloads that have a problem. Other problems have rows of their own.
+/// Returns the `bargee status` rows for failing workloads. Problems of the agent or the engine are
+/// shown in other rows.
 fn problem_rows(problems: &[Problem]) -> Vec<(&'static str, String)> {
     let mut of_workloads = problems.iter().filter(|problem| is_of_workload(problem));
     let listed = of_workloads.by_ref().take(limits::STATUS_WORKLOADS_LISTED);

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::api::wire::{Applied, AppliedWorkload, Change, FailedUpdate, FieldChange};
 use crate::cli::io::Io;
 
-/// Returns the predicate of a sentence about an applied object, such as `would be created`.
+/// Describes the change to an applied object as a verb phrase, such as `would be created`.
 pub(crate) fn describe(change: Change, dry_run: bool) -> String {
     match change {
         Change::Unchanged if dry_run => "would stay unchanged".to_owned(),
@@ -54,8 +54,9 @@ pub(crate) fn describe_field(FieldChange { path, old, new, .. }: &FieldChange) -
     format!("{path}: {old} -> {new}")
 }
 
-/// Prints the agent's warnings about applied manifests, and says what to do about each workload
-/// whose manifest has already failed. `flag` is `" --cluster"` or empty.
+/// Prints the agent's warnings about applied manifests, and a hint for each workload whose manifest
+/// was already deployed and rolled back. `flag` (`" --cluster"` or empty) is added to the commands
+/// in the hint.
 pub(crate) fn print_warnings(io: &mut Io, applied: &Applied, flag: &str) {
     for warning in &applied.warnings {
         io.warn(warning);

@@ -53,7 +53,7 @@ const QUOTABLE_SERVICE_KEYS: &str = "\
     working_dir";
 
 /// Prints each manifest validation error in the agent's HTTP 422 response, and returns a summary
-/// error. `locate` gives an error's place in the user's `files`.
+/// error. `locate` maps an error to its file and line in the user's `files`.
 pub(crate) fn report(
     detail: &ErrorDetail,
     locate: impl Fn(ValidationError) -> ValidationError,

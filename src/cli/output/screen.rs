@@ -6,8 +6,8 @@ use crate::cli::io::Io;
 /// Moves the cursor to the top left corner and erases everything below it.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-/// The output on display. Unchanged output is not written again, because the user may be on a slow
-/// link.
+/// Remembers the text last shown by a command such as `bargee ps --watch`. Unchanged text is not
+/// redrawn, because the user may be on a slow connection.
 #[derive(Default)]
 pub(crate) struct Screen {
     shown: String,

@@ -79,7 +79,8 @@ impl Table {
         self.0.retain(|column| column.cells.is_empty() || has_text(column));
     }
 
-    /// Returns the table's width if the columns in `headers` were at most `limit` wide.
+    /// Returns the width that the table would have if each column named in `headers` were truncated
+    /// to `limit` characters.
     pub(crate) fn width_with_limit(&self, headers: &[&str], limit: usize) -> usize {
         let widths = self.0.iter().map(|column| match headers.contains(&column.header) {
             true => column.width.min(limit) + COLUMN_GAP,
@@ -88,8 +89,8 @@ impl Table {
         widths.sum::<usize>().saturating_sub(COLUMN_GAP)
     }
 
-    /// Narrows the widest of the columns in `headers` until the table fits into `width`, but none
-    /// of them below the width of its header.
+    /// Shrinks the columns named in `headers`, widest first, until the table fits into `width`. No
+    /// column becomes narrower than its header.
     pub(crate) fn narrow(&mut self, headers: &[&str], width: usize) {
         for _ in width..self.width_with_limit(&[], 0) {
             let candidates = self.0.iter_mut().filter(|column| {

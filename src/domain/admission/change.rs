@@ -95,8 +95,9 @@ impl PendingChange {
         }
     }
 
-    /// Returns the store write that marks the workload's current generation as failed, if it has
-    /// failed and this change replaces it. The workload's record forgets the failure at that point.
+    /// If this change replaces a failed generation of the workload, returns the store write that
+    /// marks that generation as failed in the manifest history. The change clears the failure from
+    /// the workload's own record.
     pub(super) fn failure_write(&self, workload: &Workload) -> Option<Write> {
         let has_failed = match self {
             Self::UpdateSpec(..) => workload.failed_update().is_some(),

@@ -1,7 +1,8 @@
-//! The form in which the cluster store holds the dependency conditions that a workload meets.
+//! Serializes the dependency conditions (such as `running` or `healthy`) that a workload meets, for
+//! the cluster store.
 //!
-//! Older agents fail to read a list with the condition `started`, but ignore unknown fields. That
-//! condition therefore has its own field, so that a cluster can be upgraded node by node.
+//! Older agents cannot parse a list that contains the condition `started`, but they ignore unknown
+//! fields. `started` is therefore a separate field, so that a cluster can be upgraded node by node.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Tells the workloads that share another workload's network namespace (`network: workload:NAME`)
-//! when that workload, the network owner, starts or stops.
+//! With `network: workload:NAME`, a workload shares the network namespace of another workload, its
+//! network owner. This module notifies such workloads when their network owner starts or stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,8 @@ use crate::domain::workload::{Slot, Workload};
 pub(crate) struct NetworkOwners(BTreeMap<WorkloadKey, BTreeSet<Uid>>);
 
 impl NetworkOwners {
-    /// Gives the workload `uid` the current state of its network owners, before it is planned.
+    /// Updates the workload `uid` with the current state of the workloads whose network namespace
+    /// it shares. Called before the workload is reconciled.
     pub fn refresh(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let mut states = BTreeMap::new();
@@ -29,8 +30,8 @@ impl NetworkOwners {
         }
     }
 
-    /// Queues for reconciliation the workloads that share the network namespace of the workload
-    /// `uid` and have not seen its current state.
+    /// Queues for reconciliation each workload that shares the network namespace of the workload
+    /// `uid` and has an outdated copy of that workload's state.
     pub fn notify(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(key) = cx.workloads.get(uid).map(Workload::key) else { return };
         let Some(users) = self.0.get_mut(key) else { return };
@@ -46,8 +47,8 @@ impl NetworkOwners {
     }
 }
 
-/// Returns the state of the network owner `key`. A workload that is being removed still counts,
-/// because it keeps running until its dependents have stopped.
+/// Returns the state of the workload `key`, whose network namespace other workloads share. Includes
+/// a workload that is being removed, because it keeps running until its dependents have stopped.
 fn owner_state(cx: &Cx, key: &WorkloadKey) -> OwnerState {
     let mut candidates = cx.workloads.being_removed(key).chain(cx.workloads.by_key(key));
     let owner = candidates.find(|workload| workload.container(Slot::Current).is_some());

@@ -3,8 +3,9 @@
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{Condition, HealthCheck, Test, WorkloadManifest};
 
-/// Returns a warning for each `healthy` dependency of the `applied` workloads whose manifest has no
-/// health check. This is no error, because the dependency's image may define one.
+/// Returns a warning for each `applied` workload that waits for a dependency to become `healthy`,
+/// if the dependency's manifest has no health check. This is not an error, because the dependency's
+/// image may define one.
 ///
 /// `existing` finds the manifest of a workload that is not among `applied`. `image_has_check`
 /// returns true if a manifest's image is known to define a health check.

@@ -82,8 +82,8 @@ pub(crate) fn new_container(
     }
 }
 
-/// Returns the networks that a container for `manifest` joins. `labels` are for the networks that
-/// the agent creates.
+/// Returns the networks that a container for `manifest` joins. `labels` are set on any of these
+/// networks that the agent has to create.
 fn networks(
     store: &StoreId,
     manifest: &WorkloadManifest,

@@ -176,8 +176,8 @@ pub struct NewContainer {
     pub ports_to_check: Vec<Port>,
 }
 
-/// A network that a container joins, and the container's names and addresses on it. The JSON form
-/// is stored in a container label, so it must stay readable.
+/// A network that a container joins, with the container's DNS names and addresses on it. Stored as
+/// JSON in a container label, so changes to this type must be backward compatible.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AppNetwork {

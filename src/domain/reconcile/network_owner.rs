@@ -1,5 +1,6 @@
-//! Adjusts the next step of a workload that shares the network namespace of another workload, its
-//! network owner, so that it runs only in the namespace of the owner's current run.
+//! Adjusts the reconciler's decision for a workload that shares the network namespace of another
+//! workload (its network owner). The workload may run only while the owner is running, and gets a
+//! new container whenever the owner restarts.
 
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::reconcile::stop::plan_stop;
@@ -7,8 +8,8 @@ use crate::domain::record::Desired;
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 
-/// Returns the step to take in place of `decision`. For a workload without a network owner, that is
-/// always `decision`.
+/// Overrides the reconciler's `decision` if the workload must stop or wait because of the workload
+/// whose network namespace it shares. Otherwise returns `decision` unchanged.
 pub(super) fn adjust(workload: &Workload, decision: Decision, now: BootInstant) -> Decision {
     let desired = workload.record().desired;
     if desired == Desired::Running
@@ -17,7 +18,8 @@ pub(super) fn adjust(workload: &Workload, decision: Decision, now: BootInstant) 
     {
         return stop;
     }
-    // Podman cannot remove a container while another one refers to it, even an exited one.
+    // Remove an exited container that uses the network of a replaced container, because Podman
+    // cannot remove the replaced container while any other container refers to it.
     let is_obsolete = desired != Desired::Deleted
         && workload.is_network_owner_replaced()
         && !workload.may_be_running(Slot::Current);
@@ -27,17 +29,19 @@ pub(super) fn adjust(workload: &Workload, decision: Decision, now: BootInstant) 
         {
             Decision::RetireForRestart
         }
-        // Keep the exited container, and with it its log, until a new one can be created.
+        // Keep the exited container and its log until the network owner is running again.
         Decision::RetireForRestart if workload.start_awaits_network_owner(Slot::Current) => {
             Decision::WaitForDependencies
         }
-        // The container's manifest is unknown. Otherwise the plan would be to recreate it.
+        // The container's network namespace is gone, so remove the container instead of starting
+        // it. This case only arises if its manifest is unknown; otherwise it would be recreated.
         Decision::Start(slot) if workload.has_lost_network(slot) => Decision::Retire(slot),
         Decision::Start(slot) if workload.start_awaits_network_owner(slot) => {
             Decision::WaitForDependencies
         }
         Decision::Create if workload.create_awaits_network_owner() => {
-            // The wait may be long, so give up a container name that is already reserved.
+            // Waiting for the network owner may take long, so release the name that was reserved
+            // for the new container.
             let is_reserved = workload.record().next.is_some() && workload.is_absent(Slot::Next);
             if is_reserved { Decision::Retire(Slot::Next) } else { Decision::WaitForDependencies }
         }

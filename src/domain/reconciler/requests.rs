@@ -225,8 +225,9 @@ impl Reconciler {
         }
     }
 
-    /// Removes a finished `bargee run` job that has auto-remove set, if the client has not removed
-    /// it in time. Also stops or removes an interactive job that has lost its client.
+    /// Removes a finished `bargee run` job that has auto-remove set, if the CLI has not removed it
+    /// in time. Also stops or removes an interactive job whose CLI connection was lost in an agent
+    /// restart.
     pub(super) fn auto_remove_one_off(&mut self, uid: &Uid) {
         let now = self.cx.now();
         let can_commit = self.can_commit_changes();

@@ -215,7 +215,7 @@ impl Exit {
     }
 
     /// Returns the text for the API's `errorMessage`, such as `exitCode=1 oomKilled=false`, or
-    /// `None` for a clean exit. ioFog clients know this format.
+    /// `None` for a clean exit. ioFog clients expect this format.
     pub(crate) fn failure_message(&self) -> Option<String> {
         let oom_killed = self.oom_killed;
         match &self.reason {

@@ -1,4 +1,4 @@
-//! A workload's recent manifests, and the choice of the one that `bargee rollback` restores.
+//! Stores a workload's recent manifests, and selects the one that `bargee rollback` restores.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub struct HistoryEntry {
     /// clock may have been wrong, so only `generation` gives the order of a workload's manifests.
     pub applied_at_ms: u64,
     /// True if the update to this generation was rolled back, or the engine rejected its resource
-    /// limits. The store learns this only when a newer generation replaces this one.
+    /// limits. This flag is only stored once a newer generation replaces this one.
     pub failed: bool,
     /// The workload's manifest at this generation.
     pub manifest: Arc<WorkloadManifest>,

@@ -55,8 +55,9 @@ impl ResourceUpdate {
         Self { from, to }
     }
 
-    /// Returns the CPU shares to send to the engine, if they are set before or after this change.
-    /// Engines cannot unset CPU shares, so removing them restores the kernel's default.
+    /// Returns the CPU shares to send to the engine, or `None` if neither the old nor the new
+    /// limits set them. Engines cannot unset CPU shares, so removing them sends the kernel's
+    /// default value.
     pub(crate) fn cpu_shares(&self) -> Option<u32> {
         const DEFAULT_CPU_SHARES: u32 = 1_024;
         self.to.cpu_shares.or(self.from.cpu_shares.map(|_| DEFAULT_CPU_SHARES))

@@ -98,8 +98,8 @@ impl VolumeOrigin {
     }
 }
 
-/// Returns true if a volume's name on the engine is that of an anonymous volume, whether bargee or
-/// the engine chose the name.
+/// Returns true if `name` is the name of an anonymous volume, generated either by bargee or by the
+/// container engine.
 pub fn is_anonymous(name: &str) -> bool {
     has_random_name(name) || VolumeOrigin::parse(name).is_some()
 }

@@ -108,7 +108,8 @@ pub struct OwnerLabels {
     pub network_owner: Option<Box<NetworkOwner>>,
 }
 
-/// One run, from start to exit, of a container whose network namespace other containers share.
+/// Identifies a container whose network namespace other containers share. Includes the start time,
+/// because the container gets a new namespace at each start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NetworkOwner {
     /// The name of the container's workload.
@@ -173,11 +174,14 @@ pub mod label {
     pub const SECRETS: &str = "bargee.secrets";
     /// Container label that is present if the workload is a `bargee run --rm` job.
     pub const AUTO_REMOVE: &str = "bargee.auto-remove";
-    /// Container label that names the run of the container whose network namespace it shares.
+    /// Container label that identifies the container whose network namespace the labeled container
+    /// shares, and that container's start time.
     pub const NETWORK_OWNER: &str = "bargee.network-owner";
-    /// Container label that lists, as JSON, the networks to connect it to before each start.
+    /// Container label with a JSON list of the networks that the agent connects the container to
+    /// before each start.
     pub const NETWORKS: &str = "bargee.networks";
-    /// Label on a network of `spec.networks` that holds, as JSON, the options it was created with.
+    /// Network label with the options (as JSON) that the agent used to create a network listed in
+    /// `spec.networks`.
     pub const NETWORK_OPTIONS: &str = "bargee.network-options";
     /// Label on an empty volume that names the legacy volume which holds the data in its place.
     pub const ALIAS_OF: &str = "bargee.alias-of";

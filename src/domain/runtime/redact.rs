@@ -51,9 +51,9 @@ pub fn secret_names(spec: &Spec, source: Source) -> Option<String> {
     label_value(names)
 }
 
-/// Returns `label`, the result of [`secret_names`], extended with the `variables` that were read
-/// from `envFile`. Such a file mixes secrets with other settings, so only values of at least
-/// `MIN_UNMARKED_SECRET_BYTES` bytes count as secret.
+/// Adds the names of secret `envFile` variables to `label`, the list of variables to redact that
+/// [`secret_names`] returned. An env file mixes secrets with other settings, so only values of at
+/// least `MIN_UNMARKED_SECRET_BYTES` bytes count as secret.
 pub fn with_dotenv_names(
     label: Option<&str>,
     variables: &BTreeMap<String, String>,

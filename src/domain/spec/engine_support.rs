@@ -165,7 +165,8 @@ pub const TABLE: &[FieldSupport] = &[
     for_values(("spec.ports", "a port without a host port"), AGENT_ON_CONTAINERD, |s| {
         s.ports.iter().any(|port| port.host_port.is_none())
     }),
-    // The CRI has no such list. As on the other engines, every port is reachable on the network.
+    // The CRI has no list of exposed ports. As on the other engines, every container port is
+    // reachable on the container network anyway.
     unchecked("spec.expose", AGENT_ON_CONTAINERD),
     native("spec.volumes"),
     for_values(("spec.volumes", "a named volume"), AGENT_ON_CONTAINERD, |s| {
@@ -238,7 +239,8 @@ pub const TABLE: &[FieldSupport] = &[
     for_values(("spec.network", "the network of another workload"), NOT_ON_CONTAINERD, |s| {
         s.network.owner().is_some()
     }),
-    // On containerd, aliases are accepted although they do not resolve, like workload names.
+    // On containerd, network aliases are accepted, although neither they nor workload names
+    // resolve.
     unchecked("spec.networks", AGENT_ON_CONTAINERD),
     for_values(("spec.networks", "anything but aliases on default"), NOT_ON_CONTAINERD, |s| {
         s.network.is_customized()
@@ -275,7 +277,8 @@ pub const TABLE: &[FieldSupport] = &[
     // `/etc/hosts`.
     checked("spec.extraHosts", NOT_ON_CONTAINERD, |s| !s.security_context.extra_hosts.is_empty()),
     native("spec.dns"),
-    // containerd writes a `resolv.conf` without name servers if only these settings are given.
+    // containerd writes a `resolv.conf` without name servers if `dnsSearch` or `dnsOptions` is set
+    // without `dns`.
     native("spec.dnsSearch"),
     for_values(("spec.dnsSearch", "a list without dns"), NOT_ON_CONTAINERD, |s| {
         !s.security_context.dns_search.is_empty() && s.security_context.dns.is_empty()

@@ -15,7 +15,7 @@ pub struct MountOptions {
     pub naming: VolumeNaming,
     /// If true, the engine does not copy the image's files into an empty volume.
     pub no_copy: bool,
-    /// The volume plugin that a missing volume is created with. `None` is the `local` driver.
+    /// The volume driver to use if the volume has to be created. `None` selects the `local` driver.
     pub driver: Option<String>,
     /// The options that the volume driver gets when a missing volume is created.
     pub driver_options: BTreeMap<String, String>,
@@ -27,8 +27,8 @@ impl MountOptions {
         self.driver.is_some() || !self.driver_options.is_empty()
     }
 
-    /// Returns true if an option is set that Docker or Podman accepts only in the form
-    /// `SOURCE:TARGET:OPTIONS`, in which a path cannot contain a colon.
+    /// Returns true if the mount has an option that Docker or Podman accepts only in the syntax
+    /// `SOURCE:TARGET:OPTIONS`. Paths in that syntax cannot contain a colon.
     pub fn needs_colon_syntax(&self) -> bool {
         self.selinux.is_some() || self.propagation.is_some() || self.no_copy
     }
@@ -37,13 +37,13 @@ impl MountOptions {
 /// How a named volume gets its name on the engine.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum VolumeNaming {
-    /// The volume's name in the manifest gets the prefix of the workload's application.
+    /// The engine's name for the volume is the name in the manifest with a per-application prefix.
     #[default]
     Prefixed,
     /// The volume has this name on the engine, and is created if it is missing.
     EngineName(String),
-    /// The volume's name in the manifest is its name on the engine. The agent waits for the volume
-    /// to exist, and never creates or removes it.
+    /// The volume is managed outside bargee, and its name is used without a prefix. The agent waits
+    /// for the volume to exist, and never creates or removes it.
     External,
 }
 
@@ -66,8 +66,8 @@ impl Relabel {
     }
 }
 
-/// Whether file systems that are mounted below a bind mount later appear on its other side. The
-/// modes that start with `R` also apply to the file systems that are already mounted below it. See
+/// The propagation mode of a bind mount: whether new mounts below it are shared between the host
+/// and the container. The modes that start with `R` also apply to existing submounts. See
 /// mount_namespaces(7).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Propagation {

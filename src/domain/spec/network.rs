@@ -1,4 +1,5 @@
-//! The networks that a workload's container joins, and the options of those that the agent creates.
+//! The network settings of a workload: which networks its container joins, and how the agent
+//! creates them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -41,7 +42,8 @@ impl Network {
         all.into_iter().flatten().map(|(key, attachment)| (key.as_str(), attachment))
     }
 
-    /// Returns true if `spec.networks` asks for more than aliases on the application's network.
+    /// Returns true if `spec.networks` configures anything other than DNS aliases on the
+    /// application's default network.
     pub fn is_customized(&self) -> bool {
         self.attachments().any(|(key, attachment)| {
             !attachment.is_application_network(key)
@@ -77,8 +79,8 @@ impl Attachment {
         self.engine_name.as_deref().or(self.external.then_some(key))
     }
 
-    /// Returns true if the network that is listed under `key` is the one that `network: bridge`
-    /// selects.
+    /// Returns true if the `spec.networks` entry `key` refers to the application's default network,
+    /// which `network: bridge` also selects.
     pub fn is_application_network(&self, key: &str) -> bool {
         key == DEFAULT_NETWORK
             && self.fixed_name(key).is_none()
@@ -98,8 +100,8 @@ pub struct StaticAddresses {
     pub mac: Option<String>,
 }
 
-/// The settings of a network that the agent creates. Their JSON form is stored in labels on the
-/// engine, so it must stay readable.
+/// The settings of a network that the agent creates. Stored as JSON in container and network
+/// labels, so changes to this type must be backward compatible.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NetworkOptions {

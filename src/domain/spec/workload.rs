@@ -241,7 +241,7 @@ impl Mount {
     }
 
     /// Returns the engine's name for the mounted volume, or `None` for a bind mount. `prefix` is
-    /// the prefix of the volumes of the workload's application.
+    /// the per-application prefix for volume names.
     pub fn volume_name(&self, prefix: &str) -> Option<String> {
         let MountSource::Volume(name) = &self.source else { return None };
         Some(match &self.options.naming {

@@ -66,7 +66,8 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
-    /// Returns true from the start of the agent until the engine first responds or fails to.
+    /// Returns true if the agent has just started and its first attempt to reach the container
+    /// engine has not finished yet.
     pub fn is_connecting(&self) -> bool {
         !self.engine_up && self.engine_error.is_empty()
     }

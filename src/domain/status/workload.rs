@@ -100,7 +100,7 @@ pub struct ContainerStatus {
     pub exit_code: Option<i32>,
     /// The error message of the container's last exit, if any.
     pub exit_error: String,
-    /// The workload's last exit, which is kept while it runs again.
+    /// How the workload's container last exited. Kept after the container has been restarted.
     pub last_exit: Option<Box<Exit>>,
     /// The workload's last run that has ended, if the container of that run still exists.
     pub previous_run: Option<Box<PreviousRun>>,
@@ -114,8 +114,8 @@ pub struct PreviousRun {
     pub container: ContainerId,
     /// A time just before the run wrote its first log line, in Unix nanoseconds.
     pub from_ns: u64,
-    /// A time just before the container's next run wrote its first log line, if there is such a
-    /// run. This is less than `from_ns` if the device's clock was set back in between.
+    /// A time just before the container's next run wrote its first log line, or `None` if the
+    /// container has not been restarted. Less than `from_ns` if the clock was set back in between.
     pub until_ns: Option<u64>,
 }
 
@@ -218,8 +218,9 @@ impl WorkloadStatus {
         current.into_iter().chain(previous).filter(|(_, pid)| *pid != 0)
     }
 
-    /// Returns true if the manifest defines a health check. One that uses the image's command only
-    /// counts once the container reports its health, because the image may have no `HEALTHCHECK`.
+    /// Returns true if the manifest defines a health check. A check that relies on the image's
+    /// `HEALTHCHECK` counts only once the container reports its health, because the image may not
+    /// define one.
     pub fn has_health_check(&self) -> bool {
         match &self.manifest.spec.health_check {
             Some(HealthCheck::On(check)) => check.test != Test::Image || self.health.is_some(),

@@ -103,8 +103,8 @@ pub struct Workload {
     network_owners: BTreeMap<DnsLabel, network_owner::OwnerState>,
     /// The workload's last published status.
     status: Option<Arc<WorkloadStatus>>,
-    /// True if the workload is an interactive `bargee run` job whose client was attached to an
-    /// earlier agent process.
+    /// True if the workload is an interactive `bargee run` job whose connection to the CLI was lost
+    /// because the agent restarted.
     has_lost_client: bool,
     persist: persist::PersistState,
     observed: observe::ObservedState,

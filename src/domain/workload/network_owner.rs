@@ -1,9 +1,9 @@
 //! Tracks whether a container that shares another workload's network namespace still has a network.
 //!
-//! A network namespace loses its interfaces when the container that owns it exits, and the owner
-//! gets a new namespace at each start. A container that shares it is therefore labeled with one run
-//! of the owner, and is replaced when that run is over. The label survives agent restarts and
-//! reboots, and no clock is involved.
+//! The container that owns the namespace (the network owner) gets a new namespace at each start,
+//! and the old one loses its interfaces. A container that shares the namespace is therefore labeled
+//! with the owner's container ID and start time, and is replaced once the owner exits or restarts.
+//! The label survives agent restarts and reboots, and is never compared with the current time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,20 +64,24 @@ impl Workload {
     pub fn set_network_owners(&mut self, states: BTreeMap<DnsLabel, OwnerState>) {
         self.network_owners = states;
         if self.has_lost_network(Slot::Current) {
-            // The workload may need more than a running owner, such as a healthy VPN tunnel.
+            // Check the dependency conditions again before the restart, because the workload may
+            // need more than a running network owner, such as a healthy VPN tunnel.
             self.dependencies.revoke_admission();
         }
     }
 
-    /// Returns the run of the network owner whose namespace the container in `slot` shares.
+    /// Returns the ID and start time of the container whose network namespace the container in
+    /// `slot` joined.
     fn joined_owner(&self, slot: Slot) -> Option<&NetworkOwner> {
         let owner = self.details(slot)?.labels.as_ref()?.network_owner.as_deref()?;
-        // A container can also inherit the label from an image that `docker commit` made.
+        // Ignore the label unless the manifest shares a network namespace, because a container can
+        // also inherit the label from an image made with `docker commit`.
         let is_declared = self.manifest_of(slot).is_none_or(|it| it.spec.network.owner().is_some());
         is_declared.then_some(owner)
     }
 
-    /// Returns true if the container in `slot` shares the network namespace of a run that is over.
+    /// Returns true if the container in `slot` shares the network namespace of a container that has
+    /// since stopped or restarted.
     pub fn has_lost_network(&self, slot: Slot) -> bool {
         self.joined_owner(slot).is_some_and(|joined| match self.network_owners.get(&joined.name) {
             Some(OwnerState::Running(owner)) => owner != joined,
@@ -86,8 +90,8 @@ impl Workload {
         })
     }
 
-    /// Returns true if the current container refers to a container that its network owner no
-    /// longer uses.
+    /// Returns true if this workload's current container shares the network namespace of a
+    /// container that has since been removed or replaced.
     pub fn is_network_owner_replaced(&self) -> bool {
         let Some(joined) = self.joined_owner(Slot::Current) else { return false };
         match self.network_owners.get(&joined.name) {
@@ -97,7 +101,8 @@ impl Workload {
         }
     }
 
-    /// Returns the run of the workload `name`, if that is a network owner which is running.
+    /// Returns the container ID and start time of the workload `name`, if it is running and this
+    /// workload shares its network namespace.
     pub fn running_network_owner(&self, name: &DnsLabel) -> Option<&NetworkOwner> {
         match self.network_owners.get(name)? {
             OwnerState::Running(owner) => Some(owner),
@@ -105,13 +110,14 @@ impl Workload {
         }
     }
 
-    /// Returns true if the container in `slot` has a network owner that is not known to be running.
+    /// Returns true if the container in `slot` cannot start yet, because the workload whose network
+    /// namespace it shares is not known to be running.
     pub fn start_awaits_network_owner(&self, slot: Slot) -> bool {
         self.joined_owner(slot).is_some_and(|it| self.running_network_owner(&it.name).is_none())
     }
 
-    /// Returns true if the next container to be created needs a network owner that is not known to
-    /// be running.
+    /// Returns true if this workload's next container cannot be created yet, because the workload
+    /// whose network namespace it will share is not known to be running.
     pub fn create_awaits_network_owner(&self) -> bool {
         let name = self.next_manifest().spec.network.owner();
         name.is_some_and(|name| self.running_network_owner(name).is_none())

@@ -36,8 +36,8 @@ pub(super) struct ObservedState {
     /// True if the engine's start event has already arrived for the container start that is in
     /// flight.
     pub(super) start_event_received: bool,
-    /// When this agent process last asked the engine to start the workload's container, and when it
-    /// did so before that, in Unix milliseconds.
+    /// The times of this agent process's last two requests to start the workload's container,
+    /// newest first, in Unix milliseconds.
     pub(super) start_calls_ms: [u64; 2],
     /// Whether the current container is being removed outside the agent.
     external_removal: ExternalRemoval,

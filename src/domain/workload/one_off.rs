@@ -93,14 +93,16 @@ impl Workload {
         self.record.one_off.is_some() && self.has_finished()
     }
 
-    /// Records that the agent has just started, so that no client is attached to the workload.
+    /// Records that an interactive `bargee run` job has lost its connection to the CLI. Called when
+    /// the agent starts, because no connection survives an agent restart.
     pub fn on_client_lost(&mut self) {
         let spec = &self.record.manifest.spec;
         self.has_lost_client = (spec.stdin || spec.tty) && !self.is_from_cluster();
     }
 
-    /// Returns when and how the agent ends a `bargee run` job on behalf of its client. An
-    /// interactive job that has lost its client would wait for input forever, so it ends at once.
+    /// Returns when the agent should clean up an abandoned `bargee run` job, and whether to stop or
+    /// remove it. An interactive job that has lost its CLI connection is cleaned up at once,
+    /// because it would wait for input forever.
     pub fn one_off_cleanup(&self) -> Option<(BootInstant, WorkloadAction)> {
         let auto_remove = self.record.one_off?.auto_remove;
         if self.has_lost_client && self.record.desired == Desired::Running && !self.has_finished() {

@@ -31,9 +31,10 @@ impl Workload {
         Some(PreviousRun { container, from_ns, until_ns })
     }
 
-    /// Returns a time after `after_ns` at which the run that started at `started_at_ns` had no
-    /// output yet. Podman and older versions of Docker record the start time only once the process
-    /// is running, so the time of the agent's start call is used if it is known.
+    /// Estimates a time just before the first log line of the container run that started at
+    /// `started_at_ns`. Podman and older versions of Docker record the start time only once the
+    /// process is running, so this prefers the time of the agent's start request, if that is known
+    /// and later than `after_ns`.
     fn before_first_line_ns(&self, started_at_ns: u64, after_ns: u64) -> u64 {
         let earliest_ns = started_at_ns.saturating_sub(limits::ENGINE_WRITE_MS * NS_PER_MS);
         let calls_ns = self.observed.start_calls_ms.map(|ms| ms.saturating_mul(NS_PER_MS));

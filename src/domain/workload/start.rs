@@ -108,7 +108,8 @@ impl Workload {
         let details = ContainerDetails::new(id.clone(), ContainerState::Created);
         self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
         self.promote_if_created();
-        // Only the container's labels say which run of its network owner it was created for.
+        // If the container shares another container's network namespace, inspect it, because only
+        // its labels identify which namespace it joined.
         if let Some(slot) = self.slot_of(&id).filter(|_| !self.network_owners.is_empty()) {
             self.mark_stale(slot);
         }

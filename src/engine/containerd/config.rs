@@ -131,7 +131,8 @@ fn container_config(
 
 /// Returns the CRI's `command` and `args`, which replace the image's entrypoint and command.
 fn command_and_args(spec: &Spec, image: &Image) -> (Vec<String>, Vec<String>) {
-    // The CRI cannot tell an empty entrypoint from an unset one, so run the command in its place.
+    // The CRI cannot tell an empty entrypoint from an unset one, so clear the entrypoint by passing
+    // the container's command as the entrypoint.
     if spec.entrypoint.as_ref().is_some_and(Vec::is_empty) {
         return (spec.command.as_ref().unwrap_or(&image.command).clone(), Vec::new());
     }

@@ -241,8 +241,9 @@ pub(super) enum CgroupDriver {
 impl Settings {
     /// Returns true if containerd applies a container's CDI devices instead of ignoring them.
     pub fn has_cdi(&self) -> bool {
-        // containerd 1.6 has neither CDI nor the setting. containerd 2, which reports no sandbox
-        // image, has deprecated the setting and applies CDI devices by default.
+        // If `enable_cdi` is not reported, infer it from the version: containerd 1.6 has no CDI
+        // support, while containerd 2 enables CDI by default. Only containerd 2 reports no sandbox
+        // image.
         self.enable_cdi.unwrap_or(self.sandbox_image.is_empty())
     }
 

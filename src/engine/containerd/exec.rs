@@ -151,8 +151,9 @@ fn input_writer(
     })
 }
 
-/// Builds the OCI process specification for an exec by copying the container's own and replacing
-/// the command, and whichever of the user, environment and working directory the command sets.
+/// Builds the OCI process specification for an exec command. Copies the container's process
+/// specification, then applies the command's arguments and any user, environment or working
+/// directory overrides.
 fn process_spec(
     client: &Client,
     container: &ContainerId,

@@ -26,7 +26,8 @@ impl Containerd {
         }
     }
 
-    /// Returns the removed container of `workload` whose log was kept.
+    /// Returns the ID of the workload's removed container, if its log was kept for
+    /// `logs --previous`.
     pub(crate) fn container_with_kept_log(&self, workload: &Uid) -> Option<ContainerId> {
         let kept = self.dirs.kept_logs().into_iter().find(|log| log.workload == workload.as_str());
         kept.map(|log| ContainerId::new(log.container))

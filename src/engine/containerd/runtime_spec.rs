@@ -76,7 +76,7 @@ pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
 
 fn device_rule(rule: &DeviceCgroupRule) -> Value {
     let mut entry = json!({"allow": true, "type": rule.kind, "access": rule.permissions});
-    // The OCI spec omits a device number to match any.
+    // In the OCI spec, an omitted major or minor device number matches any number.
     for (name, number) in [("major", rule.major), ("minor", rule.minor)] {
         if let Some(number) = number {
             entry[name] = number.into();

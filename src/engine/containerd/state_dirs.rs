@@ -95,15 +95,16 @@ impl StateDirs {
         fs::read_dir(&self.logs).into_iter().flatten().flatten().filter_map(parse).collect()
     }
 
-    /// Keeps the log of the removed container named `instance`, in place of the log that was kept
-    /// for its workload before. Does nothing if the container has no log, because it never ran.
+    /// Keeps the log of the removed container named `instance` for `bargee logs --previous`,
+    /// replacing any log kept earlier for the same workload. Does nothing if the container never
+    /// ran and so has no log.
     pub fn keep_log(&self, instance: &str, workload: &str, container: &str) {
         let from = self.log_dir(instance).filter(|dir| dir.join(LOG_FILE).exists());
         let to = self.log_dir(&format!("{KEPT_LOG_PREFIX}{workload}.{container}"));
         let Some((from, to)) = from.zip(to) else { return };
         self.remove_kept_log(workload);
-        // Renew the directory's age, so that it is not removed as an orphan before the workload has
-        // its next container.
+        // Update the directory's modification time, so that the cleanup of orphaned directories
+        // does not delete it before the workload's next container is created.
         let now = UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
         let renewed = fs::File::open(&from).and_then(|dir| dir.set_modified(now));
         if let Err(error) = renewed.and_then(|()| fs::rename(&from, to)) {
@@ -148,7 +149,8 @@ impl StateDirs {
             let Some(name) = mount.volume_name(prefix) else { continue };
             let dir = self.volume_dir(&name);
             if mount.options.naming == VolumeNaming::External {
-                // containerd would create the missing directory.
+                // Fail if an external volume's directory is missing, because containerd would
+                // create it.
                 fs::metadata(&dir)?;
             } else {
                 fs::create_dir_all(&dir)?;

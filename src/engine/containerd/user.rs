@@ -25,7 +25,7 @@ pub(super) struct Accounts {
 struct Entry<'a> {
     name: &'a str,
     id: u32,
-    /// A user's group ID, or a group's members separated by commas.
+    /// The primary group ID in `/etc/passwd`, or the comma-separated members in `/etc/group`.
     fourth_field: &'a str,
 }
 
@@ -51,8 +51,8 @@ impl Accounts {
         Ok(Self { passwd: read("passwd")?, group: read("group")? })
     }
 
-    /// Returns the `process.user` of an OCI spec for `name`. `current` is that of the container.
-    /// The error says which name is unknown.
+    /// Resolves `name` (`USER[:GROUP]`) to the `process.user` object of an OCI spec. `current` is
+    /// the container's own `process.user`. The error names the unknown user or group.
     pub fn resolve(&self, name: &str, current: &Value) -> Result<Value, String> {
         let (user, group) = name.split_once(':').unwrap_or((name, ""));
         let uid = find_id(&self.passwd, user)
@@ -62,7 +62,8 @@ impl Accounts {
             _ => find_id(&self.group, group)
                 .ok_or_else(|| format!("group '{group}' is not in the container's /etc/group"))?,
         };
-        // Keep the groups that the manifest adds, but not those of the container's own user.
+        // Keep the supplementary groups that the manifest adds, but drop the groups of the
+        // container's default user.
         let id = |value: &Value| value.as_u64().and_then(|id| u32::try_from(id).ok());
         let mut replaced = self.groups_of(id(&current["uid"]).unwrap_or(0));
         replaced.insert(id(&current["gid"]).unwrap_or(0));
@@ -92,8 +93,8 @@ fn find_id(file: &str, name_or_id: &str) -> Option<u32> {
     name_or_id.parse().ok().or_else(by_name)
 }
 
-/// Reads a file in a container's `/etc`. The container controls the file, so symbolic links, which
-/// would resolve on the host, are not followed, and a device or FIFO is not opened.
+/// Reads a file in a container's `/etc`. The file is untrusted, so this does not follow symbolic
+/// links (they would resolve on the host) and does not open a device or FIFO.
 fn read_from_etc(root: &File, name: &str) -> io::Result<String> {
     let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let etc = openat(root, "etc", flags | OFlag::O_DIRECTORY, Mode::empty())?;

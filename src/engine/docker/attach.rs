@@ -17,7 +17,8 @@ use crate::engine::exec::Attachment;
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::os::http::stdcopy::{self, Frames};
 
-/// Adds the settings for an attached client to the body of `POST /containers/create`.
+/// Adds the stdin and terminal settings of `bargee run -i` or `-t` to the body of
+/// `POST /containers/create`.
 pub(super) fn add_to_create_request(body: &mut Value, attach: Attach) {
     // Without `StdinOnce`, the container's stdin stays open after the end of the client's input.
     body["StdinOnce"] = attach.has_input.into();
@@ -72,8 +73,8 @@ fn output(buffered: Vec<u8>, stream: UnixStream, is_raw: bool) -> impl Iterator<
             match read {
                 Ok(Some(chunk @ (_, 1..))) => break chunk,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // The engine also resets the connection if the container left input unread, so only
-                // the container's state tells whether the output is complete.
+                // Treat a read error as the end of the output: the engine also resets the
+                // connection when a container exits without reading all of its input.
                 _ => return None,
             }
         };

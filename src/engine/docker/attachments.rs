@@ -1,8 +1,8 @@
-//! Provides the networks of `spec.networks` on Docker and Podman, and connects containers to them.
+//! Creates the networks of `spec.networks` on Docker and Podman, and connects containers to them.
 //!
 //! Docker before API 1.44 accepts only one network in a create request. The container therefore
 //! gets a label that lists all its networks, and is connected to the missing ones before every
-//! start. A crash between two of these calls leaves nothing to repair.
+//! start. If the agent crashes partway through, the next start makes the remaining connections.
 //!
 //! A network cannot be modified, so one whose options have changed is removed and created again.
 //! That also happens before the start, when an update has already stopped the old container.
@@ -24,10 +24,11 @@ use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::network::HOST_GATEWAY;
 use crate::domain::spec::{HostAddress, Network, NetworkOptions};
 
-/// The oldest version of Podman's native API whose network endpoints current releases serve.
+/// The oldest version of Podman's native API for which current Podman releases still serve the
+/// network endpoints.
 const PODMAN_NETWORK_API: ApiVersion = ApiVersion::new(4, 0);
 
-/// Keeps a container's networks from being recreated until it is dropped. Hold it until the
+/// A guard that prevents the agent from recreating a container's networks. Hold it until the
 /// container has started.
 #[derive(Debug, Default)]
 pub struct NetworkLease {
@@ -39,13 +40,15 @@ pub struct NetworkLease {
 #[derive(Debug, Default)]
 pub(super) struct Leases(Mutex<Vec<Weak<str>>>);
 
-/// The container for which networks are provided, and the containers that are about to start.
+/// Describes the container that needs a network, for deciding whether an outdated network can be
+/// recreated now.
 #[derive(Clone, Copy)]
 struct Requester<'a> {
-    /// All networks of the requesting container.
+    /// All networks that the container joins.
     networks: &'a [AppNetwork],
-    /// The UID of the container's workload, if the container is only being created. The workload's
-    /// old container is then stopped before the new one starts.
+    /// The UID of the container's workload while the container is being created, or `None` while it
+    /// is being started. During creation, the workload's old container may still use the network
+    /// without causing an error, because it is stopped before the new one starts.
     updated_workload: Option<&'a String>,
     leases: &'a [Weak<str>],
 }
@@ -113,7 +116,8 @@ impl Docker {
             let body = create_body(network, labels);
             match networks::create(&self.transport, name, &body) {
                 Err(error) if !error.kind.is_result_unknown() => {
-                    // A network that an update left unused may occupy the subnet.
+                    // Creation may have failed because an unused network from before an update has
+                    // the same subnet. Remove unused networks and retry.
                     let store = labels.get(label::STORE).map_or("", String::as_str);
                     self.remove_unused(store, requester.networks)?;
                     networks::create(&self.transport, name, &body)?;
@@ -124,13 +128,15 @@ impl Docker {
         self.find_network(name)?.ok_or_else(|| networks::not_found(name))
     }
 
-    /// Removes a network whose options have changed. Returns false if that has to wait until the
-    /// requesting workload's old container has stopped, and fails if other containers need it.
+    /// Removes a network whose options have changed, so that it can be recreated. Returns false
+    /// without removing it if only the old container of the workload being updated still uses it.
+    /// Fails if another container uses it.
     fn remove_outdated(&self, name: &str, requester: Requester) -> EngineResult<bool> {
         let users = self.containers_on(name)?;
         let is_leased =
             |id: &str| requester.leases.iter().any(|it| it.upgrade().as_deref() == Some(id));
-        // Only a container whose label lists its networks can be connected to the new network.
+        // A stopped container also blocks the removal if it has no `bargee.networks` label, because
+        // the agent could not reconnect it to the recreated network.
         let mut blockers = users.iter().filter(|user| {
             convert::parse_state(&user.state).is_live()
                 || is_leased(&user.id)
@@ -161,8 +167,8 @@ impl Docker {
         self.remove_unused(store, &[])
     }
 
-    /// Removes the networks that the agent of `store` created for `spec.networks` and that no
-    /// container refers to, except those in `keep`.
+    /// Removes the unused networks that this agent (identified by its `store` ID) created for
+    /// `spec.networks`, except those in `keep`.
     fn remove_unused(&self, store: &str, keep: &[AppNetwork]) -> EngineResult<()> {
         let filter =
             url::escape(&json!({"label": [format!("{}={store}", label::STORE)]}).to_string());
@@ -222,13 +228,13 @@ impl Docker {
         if reply.status == 400 && networks::remove_duplicates(&self.transport, name)? {
             reply = self.transport.call(&request)?;
         }
-        // The engine also takes the name for the beginning of another network's ID.
+        // Compare the names, because the engine also matches `name` as a prefix of a network ID.
         Ok(reply.json_if_found::<wire::Network>(&request)?.filter(|found| found.name == name))
     }
 
     /// Returns a request that lists or inspects networks. On Podman, `path` must belong to the
-    /// native API, because the Docker-compatible one inspects every container and fails if one is
-    /// removed meanwhile.
+    /// native API, because the Docker-compatible API inspects every container and fails if one is
+    /// removed during the request.
     fn network_query<'a>(&self, call: &'static str, name: &'a str, path: String) -> ApiRequest<'a> {
         let min_version = self.is_podman().then_some(PODMAN_NETWORK_API);
         ApiRequest { min_version, ..ApiRequest::get(call, name, path) }
@@ -259,7 +265,8 @@ pub(super) fn listed_networks(container: &wire::Container) -> Option<Vec<AppNetw
     serde_json::from_str(container.config.as_ref()?.labels.get(label::NETWORKS)?).ok()
 }
 
-/// Returns true if this agent created the network `found` with other options than `wanted` has.
+/// Returns true if this agent created the existing network `found`, and its options differ from
+/// those of `wanted`.
 fn is_outdated(found: &wire::Network, wanted: &AppNetwork) -> bool {
     let (Some(labels), Some(options)) = (&wanted.labels, &wanted.options) else { return false };
     let actual = found.labels.get(label::NETWORK_OPTIONS);

@@ -133,8 +133,8 @@ pub(super) fn resize(transport: &Transport, path: &str, size: Size) -> EngineRes
     transport.call(&request.with_timeout_class(TimeoutClass::Read)).map(drop)
 }
 
-/// Returns the input of the exec command or container that has the API path `path` and is attached
-/// to `stream`.
+/// Returns a handle that writes stdin to `stream` and resizes the terminal, for the exec command or
+/// container at the API path `path`.
 pub(super) fn input_writer(
     transport: Arc<Transport>,
     path: String,

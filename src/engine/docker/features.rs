@@ -50,8 +50,8 @@ const FEATURES: &[Feature] = &[
 ];
 
 impl Docker {
-    /// Checks that the engine is new enough for the manifest of `new`. Returns the Docker API
-    /// version that the create request needs, if it needs a particular one.
+    /// Checks that the engine version supports every manifest field of the container `new`. Returns
+    /// the minimum Docker API version for the create request, if the manifest requires one.
     ///
     /// # Errors
     /// `InvalidSpec` if the engine is too old.

@@ -80,7 +80,7 @@ impl Read for Log {
 /// Docker and Podman send such a log as plain text.
 pub(super) struct TerminalLog<R> {
     text: BufReader<R>,
-    /// The start of the next log message, which is kept if a read fails.
+    /// The partially read log message, which is kept so that no data is lost if a read fails.
     message: Vec<u8>,
     frame: VecDeque<u8>,
 }

@@ -24,7 +24,8 @@ pub(super) fn add_to_host_config(config: &mut Value, new: &NewContainer) {
             MountSource::Host { path, .. } => path.clone(),
             MountSource::Volume(_) => mount.volume_name(&new.volume_prefix).unwrap_or_default(),
         };
-        // With `create`, the engine creates a host path where the agent is not allowed to write.
+        // Use `Binds` for a mount with `create`, so that the engine creates the host path even
+        // where the agent has no write permission. `Binds` cannot express a path with a colon.
         let has_colon = source.contains(':') || mount.target.contains(':');
         if mount.options.needs_colon_syntax() || mount.options.create && !has_colon {
             binds.push(binds_entry(&source, mount));
@@ -64,8 +65,9 @@ fn mounts_entry(source: &str, mount: &Mount, new: &NewContainer) -> Value {
 }
 
 impl Docker {
-    /// Creates the missing volumes of a new container that have a driver or driver options. An
-    /// existing volume is used as it is. The engine creates other volumes with the container.
+    /// Creates each missing volume of a new container that specifies a driver or driver options.
+    /// Existing volumes are not changed. The engine creates all other volumes automatically when it
+    /// creates the container.
     pub(super) fn create_driver_volumes(&self, new: &NewContainer) -> EngineResult<()> {
         for mount in new.manifest.spec.mounts.iter().filter(|m| m.options.has_driver_settings()) {
             let Some(name) = mount.volume_name(&new.volume_prefix) else { continue };

@@ -70,7 +70,8 @@ pub(super) struct ApiRequest<'a> {
     /// The encoded registry credentials for the `X-Registry-Auth` header.
     pub registry_auth: Option<Secret>,
     pub timeout_class: TimeoutClass,
-    /// The API version that [`Transport::call`] uses if the negotiated one is older.
+    /// The minimum API version for this request. [`Transport::call`] uses it if the version
+    /// negotiated with the engine is older.
     pub min_version: Option<ApiVersion>,
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 /// The newest Docker API version that bargee has been tested with.
 pub(super) const NEWEST_TESTED: ApiVersion = ApiVersion { major: 1, minor: 41 };
 
-/// A version of the Docker API, or of Podman's own API, which has the number of Podman's release.
+/// A version of the Docker API, or of Podman's native API, whose version is the Podman release.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct ApiVersion {
     major: u16,

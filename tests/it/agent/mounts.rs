@@ -56,7 +56,8 @@ fn inline_config_files_exist_while_a_container_may_use_them() {
     assert_eq!(contents(), ["one"]);
     assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
 
-    // The update is never verified, so the old container stays the rollback target.
+    // This update never passes its verification period, so the agent keeps the old container for a
+    // rollback.
     deploy("two");
     device.until("web", |web| web.reason == Reason::VerifyingRollout);
     write_file(&dir.join("unused"), b"unused");

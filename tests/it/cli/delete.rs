@@ -10,11 +10,13 @@ use bargee::manifest;
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, view};
 
-/// A Compose project that cannot be deployed, but names the workloads of [`agent`].
+/// A Compose file with the same service names as the workloads of [`agent`]. It cannot be deployed,
+/// but `bargee delete` only needs the names.
 const PROJECT: &str = "name: shop\nservices: {db: {build: .}, web: {env_file: /nonexistent}}";
 
-/// Starts a fake agent with the workloads `shop/db` and `shop/web`, which depends on it. The volume
-/// `shop/shared` has another user, and `shop/other` does not belong to these workloads.
+/// Starts a fake agent with the workloads `shop/db` and `shop/web`, which depends on `shop/db`. The
+/// volume `shop/shared` is also used by another container, and `shop/other` is unrelated to both
+/// workloads.
 fn agent() -> TestServer {
     let workload = |name: &str, uid: &str, spec: &str| {
         let text = format!(

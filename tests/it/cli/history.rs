@@ -24,7 +24,8 @@ fn web_manifest(spec: &str) -> Arc<WorkloadManifest> {
     Arc::new(manifest::parse_stored(&text).unwrap())
 }
 
-/// The spec of each generation of `shop/web`. Generation 3 failed, 4 repeats 2, and 5 is failing.
+/// The spec of each generation of `shop/web`. Generation 3 failed, generation 4 has the same spec
+/// as generation 2, and generation 5 is currently failing.
 const SPECS: [&str; 5] = [
     "image: 'app:1', env: {TOKEN: hunter1}",
     "image: 'app:2', env: {TOKEN: hunter2}",
@@ -33,8 +34,8 @@ const SPECS: [&str; 5] = [
     "image: 'app:5', env: {TOKEN: hunter2}, resources: {pids: 9}",
 ];
 
-/// Starts a fake agent whose workload has had the first `generation` manifests of [`SPECS`], and
-/// that answers each request to apply manifests with `change`.
+/// Starts a fake agent in which `shop/web` is at `generation`, with its history taken from
+/// [`SPECS`]. The agent reports `change` as the result of every apply request.
 fn agent(generation: u64, source: Source, change: Change) -> TestServer {
     let entry = |(generation, spec): (u64, &str)| HistoryEntry {
         generation,

@@ -117,7 +117,8 @@ fn watch_prints_the_table_again_only_after_a_change() {
     let server = serve(FakeBackend::new().with([view("shop", "web", WEB)]));
     let event = || transition(None, State::PendingInitial, "");
     server.fake.set(|state| state.transitions.push(event()));
-    // The command sleeps once after each event. The first and third events change nothing.
+    // `ps --watch` sleeps once after each event, so this hook runs once per event. The first and
+    // third events do not change the table.
     let terminal = Terminal::of(&server).on_sleep(|now_ms| {
         server.fake.set(|state| {
             match now_ms / limits::WATCH_SETTLE_MS {

@@ -108,8 +108,8 @@ fn run_bargee(agent: &Agent, project: &str, directory: &Path) -> Containers {
     containers.collect()
 }
 
-/// Returns a container's settings together with those of its volumes and networks. Leaves out empty
-/// values, and what depends on the machine or the run.
+/// Returns a container's settings together with those of its volumes and networks. Omits empty
+/// values, and values that differ between machines or test runs.
 fn describe(docker: &DockerApi, inspect: &Value, directory: &Path) -> Value {
     let (mut config, mut host) = (inspect["Config"].clone(), inspect["HostConfig"].clone());
     let is_generated = |name: &str| name.len() == 12 && docker.container(name).is_some();
@@ -160,8 +160,8 @@ fn describe(docker: &DockerApi, inspect: &Value, directory: &Path) -> Value {
     without_empty(serde_json::from_str(&text).unwrap())
 }
 
-/// Removes the documented differences between the two tools from a container's description, and
-/// unifies spellings that mean the same to Docker.
+/// Normalizes a container's settings for comparison: removes the documented differences between
+/// bargee and Docker Compose, and unifies values that Docker treats as equivalent.
 fn comparable(description: &Value, project: &str) -> Value {
     let mut all = description.clone();
     let config = &mut all["Config"];
@@ -183,7 +183,7 @@ fn comparable(description: &Value, project: &str) -> Value {
     unify_host_config(&mut all["HostConfig"]);
     let networks = all["Networks"].as_object().cloned().unwrap_or_default().into_iter();
     let networks = networks.map(|(name, mut network)| {
-        // Each tool has generated names of its own, such as `shop-db-1` and `db.shop`.
+        // bargee and Docker Compose generate different aliases, such as `db.shop` and `shop-db-1`.
         let is_generated = |alias: &str| alias.contains(project);
         rewrite(&mut network["Aliases"], |alias| {
             (!is_generated(alias) && alias != "web-app").then(|| alias.to_owned())
@@ -264,7 +264,7 @@ fn unify_host_config(host: &mut Value) {
     if host["LogConfig"]["Type"] == "json-file" {
         let options = &mut host["LogConfig"]["Config"];
         default_to(&mut options["max-file"], "3");
-        // Unlike other sizes, Docker reads this one in powers of 1000.
+        // Docker parses the `max-size` log option in powers of 1000, unlike other sizes.
         let max_size = options["max-size"].as_str().map(|size| size.replace('m', "000000"));
         options["max-size"] = max_size.map_or(10 << 20, |size| bytes(&size)).into();
     }
@@ -294,7 +294,8 @@ fn rewrite(list: &mut Value, map: impl Fn(&str) -> Option<String>) {
     *list = items.into();
 }
 
-/// Removes the fields that Docker treats as unset. Keeps the entries of maps whose keys are data.
+/// Removes the empty JSON fields, which Docker treats as unset. Keeps empty entries in maps where
+/// the key itself carries the information.
 fn without_empty(value: Value) -> Value {
     let Value::Object(fields) = value else { return value };
     let empty = [json!(null), json!(false), json!(0), json!(""), json!([]), json!({})];

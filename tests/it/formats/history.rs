@@ -1,5 +1,5 @@
-//! Checks that a data directory with schema version 13 keeps each workload's history of manifests,
-//! and that an older one gets a history.
+//! Checks that the agent reads each workload's manifest history from a data directory with schema
+//! version 13, and creates a history when it migrates an older data directory.
 
 use bargee::manifest;
 

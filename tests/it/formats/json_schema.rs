@@ -7,7 +7,8 @@ use std::process::Command;
 use bargee::manifest;
 use serde_json::{Value, json};
 
-/// Prints `true` or `false` for each JSON document in a file that has one per line.
+/// A Python script that validates each line of a file against the JSON Schema, and prints `true` or
+/// `false` for it.
 const VALIDATOR: &str = "
 import json, sys, jsonschema
 schema = json.load(open(sys.argv[1]))
@@ -32,8 +33,8 @@ fn parser_accepts(document: &Value) -> bool {
     manifest::parse(&files, None).is_ok() || manifest::parse_for_cluster(&files, None).is_ok()
 }
 
-/// Returns copies of `value` in each of which one value is replaced, one key is removed, or an
-/// unknown key is added. The flag is true for an added key.
+/// Returns variants of the JSON `value`, each with one change: a replaced value, a removed key, or
+/// an added unknown key. The boolean is true for the variants with an added key.
 fn mutations(value: &Value) -> Vec<(Value, bool)> {
     let others = [json!(1), json!(true), json!("x"), json!([]), json!({}), json!(null)];
     let mut all: Vec<_> = others.into_iter().map(|other| (other, false)).collect();

@@ -67,9 +67,10 @@ pub struct FakeState {
     /// The changes to models and knowledge bases that the fake backend reports for every `apply`
     /// call.
     pub applied_items: Vec<AppliedItem>,
-    /// The parsed manifests that the fake backend reports for every `apply` call.
+    /// The workload manifests to put in the result of every `apply` call. Tests set this field,
+    /// because the fake backend does not parse the submitted files.
     pub applied_manifests: Vec<Arc<WorkloadManifest>>,
-    /// The history of manifests that the fake backend reports for every workload.
+    /// The manifest history to return for any workload, as shown by `bargee history`.
     pub history: Vec<HistoryEntry>,
     /// The manifest files and options of every `apply` call that the fake backend received.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
@@ -90,7 +91,8 @@ pub struct FakeState {
     pub tasks: BTreeMap<u64, VecDeque<TaskState>>,
     /// The message that the fake backend reports for every workload action task.
     pub task_message: Message,
-    /// Whether the fake backend drops a workload from `views` when asked to remove it.
+    /// If true, a remove request immediately deletes the workload from the fake backend's workload
+    /// list (`views`).
     pub removes_at_once: bool,
     /// When the engine last returned its container list.
     pub last_list: Option<BootInstant>,
@@ -158,8 +160,8 @@ pub struct FakeStreams {
     pub command: Option<Receiver<Result<Output, EngineError>>>,
     /// The container ID and command of every `exec` call that the fake backend received.
     pub commands: Vec<(String, ExecCommand)>,
-    /// A channel that supplies the output of the next interactive run. `None` simulates a container
-    /// that does not start.
+    /// A channel that supplies the container output for the next `bargee run -i` or `-t` request.
+    /// `None` simulates a container that does not start.
     pub attached: Option<Receiver<Output>>,
 }
 

@@ -47,8 +47,8 @@ pub fn apply(
     Ok(Reply::ok(&response))
 }
 
-/// Returns the failed update to the current generation of the cluster workload `key`, from the
-/// first instance that reports one.
+/// Returns the details of the failure if any instance of the cluster workload `key` failed to
+/// update to the current generation. Uses the first such instance.
 fn failed_update(coordinator: &Coordinator, key: &str) -> Option<wire::FailedUpdate> {
     let target = Target { name: key.to_owned(), node: None };
     let found = coordinator.read(|view| find_instances(view, &target, Role::Admin)).ok()?.ok()?;

@@ -29,7 +29,7 @@ pub fn logs(client: NodeClient, query: LogsQuery, node: Option<NodeName>) -> Api
     let [tail, since] = [tail, since_ms].map(|n| n.map(|n| n.to_string()).unwrap_or_default());
     let mut target =
         format!("{path}/logs?follow={follow}&tail={tail}&since={since}&timestamps={timestamps}");
-    // A node with an older agent rejects a parameter that it does not know.
+    // Send `previous` only if it is set, because older agents reject unknown query parameters.
     if previous {
         target += "&previous=true";
     }

@@ -1,5 +1,6 @@
 //! Streams the logs of several workloads in one response, with the workload's name before each
-//! line. The response counts as one stream, however many workloads an application has.
+//! line. The response counts once toward the limit on open streams, regardless of the number of
+//! workloads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +25,8 @@ struct Source {
 }
 
 /// Streams the logs of the workloads in `query`, whose names are separated by commas. Fails if a
-/// workload does not exist or too many logs are open. A log that cannot be read only gets a note.
+/// workload does not exist or too many logs are open. If one log cannot be read, the error is
+/// printed in the stream and the other logs continue.
 pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
     let _permits = context.state.quotas.acquire_logs(query.name.split(',').count())?;
     let since = context.backend().last_transition();
@@ -41,7 +43,8 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
     Ok(())
 }
 
-/// Labels each workload with its name, and with its application if there are several.
+/// Pairs each workload with the prefix for its log lines: the workload's name, or
+/// `application/name` if the workloads belong to different applications.
 fn with_prefixes(workloads: Vec<Arc<WorkloadStatus>>) -> Vec<Source> {
     let keys = || workloads.iter().map(|workload| &workload.manifest.key);
     let is_one_application =
@@ -84,7 +87,7 @@ fn merge(body: &BodyWriter, query: &LogsQuery, sources: &[Source]) -> io::Result
     }
 }
 
-/// Follows each log on its own thread, until all workloads have finished.
+/// Streams new lines from each workload's log on a separate thread, until all workloads finish.
 fn follow_all(
     body: &BodyWriter,
     query: &LogsQuery,
@@ -94,14 +97,15 @@ fn follow_all(
     let connection = body.context.connection;
     let cancels: Arc<[Cancel]> = sources.iter().map(|_| Cancel::default()).collect();
     let all = Arc::clone(&cancels);
-    // If the request has been canceled already, each follower notices that before its first read.
+    // If the request is already canceled, each log thread detects that before its first read.
     connection.cancel.begin(move || all.iter().for_each(Cancel::cancel));
     std::thread::scope(|scope| {
         for (source, cancel) in sources.iter().zip(cancels.iter()) {
             let spawned = thread::spawn_scoped(scope, "api-log", move || {
                 let mut printer = Printer::new(body, query);
                 printer.prefix = &source.prefix;
-                // A follower that fails has either printed the reason or canceled the request.
+                // Ignore errors: `follow` has already sent them to the client or canceled the
+                // request.
                 let _ = follow(printer, &source.workload, since, cancel);
             });
             spawned.inspect_err(|_| connection.cancel.cancel())?;

@@ -59,8 +59,8 @@ pub fn send(context: &RequestContext, query: &LogsQuery) -> ApiResult<()> {
     Ok(())
 }
 
-/// Prints a workload's log until the workload has finished. `since` is the number of the last state
-/// transition before the status `workload`, and `cancel` interrupts a wait for new lines.
+/// Streams a workload's log until the workload has finished. `since` is the sequence number of the
+/// last event before the `workload` status was read. `cancel` interrupts a wait for new lines.
 fn follow<'a>(
     printer: Printer<'a>,
     workload: &WorkloadStatus,

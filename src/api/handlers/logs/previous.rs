@@ -10,7 +10,8 @@ use crate::api::route::LogsQuery;
 use crate::domain::runtime::{EngineResult, LogItem};
 use crate::domain::status::{PreviousRun, WorkloadStatus};
 
-/// Fails if the workload has no such run, or the log of that run no longer exists.
+/// Sends the log of the workload's previous run. Fails if the workload has no previous run, or that
+/// run's log no longer exists.
 pub fn send(
     context: &RequestContext,
     query: &LogsQuery,
@@ -23,7 +24,8 @@ pub fn send(
     let Some(run) = workload.container.previous_run.as_deref().cloned().or_else(removed) else {
         return send_failed_update(context, query, workload);
     };
-    // The engine counts `tail` from the end of the whole log, so count the run's lines here.
+    // Apply `tail` here, because the engine would count from the end of the container's whole log,
+    // which includes later runs.
     let skipped = match query.tail {
         Some(tail) => excess(lines(context, &run)?.take_while(Result::is_ok).count(), tail),
         None => 0,
@@ -38,12 +40,13 @@ pub fn send(
     Ok(())
 }
 
-/// Returns how many of `count` lines precede the last `tail` ones.
+/// Returns how many of `count` log lines to skip so that only the last `tail` lines remain.
 fn excess(count: usize, tail: u64) -> usize {
     count.saturating_sub(usize::try_from(tail).unwrap_or(usize::MAX))
 }
 
-/// Returns the first consecutive log lines that belong to `run`.
+/// Reads the container's log and returns the first contiguous block of lines whose timestamps fall
+/// within `run`.
 fn lines<'a>(
     context: &RequestContext,
     run: &'a PreviousRun,
@@ -80,7 +83,7 @@ fn send_failed_update(
             "{key} has no log of a previous run: generation {generation} failed and {problem}"
         )));
     }
-    // The saved lines have no timestamps.
+    // The log lines saved from a failed update have no timestamps.
     let query = LogsQuery { timestamps: false, ..query.clone() };
     let skipped = query.tail.map_or(0, |tail| excess(output.lines().count(), tail));
     context.stream_response(TEXT_CONTENT_TYPE, |body| {

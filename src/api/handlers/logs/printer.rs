@@ -15,8 +15,8 @@ const ROTATED_NOTE: &str = "lines may be missing here: the log was rotated befor
 pub struct Printer<'a> {
     pub body: &'a BodyWriter<'a>,
     pub query: &'a LogsQuery,
-    /// The text before each line, if the response combines the logs of several workloads. Only
-    /// whole lines are written then, so that the lines of different workloads do not mix.
+    /// The prefix of each log line when the response combines the logs of several workloads. With a
+    /// prefix, only complete lines are written, so that lines of different workloads do not mix.
     pub prefix: &'a str,
     buffer: Vec<u8>,
     /// Whether the last log text written to the response did not end in a newline.
@@ -60,7 +60,8 @@ impl<'a> Printer<'a> {
 
     pub fn flush(&mut self) -> io::Result<()> {
         let written = self.body.write_chunk(&std::mem::take(&mut self.buffer));
-        // A part of the chunk may have been sent, so no other thread may continue the response.
+        // A failed write may have sent part of an HTTP chunk, so cancel the request to stop other
+        // threads from writing to the corrupt response.
         written.inspect_err(|_| self.body.context.connection.cancel.cancel())
     }
 }

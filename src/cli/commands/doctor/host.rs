@@ -16,7 +16,7 @@ use crate::util::rfc3339::utc;
 pub(super) const ENGINE_REMEDY: &str = "start it with `systemctl enable --now docker` (or \
      podman.socket, or containerd), or set engineUrl to its socket";
 
-/// 2025-01-01 in Unix milliseconds. This program is newer, so a clock that shows less is wrong.
+/// 2025-01-01 in Unix milliseconds. This predates bargee, so an earlier system time must be wrong.
 const EARLIEST_PLAUSIBLE_TIME_MS: u64 = 1_735_689_600_000;
 
 /// The cgroup controllers that bargee uses, and the manifest field that needs each.

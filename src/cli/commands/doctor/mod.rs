@@ -94,7 +94,8 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
             checks.extend(errors.into_iter().map(|one| Check::error("config", one, remedy)));
         }
     }
-    // A running agent may have been started with other flags and variables than this command.
+    // Prefer the running agent's settings, because it may have been started with different flags
+    // and environment variables than this command.
     if is_agent_up && let Ok(Settings(active)) = cx.client.call(Request::Get("/v1/system/config")) {
         settings = active;
     }
@@ -104,7 +105,8 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
     }
     checks.push(host::cgroups(cgroup::Version::of_host(), &cgroup::controllers()));
     if let Some(directory) = setting("dataDir") {
-        // The agent creates its data directory when it first starts.
+        // The data directory does not exist before the agent's first start, so fall back to its
+        // parents.
         let space = Path::new(directory).ancestors().find_map(|path| disk::space(path).ok());
         checks.extend(space.map(|space| host::disk(directory, space)));
     }

@@ -58,7 +58,7 @@ impl Args {
             let remaining = volumes::left_behind(cx, &existing);
             let kept = match self.volumes {
                 true => volumes::delete_unused(cx, remaining?, &mut errors)?,
-                // A removal does not fail because its volumes cannot be listed afterward.
+                // Ignore a failure to list the volumes, because it must not make the removal fail.
                 false => remaining.unwrap_or_default(),
             };
             volumes::report_kept(cx, &kept);

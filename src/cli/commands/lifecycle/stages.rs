@@ -4,21 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::wire::{Action, Dependency, DesiredState, State, Workload};
 
-/// A workload to act on.
+/// A workload that a command such as `bargee start`, `stop` or `rm` acts on.
 pub(super) struct Target {
     pub name: String,
-    /// The dependencies that the workload's start may wait for.
+    /// The dependencies that may delay the workload's start. Empty if the workload is already
+    /// running, or the command does not start it.
     awaited: Vec<Dependency>,
 }
 
 impl Target {
-    /// Returns a target whose dependencies are left to the agent.
+    /// Selects a workload by name only. The CLI does not check the workload's dependencies; the
+    /// agent still enforces them.
     pub(super) fn named(name: String) -> Self {
         Self { name, awaited: Vec::new() }
     }
 
-    /// Returns the dependency for which the workload's start may wait indefinitely: one that is
-    /// `not_started`, or one that has to fail first.
+    /// Returns the name of a dependency that may delay this workload's start indefinitely: either a
+    /// workload in `not_started`, or one that was started but must fail first (condition `failed`).
     pub(super) fn blocked_by(&self, not_started: &BTreeSet<&str>) -> Option<&str> {
         let blocks = |dependency: &&Dependency| {
             not_started.contains(&*dependency.name) != (dependency.condition == "failed")
@@ -28,18 +30,19 @@ impl Target {
 }
 
 /// Groups the workloads of an application into stages, each of which must finish before the next
-/// begins. Dependencies start first and stop last. If there are `names`, only those workloads are
-/// included; an unknown name is kept, so that the agent reports it.
+/// begins. Dependencies start first and stop last. If `names` is not empty, only those workloads
+/// are included. Unknown names are included too, so that the agent reports them as not found.
 pub(super) fn plan(workloads: &[Workload], names: &[String], action: Action) -> Vec<Vec<Target>> {
     let starts = !matches!(action, Action::Stop | Action::Remove);
     let is_included = |workload: &&Workload| match names {
-        // As in Compose, starting an application does not repeat its one-off runs.
+        // As in Compose, starting an application does not rerun its `bargee run` jobs.
         [] if starts && workload.one_off => false,
         [] => action == Action::Remove || workload.desired_state != DesiredState::Deleted,
         _ => names.contains(&workload.key()),
     };
     let included: BTreeSet<_> = workloads.iter().filter(is_included).map(Workload::key).collect();
-    // The workloads that are not included still count, because a dependency can be indirect.
+    // Sort all workloads, not only the selected ones, because two selected workloads may depend on
+    // each other through an unselected one.
     let mut remaining: BTreeMap<_, _> = workloads.iter().map(|item| (item.key(), item)).collect();
     let unknown = names.iter().filter(|name| !remaining.contains_key(*name));
     let unknown = unknown.cloned().map(Target::named).collect();
@@ -51,7 +54,7 @@ pub(super) fn plan(workloads: &[Workload], names: &[String], action: Action) -> 
         let (mut ready, mut waiting): (BTreeMap<_, _>, BTreeMap<_, _>) =
             remaining.clone().into_iter().partition(|(_, workload)| !waits(workload));
         if ready.is_empty() {
-            // The agent rejects dependency cycles, but its response is not trusted to have none.
+            // The agent rejects dependency cycles, but avoid an endless loop if it reports one.
             ready = std::mem::take(&mut waiting);
         }
         let target = |(name, workload): (String, &Workload)| {

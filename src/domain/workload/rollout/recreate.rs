@@ -282,8 +282,8 @@ impl WorkloadRecord {
             if is_from_old && keep_manifest && container.manifest.is_none() {
                 container.manifest = Some(self.manifest.clone());
             }
-            // A container from an even older manifest has no image name of its own as long as the
-            // manifests since then have named the same image.
+            // Also record the image for containers from even older manifests. Their `image` is
+            // unset only if every manifest since has used the same image.
             container.image = container.image.take().or_else(|| image.clone());
         }
     }

@@ -151,9 +151,9 @@ pub(super) fn resolve_device_paths(body: &mut Value) -> EngineResult<()> {
 }
 
 /// Moves each mount whose target has a comma, quote or line break from `Mounts` to `Binds` in the
-/// body of a create request. Podman parses an entry of `Mounts` as CSV, and splits one of `Binds`
-/// only at colons. Such a target is an image's `VOLUME` path or an inline config file, because a
-/// manifest's volume with one is rejected.
+/// body of a create request. Podman parses an entry of `Mounts` as CSV, but splits an entry of
+/// `Binds` only at colons. Such a target can only come from an image's `VOLUME` or an inline config
+/// file, because manifest validation rejects these characters in volume targets.
 ///
 /// # Errors
 /// `InvalidSpec` if the target has a colon too.

@@ -19,7 +19,7 @@ use crate::conformance::helpers::{
 };
 use crate::support::until;
 
-/// Returns a network of `spec.networks` that the agent of `store` creates.
+/// Returns a `spec.networks` network, labeled as created by the agent with the store ID `store`.
 fn network(name: &str, store: &str, options: NetworkOptions) -> AppNetwork {
     AppNetwork {
         name: name.to_owned(),
@@ -29,7 +29,8 @@ fn network(name: &str, store: &str, options: NetworkOptions) -> AppNetwork {
     }
 }
 
-/// Returns a container of the workload `name` on `networks`. `instance` makes its name unique.
+/// Returns a container for the workload `name` that joins `networks`. `instance` makes the
+/// container name unique.
 fn attached(name: &str, instance: u32, line: &str, networks: &[AppNetwork]) -> NewContainer {
     let entries = networks.iter().map(|network| (network.name.clone(), Attachment::default()));
     let new =
@@ -53,7 +54,7 @@ fn kill(engine: &EngineUnderTest, id: &ContainerId) {
     wait_for_exit(engine, id);
 }
 
-/// Returns the first three parts of an IPv4 subnet that no other case or engine uses.
+/// Returns the first three octets of an IPv4 subnet that no other test case or engine uses.
 fn subnet_prefix(engine: &EngineUnderTest, case: u8) -> String {
     format!("198.{}.{case}", if engine.kind() == EngineKind::Docker { 18 } else { 19 })
 }

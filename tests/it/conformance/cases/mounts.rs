@@ -12,7 +12,8 @@ use bargee::domain::spec::{
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{read_log, run_to_exit, shell, with_spec};
 
-/// Makes a directory a shared mount, as `rslave` requires of a host path, until it is dropped.
+/// A guard that makes a host directory a shared mount until the guard is dropped. A bind mount with
+/// `rslave` propagation requires a shared source.
 struct SharedMount<'a>(&'a Path);
 
 impl<'a> SharedMount<'a> {
@@ -71,7 +72,7 @@ pub fn applies_mount_options(engine: &EngineUnderTest) {
     let id = run_to_exit(engine, &new).id;
     let output = read_log(engine, &id, None);
     if is_podman {
-        // The tests' Podman has its own mount namespace, which lacks the shared mount.
+        // In the tests, Podman runs in its own mount namespace and does not see the shared mount.
         assert!(output.starts_with("0\nread-only\n0:0\n1\n"), "{output}");
         let inspect = engine.api().container(id.as_str()).unwrap().inspect;
         let mut mounts = inspect["Mounts"].as_array().unwrap().iter();
@@ -105,7 +106,8 @@ pub fn mounts_volumes_by_their_engine_name(engine: &EngineUnderTest) {
 pub fn creates_volume_with_driver_options(engine: &EngineUnderTest) {
     let dir = tempfile::tempdir().unwrap();
     fs::File::create(dir.path().join("file")).unwrap();
-    // The second container finds that the volume exists, and uses it with its original options.
+    // The volume already exists when the second container is created, so it keeps the driver
+    // options of the first.
     for (name, device) in [("driver-first", dir.path().to_str().unwrap()), ("driver-second", "/x")]
     {
         let pairs = [("type", "none"), ("o", "bind"), ("device", device)];

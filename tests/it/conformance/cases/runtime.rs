@@ -28,8 +28,8 @@ fn with_image(engine: &EngineUnderTest, name: &str, settings: &str) -> NewContai
     with_spec(container(name, &[]), |spec| (spec.image, spec.command) = (image, None))
 }
 
-/// If the engine is `kind` in a version before `since`, asserts that it refuses to create the
-/// container, and returns true.
+/// Returns true if the engine under test is a `kind` engine older than version `since`. In that
+/// case, also asserts that creating the container fails with `InvalidSpec`.
 fn is_refused(
     engine: &EngineUnderTest,
     new: &NewContainer,
@@ -95,7 +95,8 @@ pub fn unknown_cdi_device_prevents_the_start(engine: &EngineUnderTest) {
     assert!(error.message.to_lowercase().contains("cdi"), "{error}");
 }
 
-/// Opens `/dev/loop-control`, which containers may not use by default.
+/// Checks that a device cgroup rule grants read access to `/dev/loop-control`, which containers may
+/// not open by default.
 pub fn applies_device_cgroup_rules(engine: &EngineUnderTest) {
     let line = "mknod /dev/mine c 10 237; (exec 3</dev/mine) && echo read; \
                 (exec 3>/dev/mine) 2>/dev/null || echo unwritten";
@@ -110,7 +111,8 @@ pub fn applies_device_cgroup_rules(engine: &EngineUnderTest) {
     }
 }
 
-/// Checks only the order of the values, because cgroup v2 has a weight on another scale.
+/// Checks only that more CPU shares give a higher cgroup value, because cgroup v2 converts shares
+/// to a weight on a different scale.
 pub fn sets_and_updates_cpu_shares(engine: &EngineUnderTest) {
     let shares = |cpu_shares| Resources { cpu_shares, ..Resources::default() };
     let weight = |id: &ContainerId| -> u32 {

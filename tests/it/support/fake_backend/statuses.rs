@@ -145,8 +145,8 @@ pub fn restarting(restart: u64) -> StatusReason {
     StatusReason::Restarting { exit, restart }
 }
 
-/// Returns `status` after its container has exited with `code`, 5 s ago and 32 s before its third
-/// restart.
+/// Turns `status` into that of a crash-looping workload: its container exited with `code` 5 s ago,
+/// and its third restart is due in 32 s.
 pub fn crashed(status: WorkloadStatus, code: i32) -> WorkloadStatus {
     let reason = ExitReason::Exited { code, error: String::new() };
     let exit = Exit::new(None, std::num::NonZeroU64::new(1), reason);
@@ -165,7 +165,7 @@ pub fn crashed(status: WorkloadStatus, code: i32) -> WorkloadStatus {
     })
 }
 
-/// Returns `status` after an update to generation 2 has failed and was rolled back.
+/// Turns `status` into that of a workload whose update to generation 2 failed and was rolled back.
 pub fn rolled_back(status: WorkloadStatus) -> WorkloadStatus {
     let error = Message::from("exited with code 1");
     modified(status, |status| {

@@ -1,5 +1,5 @@
-//! Tests that a workload with `network: workload:NAME` runs only in the network namespace of the
-//! current run of that workload, its network owner.
+//! Tests that a workload with `network: workload:NAME` runs only while the workload `NAME` (its
+//! network owner) is running, and joins the new network namespace after that workload restarts.
 
 use super::*;
 use crate::domain::spec::Network;
@@ -14,7 +14,8 @@ fn app(policy: RestartPolicy) -> Arc<WorkloadManifest> {
     })
 }
 
-/// Returns a world in which `vpn` and `app` have run for long enough to be stable.
+/// Returns a test environment in which the workloads `vpn` and `app` have run long enough to count
+/// as stable.
 fn running_pair(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.apply(&[&app(policy), &standalone("vpn")]);
@@ -110,7 +111,7 @@ fn rolled_back_container_follows_an_owner_that_the_manifest_no_longer_names() {
     assert_shares_network(&world);
 }
 
-/// Podman cannot remove the owner's container while another container refers to it.
+/// Podman cannot remove a container while another container shares its network namespace.
 #[test]
 fn finished_container_is_removed_with_the_container_of_its_owner() {
     let mut world = running_pair(RestartPolicy::Never);

@@ -29,7 +29,7 @@ pub struct DurableState {
     pub registries: Arc<Registries>,
     pub catalog: Arc<StoredCatalog>,
     pub managed_images: Arc<ManagedImages>,
-    /// The generations that were marked as failed, of any workload.
+    /// The generation numbers that the reconciler marked as failed, across all workloads.
     pub failed_generations: Vec<u64>,
 }
 
