@@ -108,7 +108,7 @@ fn is_quotable(field: &str, line: &str) -> bool {
         ["services", _, keys @ ..] => {
             (keys, QUOTABLE_SERVICE_KEYS.split(' ').any(|key| keys.first() == Some(&key)))
         }
-        ["spec" | "metadata", keys @ ..] | [keys @ ..] => {
+        ["spec" | "metadata", keys @ ..] | keys => {
             (keys, keys.first().is_some_and(|key| QUOTABLE_FIELDS.contains(key)))
         }
     };
