@@ -37,7 +37,8 @@ pub struct Registration {
 }
 
 impl WaitingClients {
-    /// Registers the client of a workload that is about to be created.
+    /// Registers a `bargee run -i` or `-t` connection that will attach to the workload's container
+    /// once it is created.
     pub fn register(self: &Arc<Self>, workload: Uid, attach: Attach) -> Registration {
         let (sender, receiver) = bounded(1);
         self.0.lock().insert(workload.clone(), Client { attach, sender });
