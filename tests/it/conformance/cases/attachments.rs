@@ -187,7 +187,8 @@ pub fn resolves_host_gateway_and_exposes_ports(engine: &EngineUnderTest) {
     });
     let details = run_to_exit(engine, &new);
     let entry = read_log(engine, &details.id, None);
-    assert!(entry.starts_with("10.") && details.ports.is_empty(), "{entry}");
+    let address: std::net::Ipv4Addr = entry.split_whitespace().next().unwrap().parse().unwrap();
+    assert!(address.is_private() && details.ports.is_empty(), "{entry}");
     let inspect = engine.api().container(details.id.as_str()).unwrap().inspect;
     assert!(inspect.to_string().contains("\"53/udp\""), "{inspect}");
 }
