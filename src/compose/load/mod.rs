@@ -113,6 +113,7 @@ impl<'a> Loader<'a> {
         let directory = &clean_path(&input.directory);
         let outer = Scope { directory, variables: &input.environment };
         let mut variables = self.project_variables(&input.env_files, outer, &whole_project())?;
+        self.warn_about_unread_files(input, &variables);
         let name =
             self.project_name(input, &documents, Scope { directory, variables: &variables })?;
         variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
@@ -120,6 +121,25 @@ impl<'a> Loader<'a> {
             self.merge_documents(&documents, Scope { directory, variables: &variables })?;
         self.apply_profiles(&mut root, &input.profiles, &variables);
         self.errors.is_empty().then_some(Loaded { name, root, variables })
+    }
+
+    /// Warns if the variable `COMPOSE_FILE` names a file that is not being read, because Docker
+    /// Compose would then run a different configuration.
+    fn warn_about_unread_files(&mut self, input: &Input, variables: &Variables) {
+        let is_read = |path: &&str| {
+            input
+                .files
+                .iter()
+                .any(|(name, _)| Path::new(name).file_name() == Path::new(path).file_name())
+        };
+        let mut paths = variables.get("COMPOSE_FILE").into_iter().flat_map(|list| list.split(':'));
+        if let Some(path) = paths.find(|path| !path.is_empty() && !is_read(path)) {
+            let message = format!(
+                "COMPOSE_FILE is not supported, so {} is not read; pass each file with -f",
+                quoted(path)
+            );
+            self.warnings.add(0, String::new, message);
+        }
     }
 
     fn project_name(

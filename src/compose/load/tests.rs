@@ -78,6 +78,14 @@ fn recognizes_compose_files() {
 }
 
 #[test]
+fn compose_file_variable_that_names_other_files_gets_a_warning() {
+    let input = input(&["services: {a: {image: a}}"]);
+    let warnings = |dotenv| load(&input, &[(".env", dotenv)]).warnings.len();
+    assert_eq!(warnings("COMPOSE_FILE=./0.yaml"), 0);
+    assert_eq!(warnings("COMPOSE_FILE=0.yaml:prod.yaml"), 1);
+}
+
+#[test]
 fn variables_come_from_the_environment_then_from_env_files() {
     let text = "services:\n  a:\n    image: $A-$B-$COMPOSE_PROJECT_NAME\n    user: $C$C";
     let mut input = Input { environment: variables(&[("A", "outer")]), ..input(&[text]) };
