@@ -157,6 +157,13 @@ fn attachments(
         let network = (!is_implicit)
             .then(|| project.networks.get(key, field, |field| definition(project, key, field)));
         let shared = network.flatten().into_iter().flatten().cloned();
+        // The engine picks the default route by network name, and bargee's names differ from
+        // Compose's. Between bridge networks, the choice has no visible effect.
+        if all.len() > 1 && shared.clone().any(|(key, value)| key == "driver" && value.is_some()) {
+            let message = "with several networks, the default route may use another one than \
+                under Docker Compose; make the other networks internal to choose this one";
+            project.warn(field, message);
+        }
         let value = Native::mapping(field, own.into_iter().chain(shared));
         let is_needed = *key != DEFAULT || all.len() > 1;
         (*key, value.or_else(|| is_needed.then(|| Native::empty_mapping(field))))

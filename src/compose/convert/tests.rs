@@ -106,6 +106,16 @@ fn key_without_effect_gets_a_warning_and_the_rest_is_valid() {
 }
 
 #[test]
+fn macvlan_beside_another_network_gets_a_warning_about_the_default_route() {
+    let warnings = |networks: &str| {
+        let top = "networks: {lan: {driver: macvlan}, back: {driver: bridge}}";
+        try_convert(&(project(&format!("networks: {{{networks}}}")) + top)).unwrap().1
+    };
+    assert_eq!(warnings("lan: {}, back: {}"), ["services.web.networks.lan"]);
+    assert!(warnings("lan: {}").is_empty() && warnings("default: {}, back: {}").is_empty());
+}
+
+#[test]
 fn key_that_cannot_be_honored_is_an_error() {
     for (compose, field) in [
         ("enviroment: {A: b}", "enviroment"),
