@@ -90,8 +90,9 @@ fn explain_rejection(backend: &dyn StatusReader, name: &str) -> Option<ApiError>
 }
 
 /// Finds the workload that `name` refers to: a UID, `application/name`, `application.name`, a
-/// unique bare name, or a UID prefix. An exact match is preferred to a prefix match. A workload
-/// that is being removed is ignored if a new one has the same `application/name`.
+/// unique bare name, a UID prefix, or as a last resort the Compose spelling of a name. An exact
+/// match is preferred to a prefix match. A workload that is being removed is ignored if a new one
+/// has the same `application/name`.
 ///
 /// # Errors
 /// Fails if no workload matches, or if several do; the error details then list them.
@@ -153,11 +154,12 @@ fn suggest<'a>(
 type Matcher = fn(&dyn Selectable, &str) -> bool;
 
 /// The ways in which a name can refer to a workload, in order of precedence.
-const MATCHERS: [Matcher; 4] = [
+const MATCHERS: [Matcher; 5] = [
     matches_key,
     |workload, name| workload.uid() == name,
     |workload, name| workload.key().name.as_str() == name,
     matches_uid_prefix,
+    matches_compose_spelling,
 ];
 
 fn matches_key(workload: &dyn Selectable, name: &str) -> bool {
@@ -165,6 +167,11 @@ fn matches_key(workload: &dyn Selectable, name: &str) -> bool {
     // Application and workload names cannot contain '/' or '.', so the first such character
     // separates the two names.
     name.split_once(['/', '.']) == Some((key.application.as_str(), key.name.as_str()))
+}
+
+fn matches_compose_spelling(workload: &dyn Selectable, name: &str) -> bool {
+    let converted = compose_spelling(name);
+    workload.key().name.as_str() == converted || matches_key(workload, &converted)
 }
 
 fn matches_uid_prefix(workload: &dyn Selectable, prefix: &str) -> bool {

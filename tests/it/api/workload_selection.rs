@@ -47,7 +47,7 @@ fn selects_by_uid_key_name_or_prefix() {
 
 #[test]
 fn unknown_name_is_404_and_ambiguous_name_is_409() {
-    for name in ["", "111", "we", "WEB", "shop/db", "shop/", "/web", "a/b/c", "1111x", "----"] {
+    for name in ["", "111", "we", "shop/db", "shop/", "/web", "a/b/c", "1111x", "----"] {
         assert_eq!(resolve(name), Err(404), "{name}");
     }
     assert_eq!(resolve("web"), Err(409));
@@ -92,13 +92,20 @@ fn unknown_name_suggests_a_similar_workload() {
     let views = views.map(Arc::new);
     for (name, suggestion) in [
         ("my-wbe", Some("my-app/my-web")),
-        ("my.web", Some("my-app/my-web")),
-        ("my_app/my_web", Some("my-app/my-web")),
+        ("my_app/my_wbe", Some("my-app/my-web")),
         ("lba.my-web", Some("lab/my-web")),
-        (&long.replace('-', "_"), Some(&*format!("lab/{long}"))),
+        (&*format!("lba/{}", long.replace('-', "_")), Some(&*format!("lab/{long}"))),
         ("database", None),
     ] {
         let message = select(&views, name).unwrap_err().message;
         assert_eq!(message.split('\'').nth(3), suggestion, "{message}");
+    }
+}
+
+#[test]
+fn compose_spelling_selects_a_workload_if_nothing_else_matches() {
+    let views = [view("my-app", "db-init", DB), view("db", "init", WEB)].map(Arc::new);
+    for (name, uid) in [("db_init", DB), ("My_App/db.init", DB), ("db.init", WEB)] {
+        assert_eq!(select(&views, name).unwrap().uid.as_str(), uid, "{name}");
     }
 }
