@@ -41,11 +41,13 @@ impl<'a> Printer<'a> {
         if self.query.timestamps && !self.is_mid_line {
             self.buffer.extend(rfc3339::exact(*at_ns).bytes().chain([b' ']));
         }
-        self.buffer.extend_from_slice(text);
-        self.is_mid_line = text.last().map_or(self.is_mid_line, |last| *last != b'\n');
-        if !self.prefix.is_empty() && self.buffer.last() != Some(&b'\n') {
-            self.buffer.push(b'\n');
-            self.is_mid_line = false;
+        if self.prefix.is_empty() {
+            self.buffer.extend_from_slice(text);
+            self.is_mid_line = text.last().map_or(self.is_mid_line, |last| *last != b'\n');
+        } else {
+            let text = String::from_utf8_lossy(text.strip_suffix(b"\n").unwrap_or(text));
+            let lines: Vec<_> = text.split('\n').map(strip_controls).collect();
+            self.buffer.extend(lines.join(&format!("\n{}", self.prefix)).bytes().chain([b'\n']));
         }
         let should_flush = self.query.follow || self.buffer.len() >= LOG_CHUNK_BYTES;
         if should_flush { self.flush() } else { Ok(()) }
@@ -63,5 +65,43 @@ impl<'a> Printer<'a> {
         // A failed write may have sent part of an HTTP chunk, so cancel the request to stop other
         // threads from writing to the corrupt response.
         written.inspect_err(|_| self.body.context.connection.cancel.cancel())
+    }
+}
+
+/// Removes control characters and escape sequences from a log line, so that a container cannot
+/// overwrite the line's prefix and pose as another workload. Tabs and colors are kept, and colors
+/// end with the line.
+fn strip_controls(line: &str) -> String {
+    let printable = |text: &str| text.replace(|c: char| c.is_control() && c != '\t', "");
+    let mut parts = line.split("\x1b[");
+    let mut output = printable(parts.next().unwrap_or_default());
+    let mut is_colored = false;
+    for part in parts {
+        // A control sequence has parameters and one final character, which is `m` for colors.
+        let end = part.find(|c| !matches!(c, ' '..='?')).unwrap_or(part.len());
+        let (parameters, mut rest) = (&part[..end], part[end..].chars());
+        if rest.next() == Some('m') && parameters.chars().all(|c| matches!(c, '0'..=';')) {
+            output.extend(["\x1b[", parameters, "m"]);
+            is_colored = !matches!(parameters, "" | "0");
+        }
+        output += &printable(rest.as_str());
+    }
+    if is_colored { output + "\x1b[0m" } else { output }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefixed_lines_keep_only_text_tabs_and_colors() {
+        for (line, expected) in [
+            ("a\rdb | b\x08\u{9b}\tc\r", "adb | b\tc"),
+            ("\x1b[2K\x1b[1Gdb\x1b[>4m\x1bM\x1b[", "dbM"),
+            ("\x1b[1;31mred\x1b[0m", "\x1b[1;31mred\x1b[0m"),
+            ("\x1b[8mhidden", "\x1b[8mhidden\x1b[0m"),
+        ] {
+            assert_eq!(strip_controls(line), expected);
+        }
     }
 }
