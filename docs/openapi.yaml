@@ -2918,6 +2918,9 @@ components:
         quiesced:
           type: boolean
           description: True if work is pending for the workload while reconciliation is paused.
+        engineUnreachable:
+          type: boolean
+          description: True if the engine is unreachable, so the state is only the last known one.
         runtimeState:
           type: string
           enum: [QUEUED, PULLING, CREATING, CREATED, STARTING, RUNNING, UPDATING, RESTARTING,

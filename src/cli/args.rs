@@ -3,7 +3,7 @@
 
 use std::ffi::OsString;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
@@ -181,8 +181,14 @@ pub(crate) fn parse(
 ) -> Result<(GlobalArgs, Command), clap::Error> {
     let width = terminal_width.map_or(MAX_HELP_WIDTH, |width| width.min(MAX_HELP_WIDTH));
     let mut definition = Cli::command().term_width(width.into());
+    let equivalent = args.first().and_then(|command| compose_equivalent(command.to_str()?));
     let args = std::iter::once("bargee".into()).chain(args);
-    let matches = definition.try_get_matches_from_mut(args)?;
+    let matches = definition.try_get_matches_from_mut(args).map_err(|mut error| {
+        if let Some(command) = equivalent {
+            error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(command.into()));
+        }
+        error
+    })?;
     let Cli { global, command } = Cli::from_arg_matches(&matches)?;
     let (PrefixedCommand::Plain(command) | PrefixedCommand::Ms(command)) = command;
     if let Err(message) = validate(&command, global.output) {
@@ -192,6 +198,15 @@ pub(crate) fn parse(
         return Err(usage.error(ErrorKind::ArgumentConflict, message));
     }
     Ok((global, command))
+}
+
+/// Returns the bargee command to suggest for a `docker compose` command that bargee does not have.
+fn compose_equivalent(command: &str) -> Option<&'static str> {
+    match command {
+        "up" => Some("deploy"),
+        "down" => Some("delete"),
+        _ => None,
+    }
 }
 
 /// Checks the rules for command-line arguments that clap's attributes cannot express.

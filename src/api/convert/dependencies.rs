@@ -149,13 +149,13 @@ impl<'a> DependencyIndex<'a> {
         };
         if let Some(remote) = self.find_remote(status, key) {
             let state = match &remote {
-                Remote::Known(_) => remote.state(),
+                Remote::Known(_) => &wire::plain_state(remote.state(), None),
                 Remote::Unknown => "no state from the cluster store yet",
             };
             return format!("waiting for {key} {expectation} ({state})");
         }
         let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
-        let state = other.state.text();
+        let state = other.state.plain_name();
         let seconds = now.instant.since(other.state_since).0 / 1_000;
         let health = other.health.filter(|_| unmet.condition == Condition::Healthy);
         let health = health.map(|health| format!(", health {}", health.as_str()));

@@ -69,7 +69,10 @@ pub(super) fn of_workloads(
             (Reason::RolledBack, _) => ProblemType::WorkloadRolledBack,
             _ => ProblemType::WorkloadFailing,
         };
+        // A job that has completed has no status message, even if its update has failed.
+        let update_error = item.failed_update.as_ref().map_or("", |update| &update.message);
         let message = match item.state_info.as_str() {
+            "" if !update_error.is_empty() => format!("{}: {update_error}", summary.text),
             "" => summary.text,
             details => format!("{}: {details}", summary.text),
         };

@@ -53,7 +53,9 @@ pub fn workload(
     let usage = usage.filter(|_| status.container.pid != 0);
     // The workload's status message shows no countdown to the next retry while the engine is
     // unreachable or reconciliation is paused.
-    let hindrance = engine_unreachable_message(context).or_else(|| quiesce_note.clone());
+    let engine_note = engine_unreachable_message(context);
+    let engine_unreachable = engine_note.is_some() && !context.status.is_connecting();
+    let hindrance = engine_note.or_else(|| quiesce_note.clone());
     let countdown = wait_ms.filter(|_| hindrance.is_none()).map(Millis);
     let message = context.dependency_index.status_message(status, countdown, context.now);
     let message = Message::from(hindrance.unwrap_or_default()).and(message);
@@ -74,6 +76,7 @@ pub fn workload(
         reason: reason(status),
         state_info: visible_text(&message, context.role),
         quiesced: quiesce_note.is_some(),
+        engine_unreachable,
         runtime_state: status.runtime_state,
         observed_at: observed_at(status, context.last_list)
             .map_or(0, |at| to_wall_ms(at, context.now)),

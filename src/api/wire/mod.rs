@@ -48,7 +48,7 @@ pub use inventory::{Image, PrunedImages, Volume};
 pub use journal::JournalEntry;
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
-pub use summary::{Severity, StatusSummary};
+pub use summary::{Severity, StatusSummary, plain_state};
 pub use system::{
     Condition, Engine, HealthResponse, JournalCounts, ManifestsDirectory, Problem, QuiescePeriod,
     RecoveryProgress, Registry, Status, TaskQueue, Token, Version,

@@ -3,7 +3,7 @@
 
 use super::enums::{Health, Reason, State};
 use super::workload::Workload;
-use crate::domain::status::RuntimeState;
+use crate::domain::status::{self, RuntimeState};
 
 /// How a workload is doing, which decides the color of its status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +36,24 @@ impl Workload {
     /// Returns the workload's status, such as `Running (healthy)`, `CrashLoopBackOff` or
     /// `Error (1)`.
     pub fn status_text(&self) -> String {
+        if self.is_status_unknown() { "Unknown".to_owned() } else { self.last_known_status() }
+    }
+
+    /// Returns true if the workload's container was running when the engine became unreachable, and
+    /// may have exited since.
+    pub fn is_status_unknown(&self) -> bool {
+        self.engine_unreachable && matches!(self.state, State::Running | State::Stopping)
+    }
+
+    /// Returns `state_info`, followed by the last known status if the current one is unknown.
+    pub fn status_message(&self) -> String {
+        match self.is_status_unknown() {
+            true => format!("{}; last known status: {}", self.state_info, self.last_known_status()),
+            false => self.state_info.clone(),
+        }
+    }
+
+    fn last_known_status(&self) -> String {
         let reason = self.known_reason();
         let is_running = self.state == State::Running;
         let text = match reason {
@@ -76,6 +94,7 @@ impl Workload {
         // Keep reporting `Failing` while the agent retries, so that the severity does not flap.
         let is_retrying = !self.error_message.is_empty() && reason != Reason::NotInspected;
         match self.state {
+            _ if self.is_status_unknown() => Severity::Progressing,
             State::Failed => Severity::Failing,
             State::Pending if is_retrying => Severity::Failing,
             State::Stopped | State::Succeeded => Severity::Inactive,
@@ -116,6 +135,13 @@ impl Workload {
             &self.error_message
         }
     }
+}
+
+/// Converts the `State(Substate)` of an event or a dependency to a status like those of
+/// `bargee ps`, such as `Running (healthy)`. Other text, such as `AgentDisconnected`, is kept.
+pub fn plain_state(state: &str, health: Option<Health>) -> String {
+    let word = status::State::parse(state).map_or(state, |state| state.plain_name());
+    health.map_or_else(|| word.to_owned(), |health| format!("{word} ({health})"))
 }
 
 fn is_failure(reason: Reason) -> bool {

@@ -42,6 +42,9 @@ pub struct Workload {
     /// Whether the workload has pending work that is delayed because reconciliation is paused.
     #[serde(skip_serializing_if = "is_zero")]
     pub quiesced: bool,
+    /// Whether the container engine is unreachable, so that the state is only the last known one.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub engine_unreachable: bool,
     pub runtime_state: RuntimeState,
     /// When the engine last confirmed the workload's state. Omitted if it has not done so yet.
     #[serde(skip_serializing_if = "is_zero")]

@@ -80,8 +80,8 @@ fn show(cx: &mut Context) -> Result {
     let mut fields = vec![
         ("name", workload.key()),
         ("uuid", workload.uid.clone()),
-        ("state", workload.state_and_health()),
-        ("message", workload.state_info.clone()),
+        ("state", workload.status_text()),
+        ("message", workload.status_message()),
         ("image", workload.image.clone()),
         ("ports", workload.ports.join(", ")),
         ("generation", workload.generation.to_string()),

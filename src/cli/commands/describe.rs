@@ -4,7 +4,9 @@ use std::io::{self, BufRead, BufReader};
 
 use serde_json::Value;
 
-use crate::api::wire::{Dependency, Reason, RuntimeState, State, Transition, Workload};
+use crate::api::wire::{
+    Dependency, Health, Reason, RuntimeState, State, Transition, Workload, plain_state,
+};
 use crate::cli::client::{Request, stream_error};
 use crate::cli::context::Context;
 use crate::cli::error::{ErrorCollector, Result};
@@ -109,7 +111,7 @@ fn status_fields(cx: &Context, workload: &Workload, scope_flag: &str) -> Vec<Fie
         line("Source", &workload.source),
         line("Created", ago(workload.created_at)),
         line("Status", workload.status_text()),
-        ("Message", vec![workload.state_info.clone(), pull]),
+        ("Message", vec![workload.status_message(), pull]),
         line("Next", next_step(workload, cx.io.clock.wall_ms(), scope_flag)),
         line("Started", ago(workload.started_at)),
         line("Restarts", workload.restart_count.to_string()),
@@ -215,12 +217,14 @@ fn usage(used: Option<String>, limit: Option<String>) -> String {
 }
 
 fn health(workload: &Workload, check: &Value) -> String {
-    let result = workload.health.map(|health| health.to_string()).unwrap_or_default();
+    let result = workload.health.filter(|_| !workload.is_status_unknown());
+    let result = result.map(|health| health.to_string()).unwrap_or_default();
     let [interval, timeout, retries] =
         ["interval", "timeout", "retries"].map(|key| plain(&check[key]));
     let settings = match workload.has_health_check {
         true if !interval.is_empty() => {
-            &format!("checked every {interval}, timeout {timeout}, {retries} retries")
+            let noun = if check["retries"] == 1 { "retry" } else { "retries" };
+            &format!("checked every {interval}, timeout {timeout}, {retries} {noun}")
         }
         false if workload.health.is_some() => "checked as the image defines",
         _ => "",
@@ -241,9 +245,9 @@ fn recent_events(cx: &Context, workload: &Workload, events: &[Transition]) -> Ve
     let own: Vec<_> = events.iter().filter(is_own).collect();
     let recent = own.iter().skip(own.len().saturating_sub(limits::DESCRIBE_EVENTS));
     let describe = |event: &&Transition| {
-        let health = event.health.map(|health| health.to_string()).unwrap_or_default();
-        let summary =
-            format!("{:>3} ago  {}", cx.age(event.at), join_nonempty(&[&event.to, &health], " "));
+        // The message of an unhealthy workload already starts with "unhealthy".
+        let health = event.health.filter(|it| *it != Health::Unhealthy || event.message.is_empty());
+        let summary = format!("{:>3} ago  {}", cx.age(event.at), plain_state(&event.to, health));
         join_nonempty(&[&summary, &event.message], ": ")
     };
     recent.map(describe).collect()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader};
 
 use super::logs::{Since, parse_since};
-use crate::api::wire::{Transition, Workload};
+use crate::api::wire::{Transition, Workload, plain_state};
 use crate::cli::application::ApplicationArg;
 use crate::cli::client::{ApiError, Request, stream_error};
 use crate::cli::context::Context;
@@ -102,7 +102,8 @@ impl Args {
         // The agent evaluates a relative time, because its clock may differ from the client's.
         let (start, mut last_seq) = match self.since.unwrap_or(Start::AfterSeq(0)) {
             Start::AfterSeq(seq) => (format!("since={seq}"), seq),
-            Start::Time(Since::Ago(duration)) => (format!("within={}ms", duration.0), 0),
+            // The API accepts only positive durations.
+            Start::Time(Since::Ago(age)) => (format!("within={}ms", age.0.max(1)), 0),
             Start::Time(Since::UnixMs(unix_ms)) => (format!("sinceTime={unix_ms}"), 0),
         };
         for event in read_events(cx, &self.scope, &format!("follow={}&{start}", self.follow))? {
@@ -140,8 +141,8 @@ fn describe(event: &Transition) -> String {
         return format!("{seq}  {time}  {}  [{reason}]", event.message);
     }
     let subject = on_node(key, node);
-    let from = if event.from.is_empty() { "new" } else { &event.from };
-    let health = event.health.map(|health| format!(" {health}")).unwrap_or_default();
-    let summary = format!("{seq}  {time}  {subject}  {from} -> {to}{health}  [{reason}]");
+    let from = plain_state(if event.from.is_empty() { "new" } else { &event.from }, None);
+    let to = plain_state(to, event.health);
+    let summary = format!("{seq}  {time}  {subject}  {from} -> {to}  [{reason}]");
     join_nonempty(&[&summary, &event.message], "  ")
 }

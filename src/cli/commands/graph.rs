@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::api::wire::{Dependency, DesiredState, Health, Workload};
+use crate::api::wire::{Dependency, DesiredState, Health, Workload, plain_state};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::Format;
 use crate::cli::scope::Scope;
-use crate::cli::text::{join_nonempty, on_node, sanitize};
+use crate::cli::text::{on_node, sanitize};
 use crate::cli::wait::instance::node_of;
 use crate::limits;
 use crate::util::text::join_limited;
@@ -43,11 +43,12 @@ struct Summary {
 }
 
 impl Summary {
-    fn new(instances: &[Workload]) -> Self {
+    fn new(instances: &[Workload], format: Format) -> Self {
         let mut summary = Self::default();
         let mut nodes_by_state: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for instance in instances {
             let state = match instance.cluster {
+                _ if !format.is_structured() => instance.status_text(),
                 Some(_) => instance.state_and_health(),
                 None => {
                     summary.health = instance.health;
@@ -67,14 +68,11 @@ impl Summary {
             .map(|(state, nodes)| on_node(state, &join_limited(nodes, limits::GRAPH_LISTED_NODES)));
         Self { state: states.collect::<Vec<_>>().join("; "), ..summary }
     }
-
-    fn state_and_health(&self) -> String {
-        let health = self.health.map(|health| health.to_string()).unwrap_or_default();
-        join_nonempty(&[&self.state, &health], " ")
-    }
 }
 
-fn summarize(items: Vec<Workload>) -> WorkloadsByKey {
+/// Groups instances by workload. JSON and YAML get the API's states, and the other formats get the
+/// statuses of `bargee ps`.
+fn summarize(items: Vec<Workload>, format: Format) -> WorkloadsByKey {
     let mut instances_by_key: BTreeMap<String, Vec<Workload>> = BTreeMap::new();
     for item in items {
         instances_by_key.entry(item.key()).or_default().push(item);
@@ -87,12 +85,13 @@ fn summarize(items: Vec<Workload>) -> WorkloadsByKey {
         if instances.iter().any(is_kept) {
             instances.retain(is_kept);
         }
-        workloads.insert(key, Summary::new(&instances));
+        workloads.insert(key, Summary::new(&instances, format));
     }
     // A dependency that has a state but is not listed runs on another node of the cluster.
     let dependencies = workloads.values().flat_map(|workload| workload.dependencies.clone());
     for Dependency { name, state, .. } in dependencies.collect::<Vec<_>>() {
         if !state.is_empty() {
+            let state = if format.is_structured() { state } else { plain_state(&state, None) };
             let state = on_node(&state, "another node");
             workloads.entry(name).or_insert(Summary { state, ..Summary::default() });
         }
@@ -102,7 +101,7 @@ fn summarize(items: Vec<Workload>) -> WorkloadsByKey {
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let workloads = summarize(self.scope.list(cx)?);
+        let workloads = summarize(self.scope.list(cx)?, cx.format);
         match cx.format {
             Format::Json | Format::Yaml => cx.print_data(&Graph::new(&workloads)),
             Format::Dot => cx.io.print(&Graph::new(&workloads).to_dot()),
@@ -160,11 +159,9 @@ impl<'a> Graph<'a> {
     fn to_dot(&self) -> String {
         let escape = |text: &str| sanitize(text).replace('\\', "\\\\").replace('"', "\\\"");
         let mut dot = String::from("digraph bargee {\n  node [shape=box];\n");
-        for Node { name, state, health } in &self.workloads {
+        for Node { name, state, .. } in &self.workloads {
             let style = if state.is_some() { "" } else { ", style=dashed" };
-            let health = health.map(|health| health.to_string()).unwrap_or_default();
-            let state = join_nonempty(&[state.as_deref().unwrap_or("missing"), &health], " ");
-            let (name, state) = (escape(name), escape(&state));
+            let (name, state) = (escape(name), escape(state.as_deref().unwrap_or("missing")));
             dot += &format!("  \"{name}\" [label=\"{name}\\n{state}\"{style}];\n");
         }
         for Edge { from, to, condition, met } in &self.dependencies {
@@ -204,7 +201,7 @@ impl<'a> Tree<'a> {
     /// adds its dependencies below it.
     fn add(&mut self, name: &'a str, suffix: &str, indent: &str) {
         let workload = self.workloads.get(name);
-        let state = workload.map_or_else(|| "missing".to_owned(), Summary::state_and_health);
+        let state = workload.map_or("missing", |workload| &workload.state);
         self.text += &sanitize(&format!("{name}  {state}{suffix}"));
         let dependencies = match workload {
             Some(workload) if self.expanded.insert(name) => workload.dependencies.as_slice(),

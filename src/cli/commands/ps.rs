@@ -168,7 +168,7 @@ fn full_table(cx: &Context, items: &[Workload]) -> Table {
         column("NAME", &Workload::key),
         column("NODE", &|item| item.node.clone()),
         Column::colored("STATUS", summaries.map(|one| (one.text, severity_color(one.severity)))),
-        column("UP", &|item| match item.state == State::Running && item.started_at > 0 {
+        column("UP", &|item| match is_up(item) {
             true => cx.age(item.started_at),
             false => String::new(),
         }),
@@ -181,6 +181,10 @@ fn full_table(cx: &Context, items: &[Workload]) -> Table {
         column("PORTS", &|item| item.ports.join(", ")),
         column("MESSAGE", &message),
     ])
+}
+
+fn is_up(workload: &Workload) -> bool {
+    workload.state == State::Running && workload.started_at > 0 && !workload.is_status_unknown()
 }
 
 fn fit_to_width(table: &mut Table, width: usize) {
@@ -204,7 +208,7 @@ fn message(workload: &Workload) -> String {
         _ if is_retrying(workload) => format!("last error: {}", workload.error_text()),
         _ => String::new(),
     };
-    text::join_nonempty(&[&workload.state_info, &pull, &failure], "; ")
+    text::join_nonempty(&[&workload.status_message(), &pull, &failure], "; ")
 }
 
 /// Returns true if the agent is currently retrying a failed workload. The workload's status message

@@ -156,5 +156,5 @@ fn check_not_quiesced(instance: &Workload, action: Action) -> Result {
 
 fn failure(instance: &Workload, action: Action, cause: &str) -> CliError {
     CliError::failed(format!("{}: {action} failed: {cause}", name_of(instance)))
-        .with_hint(format!("run `bargee inspect --cluster {}` for details", instance.key()))
+        .with_hint(format!("run `bargee describe --cluster {}` for details", instance.key()))
 }

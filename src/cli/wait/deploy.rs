@@ -182,10 +182,10 @@ fn report_failures(cx: &mut Context, scope: &Scope, watches: &[RolloutWatch]) ->
     let hint =
         if !scope.is_cluster() && cx.status().is_ok_and(|status| status.engine.is_unreachable()) {
             "the container engine is unreachable; run `bargee status` for details".to_owned()
-        } else if failed.update_failed() || scope.is_cluster() {
-            format!("run `bargee inspect{flag} {name}` for details")
+        } else if !failed.has_log || failed.update_failed() || scope.is_cluster() {
+            format!("run `bargee describe{flag} {name}` for details")
         } else {
-            format!("run `bargee inspect {name}` or `bargee logs {name}` for details")
+            format!("run `bargee describe {name}` or `bargee logs {name}` for details")
         };
     Err(CliError::silent(Exit::Failure).with_hint(hint))
 }

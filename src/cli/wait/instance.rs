@@ -158,7 +158,7 @@ impl StoredChange<'_> {
         let (name, timeout) = (name_of(instance), Millis(limits::TASK_WAIT_MS));
         CliError::failed(format!("{name}: timed out after {timeout} waiting for {}", self.action))
             .with_hint(format!(
-                "the change stays stored; run `bargee inspect --cluster {}` to see its state",
+                "the change stays stored; run `bargee describe --cluster {}` to see its state",
                 instance.key()
             ))
     }

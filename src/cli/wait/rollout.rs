@@ -3,7 +3,7 @@
 use super::instance::{Delivery, node_of, quiesced_error, unavailable_error};
 use crate::api::wire::{
     AppliedWorkload, Change, Dependency, DesiredState, FailedUpdate, Health, PullProgress, Reason,
-    RolloutPhase, RuntimeState, State, Substate, Workload,
+    RolloutPhase, RuntimeState, State, Substate, Workload, plain_state,
 };
 use crate::cli::error::CliError;
 use crate::cli::output::progress::describe_pull;
@@ -57,6 +57,8 @@ pub(crate) struct RolloutWatch {
     pub(crate) pull: Option<PullProgress>,
     /// The last log lines of a failed update.
     pub(crate) failed_output: Vec<String>,
+    /// True if the workload has a container that has started, and so may have a log.
+    pub(crate) has_log: bool,
     generation: u64,
     wait_for: WaitFor,
     /// True if `deploy --prune` is removing the workload, so the wait ends when the workload is
@@ -90,6 +92,7 @@ impl RolloutWatch {
             node: String::new(),
             pull: None,
             failed_output: Vec::new(),
+            has_log: false,
             generation: applied.generation,
             wait_for,
             pruned: applied.change == Change::Removed,
@@ -97,7 +100,7 @@ impl RolloutWatch {
             run: None,
             update_failed_at_ms: None,
             failed_in_last_poll: false,
-            state: WaitState::waiting("accepted".to_owned()),
+            state: WaitState::waiting("not started yet".to_owned()),
         }
     }
 
@@ -126,6 +129,7 @@ impl RolloutWatch {
     /// Updates the state of the wait for a deployed workload from its latest polled status. `None`
     /// means that the workload no longer exists.
     pub(crate) fn observe(&mut self, workload: Option<&Workload>, now_ms: u64) {
+        self.has_log = workload.is_some_and(|workload| workload.started_at > 0);
         self.state = match workload.map(|workload| (workload, Delivery::of(workload))) {
             Some((instance, Delivery::NodeUnavailable)) => {
                 WaitState::Queued(unavailable_error(instance, "deploy"))
@@ -197,6 +201,7 @@ impl RolloutWatch {
         }
         let is_current = workload.observed_generation >= self.generation;
         match workload.state {
+            _ if workload.is_status_unknown() => describe_wait(workload),
             State::Running if is_current => self.evaluate_running(workload, previous_run, now_ms),
             State::Succeeded if is_current => WaitState::Ready("succeeded"),
             _ => describe_wait(workload),
@@ -285,13 +290,17 @@ pub(crate) fn blocked_by(
 fn describe_pending(instance: &Workload) -> WaitState {
     WaitState::waiting(match instance.reason {
         Reason::WaitingForDependents | Reason::WaitingForNode => instance.state_info.clone(),
-        _ if instance.node.is_empty() => "accepted".to_owned(),
+        _ if instance.node.is_empty() => "not assigned to a node yet".to_owned(),
         _ => "not applied by the node yet".to_owned(),
     })
 }
 
 fn describe_wait(workload: &Workload) -> WaitState {
     let state = workload.status_text();
+    if workload.engine_unreachable {
+        // The workload's status message counts the seconds of the outage.
+        return WaitState::waiting(format!("{state}: the container engine is unreachable"));
+    }
     if !workload.error_message.is_empty() {
         // Each retry changes the workload's status, and its `state_info` message counts down to the
         // next retry, so neither must trigger a new progress line.
@@ -319,7 +328,7 @@ fn describe_wait(workload: &Workload) -> WaitState {
 fn awaited_dependencies(workload: &Workload) -> Vec<String> {
     let describe = |Dependency { name, condition, state, .. }: &Dependency| match state.as_str() {
         "" => format!("{name}, which does not exist"),
-        state => format!("{name} ({condition}), which is {state}"),
+        state => format!("{name} ({condition}), whose status is {}", plain_state(state, None)),
     };
     workload.dependencies.iter().filter(|dependency| dependency.awaited).map(describe).collect()
 }
@@ -560,7 +569,15 @@ mod tests {
             ],
             ..workload(State::Pending, Substate::WaitingToStart, 0)
         };
-        assert_eq!(awaited_dependencies(&web), ["shop/db2 (running), which is Pending(Starting)"]);
+        assert_eq!(awaited_dependencies(&web), ["shop/db2 (running), whose status is Starting"]);
+    }
+
+    #[test]
+    fn engine_outage_is_one_stage_and_the_workload_is_not_ready() {
+        let state_info = "container engine has been unreachable for 9s".to_owned();
+        let web = Workload { engine_unreachable: true, state_info, ..running() };
+        let stage = "Unknown: the container engine is unreachable".to_owned();
+        assert_eq!(poll(&[(0, &web), (9_000, &web)]).state, WaitState::waiting(stage));
     }
 
     #[test]

@@ -86,7 +86,7 @@ fn check_can_succeed(task: &Task) -> Result {
     let Task { key, action, message, .. } = task;
     match task.state {
         TaskState::Failed => Err(CliError::failed(format!("{key}: {action} failed: {message}"))
-            .with_hint(format!("run `bargee inspect {key}` for details"))),
+            .with_hint(format!("run `bargee describe {key}` for details"))),
         TaskState::Superseded => {
             let cause = if message.is_empty() { "the workload's removal" } else { message };
             Err(CliError::new(Exit::Conflict, format!("{key}: {action} was superseded by {cause}")))
@@ -125,5 +125,5 @@ fn timeout_error(task: &Task) -> CliError {
     let Task { key, action, .. } = task;
     let timeout = Millis(limits::TASK_WAIT_MS);
     CliError::failed(format!("{key}: timed out after {timeout} waiting for {action}"))
-        .with_hint(format!("the agent keeps trying; run `bargee inspect {key}` to see its state"))
+        .with_hint(format!("the agent keeps trying; run `bargee describe {key}` to see its state"))
 }

@@ -267,7 +267,7 @@ impl StatusReason {
         let when = wait.map_or_else(String::new, |wait| format!(" in {}s", wait.0.div_ceil(1_000)));
         match self {
             Self::Completed | Self::Stopped => Message::default(),
-            Self::Accepted => "accepted".into(),
+            Self::Accepted => "not started yet".into(),
             Self::NotInspected => "not inspected yet".into(),
             Self::WaitingForDependencies(unmet) => waiting_for_dependencies(unmet).into(),
             Self::HostPathUnavailable(error) => error.as_str().into(),
@@ -445,9 +445,8 @@ fn rolled_back(generation: u64, error: &Message, next_attempt: Option<u32>, when
         Some(attempt) => format!("attempt {attempt}{when}"),
         None => "not retrying until the manifest changes or a rebuild is requested".to_owned(),
     };
-    let summary =
-        format!("update to generation {generation} failed and the previous revision is running: ");
-    Message::from(summary).then(error).and(next)
+    let failure = Message::from(format!("update to generation {generation} failed (")).then(error);
+    failure.then("); the previous revision is running").and(next)
 }
 
 fn stopping(cause: &StopCause, killed: bool) -> Message {

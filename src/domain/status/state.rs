@@ -69,6 +69,25 @@ impl State {
         }
     }
 
+    /// Returns the state as one word for messages, close to the STATUS column of `bargee ps`.
+    pub fn plain_name(self) -> &'static str {
+        match self {
+            Self::PendingInitial => "Pending",
+            Self::PendingWaitingToStart | Self::StoppingWaitingToStop => "Waiting",
+            Self::PendingStarting => "Starting",
+            Self::PendingStartingFailed => "StartFailed",
+            Self::RunningOk => "Running",
+            Self::StoppingStopping | Self::StoppingRequestedAtRuntime => "Terminating",
+            Self::StoppingDeleteFailed => "RemovalFailed",
+            Self::StoppedOk => "Stopped",
+            Self::SucceededOk => "Completed",
+            Self::FailedExecFailed => "Error",
+            Self::FailedUnknown => "Unknown",
+            Self::FailedLost => "ContainerLost",
+            Self::Removed => "Removed",
+        }
+    }
+
     /// Parses a workload state that was formatted by [`State::text`].
     pub fn parse(text: &str) -> Option<Self> {
         let parts = text.strip_suffix(')').and_then(|text| text.split_once('('));

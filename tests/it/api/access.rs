@@ -202,7 +202,7 @@ fn no_read_only_route_shows_probe_or_container_output() {
     }
     let response = read("/v1/ms/{id}", READ_ONLY_TOKEN);
     assert!(
-        response.contains("exitCode=1; attempt 2"),
+        response.contains("(exitCode=1); the previous revision"),
         "text after the output is kept: {response}"
     );
 }

@@ -78,10 +78,7 @@ fn follow_skips_keep_alives_and_fails_when_the_agent_stops() {
     let mut stdout = StopAgentOnWrite { fake: &server.fake, text: String::new() };
     let outcome = Terminal::of(&server).run_into("events -f", &mut stdout, &mut Vec::new());
     assert_eq!(outcome, Outcome::Exit(Exit::Failure));
-    assert_eq!(
-        stdout.text,
-        "1  2026-11-30T12:03:04Z  shop/web  new -> Pending(Initial)  [engine]\n"
-    );
+    assert_eq!(stdout.text, "1  2026-11-30T12:03:04Z  shop/web  new -> Pending  [engine]\n");
 }
 
 struct StopAgentOnWrite<'a> {

@@ -157,6 +157,17 @@ fn shows_health_and_the_next_attempt() {
 }
 
 #[test]
+fn running_workload_is_unknown_while_the_engine_is_unreachable() {
+    let server = agent();
+    server.fake.set(|state| {
+        state.status.engine_up = false;
+        state.status.engine_error = "no socket".into();
+        state.status.unreachable_since = Some(BootInstant(NOW.instant.0 - 32_000));
+    });
+    assert_snapshot!(Terminal::of(&server).transcript(&["ps"]));
+}
+
+#[test]
 fn json_output_lists_the_same_workloads() {
     let server = agent();
     let list = Terminal::of(&server).run("ps -o json").json();

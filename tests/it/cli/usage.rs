@@ -76,6 +76,8 @@ fn invalid_command_lines_exit_with_code_2() {
     let cases = [
         ("", "Usage: bargee"),
         ("--loud ps", "unexpected argument '--loud'"),
+        ("up -d", "exists: 'deploy'"),
+        ("down", "exists: 'delete'"),
         ("ms", "Usage: bargee ms"),
         ("ms dance", "unrecognized subcommand 'dance'"),
         ("ps web", "unexpected argument 'web'"),

@@ -253,7 +253,7 @@ fn deploy_waits_for_health_and_names_unhealthy_workloads() {
     assert_eq!(agent.workload("soon").health, Some(wire::Health::Healthy));
     let output = agent.deploy_with(&["--wait=10s"], &[soon, never]);
     assert_eq!(output.code, 1, "{output:?}");
-    let expected_error = "timed out after 10s waiting for default/never: Running(Ok): \
+    let expected_error = "timed out after 10s waiting for default/never: Running (unhealthy): \
                           unhealthy: exitCode=1 output=still broken";
     assert!(output.err.contains(expected_error), "{}", output.err);
     assert!(

@@ -163,7 +163,7 @@ fn events_report_each_transition_once_and_in_order() {
         assert!(pair[0].seq < pair[1].seq);
     }
     let text = agent.ok(&["events"]);
-    assert!(text.contains("told/web  Stopping(RequestedAtRuntime) -> Removed"), "{text}");
+    assert!(text.contains("told/web  Terminating -> Removed"), "{text}");
     let reasons: Vec<_> =
         transitions.iter().map(|transition| transition.reason.to_string()).collect();
     assert_eq!(reasons[..5], ["specChanged", "engine", "request", "engine", "request"]);
