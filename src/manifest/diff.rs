@@ -55,7 +55,7 @@ pub fn changed_fields(old: &WorkloadManifest, new: &WorkloadManifest) -> Vec<Fie
         }));
     }
     for path in changed_secrets(&old.spec, &new.spec) {
-        // If the path of the secret file changed too, the field is already in the list.
+        // Report a variable only once if both its file's path and that file's content changed.
         let paths = [format!("{path}.file"), path.clone()];
         match changes.iter_mut().find(|change| paths.contains(&change.path)) {
             Some(change) => change.new_container = true,

@@ -282,8 +282,8 @@ impl WorkloadRecord {
             if is_from_old && keep_manifest && container.manifest.is_none() {
                 container.manifest = Some(self.manifest.clone());
             }
-            // Also record the image for containers from even older manifests. Their `image` is
-            // unset only if every manifest since has used the same image.
+            // A container record's `image` is unset while the container has the current manifest's
+            // image. Store that image before the manifest changes, so that status still shows it.
             container.image = container.image.take().or_else(|| image.clone());
         }
     }
