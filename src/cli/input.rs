@@ -4,6 +4,7 @@
 //! The CLI translates Compose files to native manifests, so the agent never sees a Compose file. An
 //! error in a generated manifest is reported at the Compose file line that caused it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::client::ApiError;
@@ -12,7 +13,7 @@ use super::error::{CliError, Exit, Result};
 use super::io::Io;
 use super::output::diagnostics;
 use super::scope::Scope;
-use super::{manifest_files, text};
+use super::{manifest_files, text, volumes};
 use crate::api::wire::{Applied, ApplyBody, ApplyFile};
 use crate::compose::{self, Project};
 use crate::domain::dependencies::cycle;
@@ -157,6 +158,9 @@ pub(crate) struct Contents {
     pub(crate) workloads: Vec<String>,
     /// The number of registries, models, knowledge bases, control planes and nodes.
     pub(crate) other_objects: usize,
+    /// The engine's names of the workloads' named volumes, except for external ones.
+    #[serde(skip)]
+    pub(crate) volumes: BTreeSet<String>,
 }
 
 /// Native manifests that are not validated yet, including those generated from a Compose project.
@@ -201,7 +205,12 @@ impl Manifests {
         if let Some(cycle) = cycle {
             return Err(CliError::failed(cycle::describe(&cycle)));
         }
-        Ok(Contents { workloads: keys().map(ToString::to_string).collect(), other_objects })
+        let volumes = volumes::owned_by(&workloads);
+        Ok(Contents {
+            workloads: keys().map(ToString::to_string).collect(),
+            other_objects,
+            volumes,
+        })
     }
 
     /// Like [`Self::validate`], but a host port conflict between otherwise valid Compose services

@@ -9,7 +9,7 @@ use super::text::join_nonempty;
 use crate::api::http::query::encode;
 use crate::api::wire::{List, MessageResponse, Volume, Workload};
 use crate::domain::runtime::inventory::volume_prefix;
-use crate::domain::spec::VolumeNaming;
+use crate::domain::spec::{VolumeNaming, WorkloadManifest};
 use crate::{limits, manifest};
 
 /// Lists the device's workloads before some are removed, as input for [`left_behind`]. Returns an
@@ -31,7 +31,8 @@ pub(crate) fn left_behind(cx: &mut Context, before: &[Workload]) -> Result<Vec<V
     if removed.is_empty() {
         return Ok(Vec::new());
     }
-    let named: BTreeSet<String> = removed.iter().flat_map(|it| named_volumes(it)).collect();
+    let manifests: Vec<_> = removed.iter().copied().filter_map(manifest_of).collect();
+    let named = owned_by(&manifests);
     cx.client.set_timeout_ms(limits::CLI_ENGINE_TIMEOUT_MS);
     let mut volumes = cx.get::<List<Volume>>("/v1/volumes")?.items;
     volumes.retain(|volume| {
@@ -44,31 +45,44 @@ pub(crate) fn left_behind(cx: &mut Context, before: &[Workload]) -> Result<Vec<V
     Ok(volumes)
 }
 
-/// Returns the engine's names of the volumes in a workload's manifest, except for external ones.
-fn named_volumes(workload: &Workload) -> Vec<String> {
-    let json = workload.manifest.as_ref().map_or("", |json| json.get());
-    let Ok(manifest) = manifest::parse_stored(json) else { return Vec::new() };
-    let prefix = volume_prefix(&manifest.key.application);
-    let mounts = manifest.spec.mounts.iter();
-    let owned = mounts.filter(|mount| mount.options.naming != VolumeNaming::External);
-    owned.filter_map(|mount| mount.volume_name(&prefix)).collect()
+/// Returns a workload's manifest, or `None` if the agent did not send it.
+fn manifest_of(workload: &Workload) -> Option<WorkloadManifest> {
+    manifest::parse_stored(workload.manifest.as_ref()?.get()).ok()
 }
 
-/// Deletes the unused volumes in `volumes`, with their data. Returns the volumes still in use.
+/// Returns the engine's names of the volumes that `manifests` mount, except for those that any of
+/// the manifests declares as external.
+pub(crate) fn owned_by(manifests: &[WorkloadManifest]) -> BTreeSet<String> {
+    let (mut owned, mut external) = (BTreeSet::new(), BTreeSet::new());
+    for manifest in manifests {
+        let prefix = volume_prefix(&manifest.key.application);
+        for mount in &manifest.spec.mounts {
+            let is_external = mount.options.naming == VolumeNaming::External;
+            let names = if is_external { &mut external } else { &mut owned };
+            names.extend(mount.volume_name(&prefix));
+        }
+    }
+    &owned - &external
+}
+
+/// Deletes the unused volumes in `volumes` that are anonymous or whose engine name is in `declared`,
+/// with their data. Returns the other volumes.
 pub(crate) fn delete_unused(
     cx: &mut Context,
     volumes: Vec<Volume>,
+    declared: &BTreeSet<String>,
     errors: &mut ErrorCollector,
 ) -> Result<Vec<Volume>> {
-    let (unused, used): (Vec<_>, Vec<_>) =
-        volumes.into_iter().partition(|it| it.used_by.is_empty());
+    let (unused, kept): (Vec<_>, Vec<_>) = volumes.into_iter().partition(|it| {
+        it.used_by.is_empty() && (it.workload.is_some() || declared.contains(&it.engine_name))
+    });
     for volume in unused {
         match cx.delete::<MessageResponse>(&format!("/v1/volumes/{}", encode(&name(&volume)))) {
             Ok(done) => cx.print_unless_structured(&done.message)?,
             Err(error) => errors.report(&error.into(), cx.io.stderr),
         }
     }
-    Ok(used)
+    Ok(kept)
 }
 
 /// Tells the user which volumes were kept, and how to delete them.

@@ -7,7 +7,7 @@ use bargee::domain::runtime::StoredVolume;
 use bargee::domain::status::WorkloadStatus;
 use bargee::manifest;
 
-use crate::cli::terminal::Terminal;
+use crate::cli::terminal::{CommandOutput, Terminal};
 use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, view};
 
 /// A Compose file with the same service names as the workloads of [`agent`]. It cannot be deployed,
@@ -48,10 +48,27 @@ fn removed_volumes(server: &TestServer) -> Vec<String> {
     server.fake.set(|state| state.inventory.removed.clone())
 }
 
+/// Runs `delete --volumes` for a Compose project whose top-level `volumes` define `data`.
+fn delete_with_volumes(server: &TestServer, volumes: &str) -> CommandOutput {
+    let services = "{db: {image: a, volumes: ['data:/d']}, web: {image: a}}";
+    let stdin = format!("name: shop\nservices: {services}\nvolumes: {volumes}");
+    Terminal { stdin: &stdin, ..Terminal::of(server) }.run("delete -f - --volumes")
+}
+
+#[test]
+fn volume_that_the_file_omits_or_declares_as_external_is_kept() {
+    for volumes in ["{data: {name: shop_data, external: true}}", "{data: {name: another}}"] {
+        let server = agent();
+        let output = delete_with_volumes(&server, volumes);
+        assert!(output.exit == 0 && output.err.contains("kept volume shop_data"), "{output:?}");
+        assert_eq!(removed_volumes(&server), ["volume shop/_web_tmp"]);
+    }
+}
+
 #[test]
 fn dependents_go_first_and_only_unused_volumes_of_the_workloads_are_deleted() {
     let server = agent();
-    let output = Terminal { stdin: PROJECT, ..Terminal::of(&server) }.run("delete -f - --volumes");
+    let output = delete_with_volumes(&server, "{data: }");
     let kept = "kept volume shop/shared, which is in use by shop/backup\n";
     assert_eq!((output.exit, output.err.as_str()), (0, kept));
     let actions = server.fake.set(|state| state.actions.clone());

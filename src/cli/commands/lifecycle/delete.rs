@@ -11,10 +11,11 @@ use crate::cli::{text, volumes};
 
 const HELP: &str = "\
 Dependent workloads are removed first. Registries, models and other objects in the files are kept. \
-A Compose project does not have to be deployable: only the names of its services are used.
+Without --volumes, a Compose project does not have to be deployable.
 
-Like 'docker compose down --volumes', --volumes also deletes named volumes, except for those that \
-are external or still in use. With --cluster, it deletes only the volumes that images declare.
+Like 'docker compose down --volumes', --volumes also deletes the named volumes that the files \
+declare, except for those that are external or still in use. With --cluster, it deletes only the \
+volumes that images declare.
 
 Examples:
   bargee delete -f web.yaml
@@ -40,7 +41,12 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let scope = Scope::without_node(self.cluster);
-        let Contents { workloads: keys, other_objects } = self.input.read_names(cx.io, &scope)?;
+        let deletes_named_volumes = self.volumes && !self.cluster;
+        let Contents { workloads: keys, other_objects, volumes: declared } =
+            match deletes_named_volumes {
+                true => self.input.read(cx.io)?.validate(cx.io, &scope, None)?,
+                false => self.input.read_names(cx.io, &scope)?,
+            };
         let mut existing = scope.list(cx).map_err(|error| scope.error(error))?;
         existing.retain(|workload| keys.contains(&workload.key()));
         let order = stages::plan(&existing, &[], Action::Remove).into_iter().flatten();
@@ -56,8 +62,14 @@ impl Args {
         let removed = if names.is_empty() { Ok(()) } else { self.remove(cx, names, scope) };
         if !self.cluster {
             let remaining = volumes::left_behind(cx, &existing);
+            if self.volumes && !declared.is_empty() && (removed.is_err() || remaining.is_err()) {
+                cx.io.warn(
+                    "named volumes are kept if their workload is not removed yet or the container \
+                     engine is unreachable; delete them later with `bargee volume rm`",
+                );
+            }
             let kept = match self.volumes {
-                true => volumes::delete_unused(cx, remaining?, &mut errors)?,
+                true => volumes::delete_unused(cx, remaining?, &declared, &mut errors)?,
                 // Ignore a failure to list the volumes, because it must not make the removal fail.
                 false => remaining.unwrap_or_default(),
             };
