@@ -18,6 +18,7 @@ use crate::domain::protocol::{
 };
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::label;
+use crate::domain::runtime::redact::redact_driver_options;
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{Port, Spec, WorkloadManifest, engine_support};
 use crate::engine::Engine;
@@ -46,7 +47,7 @@ pub fn run(context: &AgentContext, job: Job) -> Event {
                 if matches!(kind, OperationKind::Remove(..) | OperationKind::RemoveNetwork(_)) {
                     context.removal_reserve.make_room(removal_requester(context));
                 }
-                execute(context, &kind)
+                execute(context, &kind).map_err(|error| redact_error(&kind, error))
             });
             Event::OperationDone(id, result.map(|outcome| redact_secrets(context, outcome)))
         }
@@ -65,6 +66,16 @@ fn removal_requester(context: &AgentContext) -> Requester {
     let workloads = context.status_cache.workloads();
     let is_deleting = workloads.iter().any(|status| status.desired == Desired::Deleted);
     if is_deleting { Requester::User } else { Requester::Agent }
+}
+
+/// Redacts volume driver options from the error of an operation that creates or mounts volumes.
+fn redact_error(op: &OperationKind, error: EngineError) -> EngineError {
+    let spec = match op {
+        OperationKind::Create(new) => Some(&new.manifest.spec),
+        OperationKind::Start(_, manifest, _) => manifest.as_ref().map(|manifest| &manifest.spec),
+        _ => return error,
+    };
+    EngineError { message: redact_driver_options(&error.message, spec), ..error }
 }
 
 fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> OperationResult {

@@ -1,5 +1,5 @@
 //! Finds the secret values in a container's environment, so that they can be redacted from its
-//! output.
+//! output, and redacts volume driver options from the engine's errors.
 //!
 //! The values come from the engine, because the secret files and the manifest may have changed
 //! since the container was created.
@@ -113,10 +113,39 @@ pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
     tail(text, limits::FAILED_OUTPUT_BYTES).to_owned()
 }
 
+/// Redacts the volume driver options of `spec` from an engine's error message. Docker quotes them,
+/// including any password, when it fails to mount a volume.
+pub fn redact_driver_options(message: &str, spec: Option<&Spec>) -> String {
+    let mounts = spec.iter().flat_map(|spec| &spec.mounts);
+    let mut secrets = Vec::new();
+    for value in mounts.flat_map(|mount| mount.options.driver_options.values()) {
+        // The engine may drop or rewrite items of a comma-separated list of mount options.
+        secrets.push(value.as_str());
+        secrets.extend(value.split(','));
+    }
+    let mut fragments = secret_fragments(&secrets);
+    fragments.retain(|fragment| fragment.len() >= MIN_UNMARKED_SECRET_BYTES);
+    let mut text = message.to_owned();
+    for fragment in fragments {
+        text = text.replace(fragment, "***");
+    }
+    // An existing volume keeps the options that it was created with, which `spec` may not have.
+    for key in ["password=", "pass=", "secret="] {
+        let mut parts = text.split(key);
+        let mut redacted = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let end = part.find(',').or_else(|| part.rfind(": ")).unwrap_or(part.len());
+            redacted.extend([key, "***", &part[end..]]);
+        }
+        text = redacted;
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::spec::EnvFile;
+    use crate::domain::spec::{EnvFile, Mount, MountSource};
 
     fn with_files(names: impl IntoIterator<Item = String>) -> Spec {
         let file = || EnvFile { path: "/pw".to_owned(), secret_digest: None };
@@ -160,6 +189,18 @@ mod tests {
     fn all_values_are_secret_when_names_do_not_fit_in_label() {
         let many = with_files((0..limits::SECRET_NAMES_BYTES).map(|n| format!("N{n}")));
         assert_eq!(environment_for(&many).secrets(None), ["plain", "x=y", "z"]);
+    }
+
+    #[test]
+    fn driver_options_are_redacted_from_a_mount_error() {
+        let mut mount = Mount::new(MountSource::Volume("data".into()), "/data");
+        let options = [("type", "cifs"), ("o", "ro,username=u,password=hunter2")];
+        mount.options.driver_options = options.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
+        let spec = Spec { mounts: vec![mount], ..Spec::new("image") };
+        let error = |data: &str| format!("failed to mount cifs, data: {data}: no such device");
+        let message = error("username=u,password=hunter2");
+        assert_eq!(redact_driver_options(&message, Some(&spec)), error("***,***"));
+        assert_eq!(redact_driver_options(&message, None), error("username=u,password=***"));
     }
 
     fn kept(output: &str, secrets: &[&str]) -> String {
