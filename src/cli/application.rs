@@ -13,7 +13,8 @@ pub(crate) struct ApplicationArg {
     application: Option<String>,
 }
 
-fn parse(text: &str) -> Result<String, &'static str> {
+/// Parses an application name, which may be spelled like a Compose project name.
+pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     if text.is_empty() { Err("expected a name") } else { Ok(compose_spelling(text)) }
 }
 

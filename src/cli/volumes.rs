@@ -46,7 +46,7 @@ pub(crate) fn left_behind(cx: &mut Context, before: &[Workload]) -> Result<Vec<V
 }
 
 /// Returns a workload's manifest, or `None` if the agent did not send it.
-fn manifest_of(workload: &Workload) -> Option<WorkloadManifest> {
+pub(crate) fn manifest_of(workload: &Workload) -> Option<WorkloadManifest> {
     manifest::parse_stored(workload.manifest.as_ref()?.get()).ok()
 }
 

@@ -4,14 +4,15 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use bargee::api::backend::BackendError;
+use bargee::api::backend::{BackendError, WithUsers};
 use bargee::cli::{Exit, Outcome};
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::{Applied, Change, Rejection, WorkloadAction};
 use bargee::domain::record::OneOffRun;
-use bargee::domain::runtime::Output;
+use bargee::domain::runtime::{Output, StoredVolume};
 use bargee::domain::status::{State, WorkloadStatus};
 use bargee::domain::time::Millis;
+use bargee::manifest;
 use bargee::os::http::stdcopy::{ERR, OUT, SERVER, header};
 use insta::assert_snapshot;
 use nix::sys::signal::{Signal, kill};
@@ -20,7 +21,7 @@ use serde_json::{Value, json};
 
 use crate::api::http::Connection;
 use crate::cli::terminal::{ClosedPipe, CommandOutput, Terminal};
-use crate::support::fake_backend::{FakeBackend, JOB, TestServer, modified, serve, view};
+use crate::support::fake_backend::{DB, FakeBackend, JOB, TestServer, modified, serve, view};
 use crate::support::until;
 
 /// Returns the status of a workload that was created by `bargee run` and has exited.
@@ -83,6 +84,30 @@ fn creates_follows_and_removes_the_workload() {
     assert_eq!(manifest, expected);
     let actions = server.fake.set(|state| state.actions.clone());
     assert_eq!(actions, [(JOB.to_owned(), WorkloadAction::Remove)]);
+}
+
+#[test]
+fn volume_name_resolves_to_the_volume_of_a_compose_project() {
+    let text = "{apiVersion: bargee/v1, kind: Workload, metadata: {name: db, application: my-shop}, \
+                spec: {image: a, volumes: [{source: data, target: /d, engineName: my_shop_data}]}}";
+    let manifest = Arc::new(manifest::parse_stored(text).unwrap());
+    let server = agent(job(0, ""), &[]);
+    let item = StoredVolume { name: "old_data".into(), path: "/v".into() };
+    server.fake.set(|state| {
+        state.views.push(WorkloadStatus { manifest, ..view("my-shop", "db", DB) }.into());
+        state.inventory.volumes.push(WithUsers { item, size_bytes: None, users: [].into() });
+    });
+    for (options, expected) in [
+        ("--application my_shop -v data:/d:ro", "my_shop_data:/d:ro,external"),
+        ("--application my-shop -v my_shop_data:/d", "my_shop_data:/d:rw,external"),
+        ("-v old_data:/d", "old_data:/d:rw,external"),
+        ("-v data:/d", "data:/d"),
+    ] {
+        Terminal::of(&server).run(&format!("run {options} busybox:1"));
+        let (files, ..) = server.fake.set(|state| state.runs.remove(0));
+        let manifest: Value = serde_json::from_str(&files[0].text).unwrap();
+        assert_eq!(manifest["spec"]["volumes"], json!([expected]), "{options}");
+    }
 }
 
 #[test]

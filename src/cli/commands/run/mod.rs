@@ -2,6 +2,7 @@
 //! command survives agent restarts by retrying and reconnecting.
 
 mod cluster;
+mod mounts;
 mod output;
 
 use std::io;
@@ -20,9 +21,9 @@ use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::global::parse_duration;
 use crate::cli::io::{Clock, Io, SystemClock};
-use crate::cli::manifest_files;
 use crate::cli::output::diagnostics;
 use crate::cli::scope::PlacementArgs;
+use crate::cli::{application, manifest_files};
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::{random, signal, terminal, thread};
@@ -78,7 +79,7 @@ pub(crate) struct Args {
     #[arg(long)]
     name: Option<String>,
     /// Application of the workload [default: default]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = application::parse)]
     application: Option<String>,
     /// Set an environment variable (repeatable)
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_env)]
@@ -94,9 +95,11 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn run(self, cx: &mut Context) -> Result {
+    pub(crate) fn run(mut self, cx: &mut Context) -> Result {
         let is_attached = self.interactive || self.tty;
-        let result = if is_attached { self.run_attached(cx) } else { self.run_workload(cx) };
+        let result = self
+            .resolve_volumes(cx)
+            .and_then(|()| if is_attached { self.run_attached(cx) } else { self.run_workload(cx) });
         result.map_err(|error| match error.exit {
             Exit::Process(_) => error,
             // Other commands treat a closed output pipe as success, but `bargee run` exits as if
@@ -104,6 +107,20 @@ impl Args {
             Exit::Success => CliError::silent(Exit::from_signal(libc::SIGPIPE)),
             _ => CliError { exit: RUN_FAILED, ..error },
         })
+    }
+
+    fn resolve_volumes(&mut self, cx: &mut Context) -> Result {
+        let (scope, mut reconnect) = (self.placement.scope(), Reconnect::default());
+        let application = self.application.as_deref().unwrap_or("default");
+        for mount in &mut self.volumes {
+            *mount = loop {
+                match mounts::resolve(cx, &scope, application, mount) {
+                    Ok(resolved) => break resolved,
+                    Err(error) => reconnect.wait(error, cx.io)?,
+                }
+            };
+        }
+        Ok(())
     }
 
     fn run_workload(&self, cx: &mut Context) -> Result {
