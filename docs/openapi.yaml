@@ -1042,6 +1042,11 @@ paths:
   /v1/volumes:
     get:
       description: Lists the named volumes.
+      parameters:
+        - name: engineName
+          in: query
+          description: Lists only the engine's volume with this name, even if bargee has never used it.
+          schema: {type: string}
       responses:
         "200":
           description: The volumes.

@@ -196,7 +196,7 @@ impl AccessControl {
             | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
             | Unary(ShowHistory(_) | ListJournal | ShowJournalEntry(_) | ListRegistries)
             | Unary(Catalog(_, CatalogRoute::List | CatalogRoute::Show(_)))
-            | Streaming(Events(_) | Inventory(ListImages | ListVolumes)) => Role::ReadOnly,
+            | Streaming(Events(_) | Inventory(ListImages | ListVolumes(_))) => Role::ReadOnly,
             Unary(Coordinator(
                 ClusterRoute::Info
                 | ClusterRoute::ListInstances { .. }

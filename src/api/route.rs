@@ -136,7 +136,8 @@ pub enum InventoryRoute {
     },
     /// Load the images from the archive in the request body.
     LoadImages,
-    ListVolumes,
+    /// Lists bargee's volumes, or only the volume with this name on the engine, whoever created it.
+    ListVolumes(Option<String>),
     /// Remove a volume, given as `application/name` or by its name in the engine.
     RemoveVolume(String),
 }
@@ -237,7 +238,7 @@ fn local_route(
             ("POST", inventory(PruneImages { dry_run: query.flag("dryRun")? }))
         }
         ["v1", "images:load"] => ("POST", inventory(LoadImages)),
-        ["v1", "volumes"] => ("GET", inventory(ListVolumes)),
+        ["v1", "volumes"] => ("GET", inventory(ListVolumes(query::engine_name(query)?))),
         ["v1", "volumes", name] => ("DELETE", inventory(RemoveVolume(name.into()))),
         ["v1", "registries"] => ("GET", Unary(ListRegistries)),
         ["v1", "registries", name] => ("DELETE", Unary(RemoveRegistry(name.into()))),

@@ -170,6 +170,11 @@ pub(crate) struct Manifests {
 }
 
 impl Manifests {
+    /// Returns the Compose project among the input files, if there is one.
+    pub(crate) fn project(&self) -> Option<&Project> {
+        self.project.as_ref()
+    }
+
     /// Returns the text of each manifest file.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
         self.files.iter().map(|(_, text)| text.as_str())

@@ -12,6 +12,7 @@ mod application;
 mod args;
 mod client;
 mod commands;
+mod compose_checks;
 mod context;
 mod error;
 mod global;

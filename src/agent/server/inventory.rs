@@ -36,8 +36,12 @@ impl Inventory for AgentBackend {
 
     /// Lists the volumes. Their sizes are computed only until a limit on the total number of files
     /// visited is reached.
-    fn volumes(&self) -> BackendResult<Vec<WithUsers<StoredVolume>>> {
-        let volumes = self.context.volume_names.list_volumes(self.context.engine.get()?)?;
+    fn volumes(&self, engine_name: Option<&str>) -> BackendResult<Vec<WithUsers<StoredVolume>>> {
+        let engine = self.context.engine.get()?;
+        let volumes = match engine_name {
+            Some(name) => Vec::from_iter(engine.find_volume(name)?),
+            None => self.context.volume_names.list_volumes(engine)?,
+        };
         let resource_users = list_users(&self.context, &volumes)?;
         let mut file_budget = limits::MAX_VOLUME_SCAN_ENTRIES;
         let items = volumes.into_iter().map(|item| {

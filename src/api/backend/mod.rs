@@ -123,7 +123,9 @@ pub trait Inventory {
     /// Lists all images on the device.
     fn images(&self) -> BackendResult<Vec<WithUsers<StoredImage>>>;
     /// Lists the named volumes managed by bargee.
-    fn volumes(&self) -> BackendResult<Vec<WithUsers<StoredVolume>>>;
+    ///
+    /// With `engine_name`, returns only the engine's volume of that name, whoever created it.
+    fn volumes(&self, engine_name: Option<&str>) -> BackendResult<Vec<WithUsers<StoredVolume>>>;
     /// Removes an image. Fails if the image does not exist or is in use.
     fn remove_image(&self, name: &str) -> BackendResult<()>;
     /// Removes unused images that the agent itself pulled. A dry run only reports them. Fails only

@@ -22,7 +22,7 @@ pub fn handle(
         |kind, name| wire::MessageResponse { message: format!("{kind} {name} was removed") };
     Ok(match route {
         ListImages => Reply::list(backend.images()?.into_iter().map(image)),
-        ListVolumes => Reply::list(backend.volumes()?.into_iter().map(volume)),
+        ListVolumes(name) => Reply::list(backend.volumes(name.as_deref())?.into_iter().map(volume)),
         LoadImages => Reply::list(backend.load_images(body)?.into_iter().map(image_without_users)),
         PruneImages { dry_run } => {
             let PruneResult { removed, failed } = backend.prune_images(dry_run)?;

@@ -136,3 +136,17 @@ pub(super) fn events(query: &mut Query) -> ApiResult<EventsQuery> {
     let (since_ms, within) = (query.number("sinceTime")?, query.duration("within")?);
     Ok(EventsQuery { since, since_ms, within, follow: query.flag("follow")? })
 }
+
+/// Parses `engineName`, the engine's name of a volume.
+pub fn engine_name(query: &mut Query) -> ApiResult<Option<String>> {
+    let is_valid = |name: &str| {
+        name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+    };
+    match query.text("engineName") {
+        Some(name) if !is_valid(&name) => {
+            Err(ApiError::invalid("engineName must be a volume name"))
+        }
+        name => Ok(name),
+    }
+}

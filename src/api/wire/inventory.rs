@@ -56,3 +56,10 @@ pub struct Volume {
     /// NAME`.
     pub used_by: Vec<String>,
 }
+
+impl Volume {
+    /// Returns the name of a container that uses the volume and belongs to no workload.
+    pub fn unmanaged_container(&self) -> Option<&str> {
+        self.used_by.iter().find_map(|user| user.strip_prefix("container "))
+    }
+}

@@ -1,6 +1,7 @@
 //! Implements `bargee deploy`, which creates or updates workloads from manifests.
 
 use crate::api::wire::{Applied, Change};
+use crate::cli::compose_checks;
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::global::parse_duration;
@@ -75,6 +76,9 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let scope = self.placement.scope();
         let manifests = self.input.read_for_agent(cx, &scope)?;
+        if let Some(project) = manifests.project().filter(|_| !scope.is_cluster()) {
+            compose_checks::reject_volumes_in_use(cx, project)?;
+        }
         if self.prune && !self.dry_run {
             let preview = manifests.apply(cx, &self.path(true))?;
             for item in preview.items.iter().filter(|item| item.change == Change::Removed) {
@@ -84,6 +88,9 @@ impl Args {
         let applied = manifests.apply(cx, &self.path(self.dry_run))?;
         self.print_changes(cx, &applied)?;
         changes::print_warnings(cx.io, &applied, scope.flag());
+        if let Some(project) = manifests.project().filter(|_| !self.prune) {
+            compose_checks::warn_about_orphans(cx, &scope, project, &applied);
+        }
         if self.wait.is_none() && self.wait_for.is_none() {
             return Ok(());
         }

@@ -4,14 +4,15 @@ use std::fs::File;
 use std::io::Write;
 use std::process::Command;
 
-use bargee::api::backend::BackendError;
+use bargee::api::backend::{BackendError, WithUsers};
 use bargee::domain::ids::EngineKind;
+use bargee::domain::runtime::StoredVolume;
 use bargee::manifest;
 use insta::assert_snapshot;
 use tempfile::TempDir;
 
 use crate::cli::terminal::Terminal;
-use crate::support::fake_backend::{ADMIN_TOKEN, FakeBackend, serve};
+use crate::support::fake_backend::{ADMIN_TOKEN, DB, FakeBackend, JOB, WEB, modified, serve, view};
 
 const REGISTRY: &str = "{apiVersion: bargee/v1, kind: Registry, metadata: {name: hub}, \
                         spec: {url: hub.example}}";
@@ -116,4 +117,36 @@ fn host_port_of_two_services_fails_validate_but_not_convert() {
     let converted = terminal.run("convert -f -");
     assert_eq!((converted.exit, converted.err.lines().count()), (0, 1));
     assert_eq!(terminal.run("validate -f -").exit, 1);
+}
+
+#[test]
+fn new_workload_is_refused_while_another_container_uses_its_volume() {
+    for (deployed, user, volume, exit) in [
+        ("web", "container compose-db-1", "{}", 5),
+        ("db", "container compose-db-1", "{}", 0),
+        ("web", "compose/web", "{}", 0),
+        ("web", "container compose-db-1", "{name: compose_data, external: true}", 0),
+    ] {
+        let server = serve(FakeBackend::new().with([view("compose", deployed, DB)]));
+        let item = StoredVolume { name: "compose_data".into(), path: "/v".into() };
+        let used = WithUsers { item, size_bytes: None, users: [user.to_owned()].into() };
+        server.fake.set(|state| state.inventory.volumes.push(used));
+        let services = "{db: {image: a, volumes: ['data:/d']}}";
+        let stdin = format!("name: compose\nservices: {services}\nvolumes: {{data: {volume}}}");
+        let output = Terminal { stdin: &stdin, ..Terminal::of(&server) }.run("deploy -f -");
+        let is_applied = server.fake.set(|state| !state.applied.is_empty());
+        assert_eq!((output.exit, is_applied), (exit, exit == 0), "{output:?}");
+    }
+}
+
+#[test]
+fn workloads_that_prune_would_remove_cause_a_warning() {
+    let job = modified(view("shop", "job", JOB), |job| job.is_one_off = true);
+    let workloads = [view("shop", "db", DB), view("blog", "web", WEB), job];
+    let server = serve(FakeBackend::new().with(workloads));
+    let stdin = "name: shop\nservices: {db: {image: a, scale: 2}}";
+    let terminal = Terminal { stdin, ..Terminal::of(&server) };
+    let warning = terminal.run("deploy -f -").err;
+    assert!(warning.contains(": shop/db; deploy with --prune"), "{warning}");
+    assert_eq!(terminal.run("deploy -f - --prune").err, "");
 }

@@ -449,8 +449,13 @@ impl Inventory for FakeBackend {
         Ok(self.state.lock().inventory.images.clone())
     }
 
-    fn volumes(&self) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
-        Ok(self.state.lock().inventory.volumes.clone())
+    fn volumes(&self, name: Option<&str>) -> Result<Vec<WithUsers<StoredVolume>>, BackendError> {
+        // Like the agent, list a volume of Docker Compose only if the request names it.
+        let mut volumes = self.state.lock().inventory.volumes.clone();
+        volumes.retain(|it| {
+            name.map_or(!it.item.name.starts_with("compose_"), |name| it.item.name == name)
+        });
+        Ok(volumes)
     }
 
     fn remove_image(&self, name: &str) -> Result<(), BackendError> {
