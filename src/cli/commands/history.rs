@@ -115,6 +115,10 @@ fn history_hint(name: &str) -> String {
 impl RollbackArgs {
     fn run(self, cx: &mut Context) -> Result {
         let Self { name, to, overcommit, wait } = self;
+        let hint = match to {
+            Some(_) => history_hint(&name),
+            None => "deploy the earlier manifest with `bargee deploy -f FILE`".to_owned(),
+        };
         let to = to.map(|to| format!("&to={to}")).unwrap_or_default();
         let path = format!("{}/rollback?overcommit={overcommit}{to}", workload_path(&name));
         let applied: Applied = match cx.post(&path, b"") {
@@ -122,7 +126,7 @@ impl RollbackArgs {
             Err(error @ ApiError::Rejected(404, _))
                 if Scope::default().instances(cx, &name).is_ok() =>
             {
-                return Err(error.with_not_found_hint(&history_hint(&name)));
+                return Err(error.with_not_found_hint(&hint));
             }
             result => result?,
         };
