@@ -82,9 +82,15 @@ fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> Opera
     if let OperationResult::Found(details)
     | OperationResult::Started(details)
     | OperationResult::StartedWithOldResources(details) = &mut outcome
-        && let Some((labels, health)) = details.labels.as_ref().zip(details.health.as_mut())
+        && let Some(labels) = &details.labels
     {
-        failure_output::redact_health_output(context, &labels.uid, &details.id, health);
+        if let Some(health) = &mut details.health {
+            failure_output::redact_health_output(context, &labels.uid, &details.id, health);
+        }
+        // The engine also stores the error of a failed start with the container.
+        let status = context.status_cache.workload(&labels.uid);
+        let spec = status.as_ref().map(|status| &status.manifest.spec);
+        details.error = redact_driver_options(&details.error, spec);
     }
     outcome
 }
