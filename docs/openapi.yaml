@@ -1045,6 +1045,7 @@ paths:
       parameters:
         - name: engineName
           in: query
+          example: shop_data
           description: Lists only the engine's volume with this name, even if bargee has never used it.
           schema: {type: string}
       responses:
