@@ -136,7 +136,7 @@ pub enum InventoryRoute {
     },
     /// Load the images from the archive in the request body.
     LoadImages,
-    /// Lists bargee's volumes, or only the volume with this name on the engine, whoever created it.
+    /// Lists bargee's volumes, or only the engine's volume with this name, which may be any volume.
     ListVolumes(Option<String>),
     /// Remove a volume, given as `application/name` or by its name in the engine.
     RemoveVolume(String),

@@ -65,7 +65,7 @@ pub(crate) fn owned_by(manifests: &[WorkloadManifest]) -> BTreeSet<String> {
     &owned - &external
 }
 
-/// Deletes the unused volumes in `volumes` that are anonymous or whose engine name is in `declared`,
+/// Deletes the unused `volumes` that are anonymous or whose engine name is in `declared`,
 /// with their data. Returns the other volumes.
 pub(crate) fn delete_unused(
     cx: &mut Context,

@@ -124,7 +124,7 @@ pub trait Inventory {
     fn images(&self) -> BackendResult<Vec<WithUsers<StoredImage>>>;
     /// Lists the named volumes managed by bargee.
     ///
-    /// With `engine_name`, returns only the engine's volume of that name, whoever created it.
+    /// With `engine_name`, returns only that volume of the engine, even if bargee never used it.
     fn volumes(&self, engine_name: Option<&str>) -> BackendResult<Vec<WithUsers<StoredVolume>>>;
     /// Removes an image. Fails if the image does not exist or is in use.
     fn remove_image(&self, name: &str) -> BackendResult<()>;

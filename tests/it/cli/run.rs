@@ -88,7 +88,8 @@ fn creates_follows_and_removes_the_workload() {
 
 #[test]
 fn volume_name_resolves_to_the_volume_of_a_compose_project() {
-    let text = "{apiVersion: bargee/v1, kind: Workload, metadata: {name: db, application: my-shop}, \
+    let text = "{apiVersion: bargee/v1, kind: Workload, \
+                metadata: {name: db, application: my-shop}, \
                 spec: {image: a, volumes: [{source: data, target: /d, engineName: my_shop_data}]}}";
     let manifest = Arc::new(manifest::parse_stored(text).unwrap());
     let server = agent(job(0, ""), &[]);
