@@ -219,6 +219,13 @@ fn task_outcome(
             State::RunningOk | State::SucceededOk if open.task.action == TaskAction::Rebuild => {
                 Some((TaskState::Done, workload.rebuild_message(open.target_count).into()))
             }
+            // The state describes an earlier run, because the requested run was a failed update.
+            State::SucceededOk
+                if workload.update_in_backoff()
+                    && workload.restart_state().failures > open.failures =>
+            {
+                Some((TaskState::Failed, status.reason.message(None)))
+            }
             State::RunningOk | State::SucceededOk => done,
             State::FailedExecFailed | State::FailedLost | State::FailedUnknown => {
                 Some((TaskState::Failed, status.reason.message(None)))

@@ -155,6 +155,11 @@ impl<'a> DependencyIndex<'a> {
             return format!("waiting for {key} {expectation} ({state})");
         }
         let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
+        if let StatusReason::JobUpdateFailed { generation, .. } = other.reason {
+            // The dependency's state describes the run of its previous revision.
+            let failure = format!("its update to generation {generation} failed");
+            return format!("waiting for {key} {expectation} ({failure})");
+        }
         let state = other.state.plain_name();
         let seconds = now.instant.since(other.state_since).0 / 1_000;
         let health = other.health.filter(|_| unmet.condition == Condition::Healthy);

@@ -3,7 +3,7 @@
 use crate::api::wire::{self, Reason, Substate};
 use crate::domain::record::{Exit, ExitReason};
 use crate::domain::status::{
-    Pull, PullStage, RolloutPhase, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
+    Pull, PullStage, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
 };
 
 /// Splits a state into the API's `state` and `substate`.
@@ -69,14 +69,13 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         }
         Detail::Updating(..) => Reason::Updating,
         Detail::Verifying { .. } => Reason::VerifyingRollout,
-        Detail::RolledBack { .. } => Reason::RolledBack,
+        Detail::RolledBack { .. } | Detail::JobUpdateFailed { .. } => Reason::RolledBack,
         Detail::Restarting { exit, .. } if status.next_attempt.is_some() => {
             exit_reason(exit).unwrap_or(Reason::CrashLoopBackOff)
         }
         Detail::Restarting { exit, .. } => exit_reason(exit).unwrap_or(Reason::Restarting),
         Detail::CrashLoop { restart: Some(_), .. } => Reason::CrashLoopBackOff,
         Detail::CrashLoop { restart: None, .. } => Reason::BackoffLimitExceeded,
-        Detail::Completed if status.rollout.phase == RolloutPhase::RolledBack => Reason::RolledBack,
         Detail::Completed => Reason::Completed,
         Detail::Failed(exit) => exit_reason(exit).unwrap_or(Reason::Error),
         Detail::StopRequested
@@ -147,8 +146,9 @@ mod tests {
 
     #[test]
     fn job_whose_update_failed_is_not_reported_as_completed() {
-        let mut status = WorkloadStatus { reason: StatusReason::Completed, ..new_status() };
-        status.rollout.phase = RolloutPhase::RolledBack;
+        let failed =
+            StatusReason::JobUpdateFailed { generation: 2, error: "".into(), next_attempt: None };
+        let status = WorkloadStatus { reason: failed, ..new_status() };
         assert_eq!(reason(&status), Reason::RolledBack);
     }
 

@@ -267,7 +267,7 @@ pub(crate) fn blocked_by(
     deployed: Option<&WaitState>,
 ) -> Option<String> {
     let Dependency { name, condition, met, state, blocked_reason, unsatisfiable, .. } = dependency;
-    let is_waiting = workload.substate == Substate::WaitingToStart && !met;
+    let is_waiting = (workload.substate == Substate::WaitingToStart || dependency.awaited) && !met;
     match deployed {
         Some(WaitState::Waiting { .. }) if !unsatisfiable => None,
         _ if !blocked_reason.is_empty() => {

@@ -9,10 +9,10 @@ use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Change, WorkloadAction, Write};
 use crate::domain::record::{
     AppliedAssignment, AppliedChange, Backoff, Desired, EngineMigration, NextStart, OneOffRun,
-    WorkloadRecord,
+    Retry, WorkloadRecord,
 };
 use crate::domain::spec::hash::spec_hash;
-use crate::domain::spec::{ItemKey, Registries, WorkloadManifest};
+use crate::domain::spec::{ItemKey, Registries, RestartPolicy, WorkloadManifest};
 use crate::domain::state::{Cx, OldManifests};
 use crate::domain::workload::Workload;
 
@@ -225,9 +225,9 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         }
         PendingChange::UndoResize(_, manifest) => set_manifest(record, manifest),
         PendingChange::Action(_, action) => match action {
-            WorkloadAction::Start => set_desired_running(record),
+            WorkloadAction::Start => request_start(record),
             WorkloadAction::Restart => {
-                set_desired_running(record);
+                request_start(record);
                 record.requests.restart.requested += 1;
             }
             WorkloadAction::Rebuild => {
@@ -272,6 +272,24 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
     record.errors.failed_update = None;
     record.errors.current = Message::default();
     reset_backoff(record);
+}
+
+/// Applies `bargee start` or `restart`. A succeeded job with the restart policy `never` retries its
+/// failed update instead of running its previous revision again.
+fn request_start(record: &mut WorkloadRecord) {
+    let exit = record.runs.last_exit.as_ref();
+    let has_succeeded = exit.is_some_and(|exit| exit.succeeded() && !exit.forces_restart());
+    if has_succeeded && record.manifest.spec.restart.policy == RestartPolicy::Never {
+        retry_update(record);
+    }
+    set_desired_running(record);
+}
+
+fn retry_update(record: &mut WorkloadRecord) {
+    if let Some(failed) = &mut record.errors.failed_update {
+        failed.retry = Retry::Now;
+        reset_backoff(record);
+    }
 }
 
 fn set_desired_running(record: &mut WorkloadRecord) {

@@ -430,6 +430,18 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
 fn summarize_exited(workload: &Workload, exit: Exit, context: Context) -> StatusSummary {
     let record = workload.record();
     if workload.has_finished() {
+        if let Some(failed) = workload.failed_update()
+            && workload.update_in_backoff()
+            && exit.succeeded()
+        {
+            let reason = StatusReason::JobUpdateFailed {
+                generation: failed.generation,
+                error: failed.reason.clone(),
+                next_attempt: (failed.retry != Retry::Never).then_some(failed.attempts + 1),
+            };
+            return summary(State::SucceededOk, RuntimeState::Stopped, reason)
+                .until(workload.update_retry_at());
+        }
         let (state, runtime, reason) = match exit.code() {
             Some(0) if !exit.unhealthy => {
                 (State::SucceededOk, RuntimeState::Stopped, StatusReason::Completed)

@@ -299,8 +299,8 @@ pub struct FailedUpdate {
 /// Whether and when a failed update is retried.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Retry {
-    /// The engine rejected the spec as invalid, so the update is not retried until there is a newer
-    /// generation.
+    /// The update is retried only on request, because the engine rejected the spec as invalid, or
+    /// the new container ran and failed under the restart policy `never`.
     Never,
     /// The update is retried at this time.
     At(BootScopedInstant),

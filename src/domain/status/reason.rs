@@ -124,6 +124,15 @@ pub enum StatusReason {
     },
     /// The container exited with code 0 and is not restarted.
     Completed,
+    /// A job's update failed. The job's previous revision had succeeded and is not run again.
+    JobUpdateFailed {
+        /// The generation of the manifest that could not be rolled out.
+        generation: u64,
+        /// Why the update failed.
+        error: Message,
+        /// The number of the next attempt at the update, or `None` if it is not retried.
+        next_attempt: Option<u32>,
+    },
     /// The container failed or vanished and is not restarted.
     Failed(Exit),
     /// The workload's stop or removal waits for the workloads that depend on it.
@@ -314,6 +323,12 @@ impl StatusReason {
             Self::RolledBack { generation, error, next_attempt, unhealthy } => {
                 let failure = rolled_back(*generation, error, *next_attempt, &when);
                 unhealthy.clone().unwrap_or_default().and(failure)
+            }
+            Self::JobUpdateFailed { generation, error, next_attempt } => {
+                let next = next_attempt
+                    .map_or_else(|| "not retrying".to_owned(), |it| format!("attempt {it}{when}"));
+                let summary = format!("update to generation {generation} failed: ");
+                Message::from(summary).then(error).and(next)
             }
             Self::Restarting { exit, restart } => {
                 format!("{}; restart {restart}{when}", exit.description()).into()

@@ -243,8 +243,8 @@ impl Workload {
         self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
     }
 
-    /// Expires the workload's dependency waits. Returns true if its old revision has exited and
-    /// could be restarted while the desired revision waits for dependencies.
+    /// Expires the workload's dependency waits. Returns true if its old revision has exited or the
+    /// user restarts it, and it could run again while the desired revision waits for dependencies.
     pub fn reconsider_old_revision(&mut self, now: BootInstant) -> bool {
         self.dependencies.wait_expires_at.take_if(|at| *at <= now);
         if self.is_busy() {
@@ -254,7 +254,7 @@ impl Workload {
         self.is_on_old_revision()
             && !self.waits_after_dependency_update()
             && !self.has_finished()
-            && !self.is_alive()
+            && (!self.is_alive() || self.record.requests.restart.is_pending())
             && self.needs_update()
             && !self.rebuild_pending()
     }

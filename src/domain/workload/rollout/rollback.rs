@@ -8,7 +8,7 @@ use crate::domain::record::{
     Backoff, BootScopedInstant, Desired, Exit, ExitReason, FailedUpdate, FailureOutput, Retry,
 };
 use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
-use crate::domain::spec::PullPolicy;
+use crate::domain::spec::{PullPolicy, RestartPolicy};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
@@ -23,11 +23,14 @@ pub enum UpdateFailure {
     Rejected(Message),
     /// The update failed for a reason that may pass, so another attempt may succeed.
     Retryable(Message),
+    /// The new container ran and failed. The update is retried unless the restart policy is
+    /// `never`, because a job such as a database migration may not be safe to repeat.
+    RunFailed(Message),
 }
 
 impl UpdateFailure {
     fn message(&self) -> Message {
-        let (Self::Rejected(message) | Self::Retryable(message)) = self;
+        let (Self::Rejected(message) | Self::Retryable(message) | Self::RunFailed(message)) = self;
         message.clone()
     }
 }
@@ -203,6 +206,12 @@ impl Workload {
         self.pull.pulled_generation = 0;
         self.rollout.reset_checks();
         self.rollout.failed_at = Some(context.now.instant);
+        if self.is_final_run(failure)
+            && let Some(exit) = self.record.runs.last_exit.as_mut().filter(|exit| exit.succeeded())
+        {
+            // The new revision's run has answered any start request, so the old job stays done.
+            exit.start_requested = false;
+        }
         let failed = self.next_failed_update(failure, failed, context);
         self.record.errors.failed_update = None;
         // Schedule no retry if the existing container already matches the manifest, as after a
@@ -229,10 +238,18 @@ impl Workload {
             attempts,
             retry: match failure {
                 UpdateFailure::Rejected(_) => Retry::Never,
-                UpdateFailure::Retryable(_) => Retry::At(at),
+                _ if self.is_final_run(failure) => Retry::Never,
+                UpdateFailure::Retryable(_) | UpdateFailure::RunFailed(_) => Retry::At(at),
             },
             output: FailureOutput::for_container(container),
         }
+    }
+
+    /// Returns true if the update's container ran and failed, and the restart policy forbids
+    /// running it again.
+    fn is_final_run(&self, failure: &UpdateFailure) -> bool {
+        matches!(failure, UpdateFailure::RunFailed(_))
+            && self.record.manifest.spec.restart.policy == RestartPolicy::Never
     }
 
     /// Starts another attempt of a failed update once its backoff has expired. `waited_for_port` is
@@ -318,7 +335,7 @@ impl Workload {
         if exit.unhealthy {
             // The health check failure was recorded before the container was stopped, so reuse that
             // message.
-            let failure = UpdateFailure::Retryable(self.record.errors.current.clone());
+            let failure = UpdateFailure::RunFailed(self.record.errors.current.clone());
             self.fail_verification(failure, context);
         } else {
             self.save_exit_undo(context);
@@ -334,5 +351,5 @@ pub(super) fn update_failure(exit: &Exit, context: Context) -> UpdateFailure {
     if exit.failure_message().is_none() {
         cause += &format!(" before it had run for {}", context.timing.stable);
     }
-    UpdateFailure::Retryable(cause.into())
+    UpdateFailure::RunFailed(cause.into())
 }

@@ -420,3 +420,17 @@ fn finished_job_runs_new_revision_once_dependency_is_met() {
         assert_eq!((status.state, status.observed_generation), (State::SucceededOk, 2));
     }
 }
+
+#[test]
+fn restart_uses_old_revision_while_update_waits_for_dependencies() {
+    let mut world = World::new();
+    world.apply(&[&standalone("web")]);
+    world.advance(MINUTE);
+    world.apply(&[&with_image(&dependent("web", &[("job", Succeeded)]), 2)]);
+    let task = world.request_action("web", WorkloadAction::Restart);
+    assert_eq!(world.task_state(task), crate::domain::status::TaskState::Done);
+    world.advance(MINUTE);
+    let status = world.status_of("web");
+    assert_eq!((status.state, status.observed_generation), (State::RunningOk, 1));
+    assert_eq!(world.call_count("start"), 2);
+}

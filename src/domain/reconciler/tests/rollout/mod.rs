@@ -244,7 +244,7 @@ fn job_update_is_verified_by_successful_exit() {
 }
 
 /// When a job's update fails, the rollback does not run the old revision again, because it had
-/// already succeeded. The update is retried later.
+/// already succeeded. The update is retried only on request.
 #[test]
 fn failed_job_update_does_not_rerun_old_job() {
     let mut world = World::new();
@@ -258,8 +258,19 @@ fn failed_job_update_does_not_rerun_old_job() {
     assert_eq!((world.container_id("web"), world.state("web")), (old, State::SucceededOk));
     assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
     assert_eq!((world.running_count(), world.call_count("start")), (0, 2));
+    world.advance(120 * MINUTE);
+    assert_eq!(world.call_count("start"), 2);
+    assert_reason!(
+        world.status_of("web"),
+        StatusReason::JobUpdateFailed { generation: 2, next_attempt: None, .. }
+    );
+    world.request_action("web", WorkloadAction::Restart);
+    assert_eq!(running_image(&world), "image:2");
+    world.advance(3_000);
+    assert_eq!((world.running_count(), world.call_count("start")), (0, 3));
     world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 0));
-    world.advance(6 * MINUTE);
+    world.request_action("web", WorkloadAction::Start);
+    world.advance(3_000);
     assert_eq!(
         (container_images(&world), world.state("web")),
         (vec!["image:2"], State::SucceededOk)
