@@ -655,7 +655,7 @@ paths:
         - name: start
           in: query
           example: false
-          description: Also start workloads that were stopped on request.
+          description: Also start stopped and failed workloads, and retry failed updates.
           schema: {type: boolean}
         - name: overcommit
           in: query
@@ -3095,8 +3095,8 @@ components:
         willRetry:
           type: boolean
           description: >-
-            True if the agent retries the update automatically. Otherwise only a rebuild or a newer
-            generation causes another attempt.
+            True if the agent retries the update automatically. Otherwise only a rebuild, a deploy
+            with `start` or a newer generation causes another attempt.
         output:
           type: array
           items: {type: string}

@@ -303,7 +303,7 @@ pub struct ApplyOptions {
     /// Remove previously deployed workloads that belong to the applications in the manifests but
     /// are no longer listed in them.
     pub prune: bool,
-    /// Also start workloads in the manifests whose desired state is currently stopped.
+    /// Also start stopped workloads. On a single device, also retry failed workloads and updates.
     pub start: bool,
     /// Allow the workloads' total memory reservation to exceed the device's capacity.
     pub overcommit: bool,

@@ -20,7 +20,7 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     warnings.extend(health_check_warnings(backend, changes));
     let mut converted = wire::Applied { warnings, ..changes_to_wire(changes) };
     for (item, applied) in converted.items.iter_mut().zip(&changes.workloads) {
-        if matches!(applied.change, Change::Unchanged | Change::Started) {
+        if applied.change == Change::Unchanged {
             let status = backend.workload(&applied.uid);
             item.failed_update = status.and_then(|status| failed_update(&status, Role::Admin));
         }

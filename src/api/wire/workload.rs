@@ -238,8 +238,8 @@ pub struct FailedUpdate {
     pub generation: u64,
     /// Why the workload's update failed.
     pub message: String,
-    /// Whether the agent retries the failed update automatically. If not, only `bargee rebuild` or
-    /// a newer generation of the workload triggers another attempt.
+    /// Whether the agent retries the failed update automatically. If not, only a request such as
+    /// `bargee rebuild`, or a newer generation of the workload, triggers another attempt.
     #[serde(default)]
     pub will_retry: bool,
     /// The last lines of output from the failed container.

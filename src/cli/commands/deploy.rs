@@ -50,7 +50,7 @@ pub(crate) struct Args {
     /// Remove previously deployed workloads of the same applications that are not in the manifests
     #[arg(long)]
     prune: bool,
-    /// Also start workloads that were stopped by request
+    /// Also start stopped or failed workloads and retry failed updates; succeeded jobs stay done
     #[arg(long)]
     start: bool,
     /// Allow memory reservations to exceed the node's capacity

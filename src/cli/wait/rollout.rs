@@ -66,6 +66,9 @@ pub(crate) struct RolloutWatch {
     pruned: bool,
     /// True if the deploy replaced the container of an existing workload.
     is_update: bool,
+    /// True before the first poll after `deploy --start`, which may still show the failed update
+    /// that the deploy retries.
+    may_be_stale: bool,
     run: Option<Run>,
     update_failed_at_ms: Option<u64>,
     failed_in_last_poll: bool,
@@ -97,6 +100,7 @@ impl RolloutWatch {
             wait_for,
             pruned: applied.change == Change::Removed,
             is_update: applied.change == Change::Replaced,
+            may_be_stale: applied.change == Change::Started,
             run: None,
             update_failed_at_ms: None,
             failed_in_last_poll: false,
@@ -179,6 +183,9 @@ impl RolloutWatch {
         if self.is_update && workload.generation > self.generation {
             let (own, newer) = (self.generation, workload.generation);
             return self.failure(&format!("generation {own} was superseded by generation {newer}"));
+        }
+        if std::mem::take(&mut self.may_be_stale) && workload.failed_update.is_some() {
+            return WaitState::waiting("accepted".to_owned());
         }
         if let Some(update) = &workload.failed_update
             && workload.rollout.phase == RolloutPhase::RolledBack

@@ -30,6 +30,8 @@ pub(crate) enum PendingChange {
     /// directory moved.
     SetOrigin(Uid, Origin),
     Action(Uid, WorkloadAction),
+    /// Retries the workload's failed update now, even if no retry was scheduled.
+    RetryUpdate(Uid),
     /// Cancels the workload's removal, which is still waiting for its dependents.
     CancelRemoval(Uid),
     /// The user has confirmed that the container engine was replaced, so the workload stops waiting
@@ -71,6 +73,7 @@ impl PendingChange {
             | Self::UndoResize(uid, _)
             | Self::SetOrigin(uid, _)
             | Self::Action(uid, _)
+            | Self::RetryUpdate(uid)
             | Self::CancelRemoval(uid)
             | Self::Assign(uid, ..)
             | Self::MakeLocal(uid)
@@ -153,6 +156,7 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             }
             PendingChange::Assign(uid, ..) => ("assigned", key(uid)),
             PendingChange::MakeLocal(uid) => ("made local", key(uid)),
+            PendingChange::RetryUpdate(uid) => ("retried", key(uid)),
             PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
             PendingChange::Registries(_) => ("registries changed", None),
@@ -209,6 +213,7 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         PendingChange::MakeLocal(_) => (record.source, record.assignment) = (Source::Local, None),
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
+        PendingChange::RetryUpdate(_) => retry_update(record),
         PendingChange::CancelRemoval(_) => set_desired_running(record),
         PendingChange::UpdateSpec(_, manifest, old_manifests) => {
             record.preserve_revisions(manifest, *old_manifests == OldManifests::Kept);

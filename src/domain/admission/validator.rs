@@ -94,8 +94,9 @@ impl Validator<'_> {
                 changes.push(PendingChange::CancelRemoval(uid.clone()));
                 change = if change == Change::Unchanged { Change::Started } else { change };
             }
-            if apply.start && record.desired == Desired::Stopped {
-                changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Start));
+            let starts = if apply.start { self.plan_start(workload, change) } else { Vec::new() };
+            if !starts.is_empty() {
+                changes.extend(starts);
                 change = if change == Change::Unchanged { Change::Started } else { change };
             }
             applied.push(Applied { key, uid, generation, change });
@@ -115,6 +116,23 @@ impl Validator<'_> {
             changes.clear();
         }
         Ok(Proposal::new(changes, Response::Applied(applied, registries, items)))
+    }
+
+    /// Plans `deploy --start` for an existing workload whose manifest has the given `change`:
+    /// retries a failed update, and starts the workload if it is stopped or has failed.
+    fn plan_start(&self, workload: &Workload, change: Change) -> Vec<PendingChange> {
+        let (record, uid) = (workload.record(), workload.uid());
+        let retries = change == Change::Unchanged && workload.update_in_backoff();
+        let starts = match record.desired {
+            Desired::Stopped => true,
+            // An update starts a new container anyway.
+            Desired::Running if retries || change == Change::Replaced => false,
+            Desired::Running => workload.has_failed(self.cx.env.context()),
+            Desired::Deleted => false,
+        };
+        let retry = retries.then(|| PendingChange::RetryUpdate(uid.clone()));
+        let start = starts.then(|| PendingChange::Action(uid.clone(), WorkloadAction::Start));
+        retry.into_iter().chain(start).collect()
     }
 
     /// Returns the workloads that `deploy --prune` removes: those that have the same source and

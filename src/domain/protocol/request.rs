@@ -80,7 +80,7 @@ pub struct Apply {
     /// If true, remove the workloads that have the same source and application as an applied
     /// manifest, but no manifest in this request.
     pub prune: bool,
-    /// If true, start any of the applied workloads whose desired state is stopped.
+    /// If true, start the applied workloads that are stopped or failed, and retry failed updates.
     pub start: bool,
     /// If true, allow the workloads to reserve more memory in total than is available for
     /// workloads.

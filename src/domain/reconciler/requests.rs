@@ -319,6 +319,7 @@ impl Reconciler {
             PendingChange::UpdateSpec(uid, ..)
             | PendingChange::SetResources(uid, _)
             | PendingChange::UndoResize(uid, _)
+            | PendingChange::RetryUpdate(uid)
             | PendingChange::CancelRemoval(uid) => (uid, None),
             PendingChange::SetAppliedChange(applied) => {
                 return self.sources.cluster.on_change_applied(applied.clone());

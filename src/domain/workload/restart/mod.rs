@@ -58,6 +58,14 @@ impl Workload {
         self.has_finished() || self.retries_exhausted() || self.gave_up_on_crash_loop(context)
     }
 
+    /// Returns true if the workload is down after a failure and will not be started again
+    /// automatically.
+    pub fn has_failed(&self, context: Context) -> bool {
+        let exit = self.record.runs.last_exit.as_ref();
+        let has_succeeded = self.has_finished() && exit.is_some_and(Exit::succeeded);
+        self.will_not_restart(context) && !has_succeeded && !self.is_alive()
+    }
+
     /// Returns true if the workload has exited and its restart policy does not restart it, as with
     /// a completed job.
     pub fn has_finished(&self) -> bool {

@@ -251,3 +251,34 @@ fn update_retry_pulls_again_with_pull_policy_always() {
     world.advance(3_000 + 5 * MINUTE);
     assert_eq!(world.call_count("pull"), 2);
 }
+
+fn apply_and_start(world: &mut World, manifest: &Arc<WorkloadManifest>) {
+    let Request::Apply(mut apply) = world.build_apply(&[manifest]) else { panic!() };
+    apply.start = true;
+    world.send_request(Request::Apply(apply));
+}
+
+#[test]
+fn apply_with_start_runs_failed_job_but_not_succeeded_job() {
+    for (code, state) in [(0, State::SucceededOk), (1, State::RunningOk)] {
+        let mut world = World::new();
+        world.apply(&[&job_manifest(1)]);
+        world.exit("web", code);
+        apply_and_start(&mut world, &job_manifest(1));
+        assert_eq!(world.state("web"), state);
+    }
+}
+
+#[test]
+fn apply_with_start_retries_failed_update_without_starting_old_revision() {
+    for is_stopped in [false, true] {
+        let mut world = stable_world(600_000, 1);
+        world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec]);
+        world.apply(&[&web_manifest(2)]);
+        if is_stopped {
+            world.request_action("web", WorkloadAction::Stop);
+        }
+        apply_and_start(&mut world, &web_manifest(2));
+        assert_eq!((running_image(&world), world.call_count("start")), ("image:2", 1));
+    }
+}
