@@ -294,6 +294,9 @@ pub struct FailedUpdate {
     pub retry: Retry,
     /// The last lines of output from the failed container.
     pub output: FailureOutput,
+    /// True if the update's container exited just before the agent shut down. If the device then
+    /// rebooted, the shutdown is taken as the cause and the attempt does not count.
+    pub maybe_shutdown: bool,
 }
 
 /// Whether and when a failed update is retried.

@@ -286,6 +286,8 @@ struct FailedUpdateRow {
     retry_at: Option<InstantRow>,
     #[serde(default, skip_serializing_if = "is_default")]
     retries_now: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    maybe_shutdown: bool,
 }
 
 impl<'a> RecordRow<'a> {
@@ -600,6 +602,7 @@ impl FailedUpdateRow {
                 Retry::Never | Retry::Now => None,
             },
             retries_now: failed.retry == Retry::Now,
+            maybe_shutdown: failed.maybe_shutdown,
         }
     }
 
@@ -609,6 +612,7 @@ impl FailedUpdateRow {
             reason: Message::from_stored(self.cause),
             at_ms: self.at_ms,
             attempts: self.attempts,
+            maybe_shutdown: self.maybe_shutdown,
             retry: match self.retry_at {
                 Some(at) => Retry::At(at.into_domain()),
                 None if self.retries_now => Retry::Now,

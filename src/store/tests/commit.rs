@@ -59,8 +59,12 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
             true => FailureOutput::Pending(ContainerId::new(texts.1.as_str())),
             false => FailureOutput::Captured(texts.1.as_str().into()),
         };
-        let failed =
-            record.errors.failed_update.map(|failed| FailedUpdate { retry, output, ..failed });
+        let failed = record.errors.failed_update.map(|failed| FailedUpdate {
+            maybe_shutdown: retry == Retry::Never,
+            retry,
+            output,
+            ..failed
+        });
         instance.id = parts[0].then(|| ContainerId::new(texts.0.as_str()));
         if let Some(run) = &mut instance.run {
             run.ip = texts.2.clone();

@@ -265,6 +265,7 @@ fn full_record(number: u64) -> WorkloadRecord {
                 at_ms: 12,
                 attempts: 2,
                 retry: Retry::At(boot_scoped_instant()),
+                maybe_shutdown: false,
             }),
         },
         engine_lost_since: Some(boot_scoped_instant()),

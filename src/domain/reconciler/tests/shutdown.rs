@@ -155,6 +155,18 @@ fn update_interrupted_by_shutdown_is_not_failed() {
     assert_eq!(world.status_of("web").rollout.failed_update, None);
 }
 
+#[test]
+fn update_that_failed_just_before_agent_restart_keeps_its_retry_delay() {
+    let mut world = running_world(RestartPolicy::Always);
+    world.engine.crashing_images.push("image:2".to_owned());
+    world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
+    let retry_at = world.status_of("web").next_attempt.unwrap();
+    world.shut_down_agent();
+    let world = world.restart_agent(BOOT);
+    let status = world.status_of("web");
+    assert_eq!((status.observed_generation, status.next_attempt), (1, Some(retry_at)));
+}
+
 /// If a shutdown interrupts the retry of a failed update, the agent does not count the retry as
 /// another failure, even if the old container was already restarted.
 #[test]
@@ -165,14 +177,11 @@ fn update_retry_interrupted_by_shutdown_is_not_counted() {
     world.engine.exiting_images.insert("image:2".to_owned(), (20_000, 1));
     world.apply(&[&workload("web", |spec| spec.image = "image:2".to_owned())]);
     world.advance(20_000);
-    let first = world.stored_record("web").errors.failed_update.clone().unwrap();
     world.advance(300_000 + 20_000);
     assert_eq!(world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts, 2);
     world.shut_down_agent();
-    let row = world.stored_record("web");
-    assert_eq!(row.errors.failed_update.as_ref().unwrap().attempts, 1);
-    assert_eq!(row.errors.last_at_ms, first.at_ms);
     let mut world = world.restart_agent("boot-2");
+    assert_eq!(world.stored_record("web").errors.failed_update.as_ref().unwrap().attempts, 1);
     assert_eq!(
         (world.state("web"), world.status_of("web").observed_generation),
         (State::RunningOk, 2)

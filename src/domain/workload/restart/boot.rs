@@ -17,6 +17,7 @@ impl Workload {
     /// done or runs again, depending on `spec.rerun`.
     pub fn restore(&mut self, context: Context) {
         let is_same_boot = !self.has_rebooted(context);
+        self.resolve_update_failed_at_shutdown(is_same_boot);
         let record = &mut self.record;
         let maybe_shutdown = record.runs.last_exit.as_mut().is_some_and(|exit| {
             let maybe_shutdown = std::mem::take(&mut exit.maybe_shutdown);

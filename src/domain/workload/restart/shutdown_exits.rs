@@ -4,7 +4,8 @@
 //! In a system shutdown, containers may get their signal just before the agent does. Their exits
 //! would otherwise count as crashes, or as the success of a job.
 
-use crate::domain::record::{Errors, Exit, NextStart, RunHistory};
+use crate::domain::message::Message;
+use crate::domain::record::{Errors, Exit, NextStart, Retry, RunHistory};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
@@ -17,6 +18,8 @@ pub struct ExitUndo {
     runs: RunHistory,
     errors: Errors,
     backoff_exponent: u32,
+    /// True if the container exit made an update fail.
+    fails_update: bool,
 }
 
 impl Workload {
@@ -28,9 +31,18 @@ impl Workload {
             runs: self.record.runs.clone(),
             errors: self.record.errors.clone(),
             backoff_exponent: self.record.backoff.exponent,
+            fails_update: false,
         };
         self.restart.recent_exits.retain(|before| is_recent(before.at, context));
         self.restart.recent_exits.push(before);
+    }
+
+    /// Like [`Self::save_exit_undo`], for a container exit that makes an update fail.
+    pub(in crate::domain::workload) fn save_update_exit_undo(&mut self, context: Context) {
+        self.save_exit_undo(context);
+        if let Some(before) = self.restart.recent_exits.last_mut() {
+            before.fails_update = true;
+        }
     }
 
     /// Treats container exits just before a shutdown as interruptions: they do not count as
@@ -38,13 +50,44 @@ impl Workload {
     ///
     /// A job that already succeeded must not run twice just because the agent restarts. So if
     /// `engine_is_up`, the job still counts as done, unless the next agent process finds that the
-    /// device rebooted.
+    /// device rebooted. Likewise, a failed update stays failed unless the device rebooted.
     pub fn on_shutdown(&mut self, engine_is_up: bool, context: Context) -> bool {
         self.restart.shutting_down = true;
-        let mut recent = std::mem::take(&mut self.restart.recent_exits).into_iter();
-        let Some(before) = recent.find(|before| is_recent(before.at, context)) else {
-            return false;
+        let mut recent = std::mem::take(&mut self.restart.recent_exits);
+        recent.retain(|before| is_recent(before.at, context));
+        let rollback = recent.iter().rposition(|before| before.fails_update);
+        let rollback = rollback.filter(|_| engine_is_up && self.update_in_backoff());
+        if let Some(before) = recent.get(rollback.map_or(0, |index| index + 1)) {
+            self.undo_exits(before.clone(), engine_is_up);
+        }
+        if rollback.is_some()
+            && let Some(failed) = &mut self.record_mut().errors.failed_update
+        {
+            failed.maybe_shutdown = true;
+        }
+        !recent.is_empty()
+    }
+
+    /// Decides, when the agent starts, about an update that failed just before the last shutdown.
+    /// After a reboot, the attempt does not count and the update continues.
+    pub(super) fn resolve_update_failed_at_shutdown(&mut self, is_same_boot: bool) {
+        let errors = &mut self.record.errors;
+        let Some(failed) = errors.failed_update.as_mut().filter(|it| it.maybe_shutdown) else {
+            return;
         };
+        failed.maybe_shutdown = false;
+        self.persist.dirty = true;
+        if is_same_boot {
+            return;
+        }
+        (failed.attempts, failed.retry) = (failed.attempts.saturating_sub(1), Retry::Now);
+        if failed.attempts == 0 {
+            (errors.failed_update, errors.current) = (None, Message::default());
+        }
+    }
+
+    /// Restores the restart and error state from `before` the recent container exits.
+    fn undo_exits(&mut self, before: ExitUndo, engine_is_up: bool) {
         let is_done = self.has_finished();
         let record = self.record_mut();
         if let Some(exit) = &mut record.runs.last_exit
@@ -53,7 +96,7 @@ impl Workload {
             && engine_is_up
         {
             exit.maybe_shutdown = true;
-            return true;
+            return;
         }
         let last_exit = record.runs.last_exit.take().map(|exit| Exit { interrupted: true, ..exit });
         let boot = record.runs.boot.take();
@@ -61,7 +104,6 @@ impl Workload {
         record.errors = before.errors;
         record.backoff.exponent = before.backoff_exponent;
         record.backoff.until = None;
-        true
     }
 }
 

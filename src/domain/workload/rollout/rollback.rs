@@ -242,6 +242,7 @@ impl Workload {
                 UpdateFailure::Retryable(_) | UpdateFailure::RunFailed(_) => Retry::At(at),
             },
             output: FailureOutput::for_container(container),
+            maybe_shutdown: false,
         }
     }
 
@@ -338,7 +339,7 @@ impl Workload {
             let failure = UpdateFailure::RunFailed(self.record.errors.current.clone());
             self.fail_verification(failure, context);
         } else {
-            self.save_exit_undo(context);
+            self.save_update_exit_undo(context);
             self.fail_verification(update_failure(exit, context), context);
         }
         true

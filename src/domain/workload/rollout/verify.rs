@@ -69,7 +69,7 @@ impl Workload {
             self.observed.missed_events = false;
         } else if !self.is_superseded(Slot::Next) {
             let failure = update_failure(&exit_from_details(details), context);
-            self.save_exit_undo(context);
+            self.save_update_exit_undo(context);
             self.fail_update(failure, context);
         }
     }
