@@ -74,7 +74,8 @@ impl World {
         let spec = &status.manifest.spec;
         let image = &spec.image;
         let waits_for_port = matches!(status.reason, StatusReason::WaitingForHostPort(_));
-        if self.port_is_blocked(status, 9) || waits_for_port && self.update_was_rejected(status) {
+        if self.port_is_blocked(status, 9) || waits_for_port && self.update_failed_for_good(status)
+        {
             return None;
         }
         if status.state == State::PendingWaitingToStart {
@@ -147,16 +148,17 @@ impl World {
     }
 
     /// Returns true if the workload's update failed, and may never be retried because the engine
-    /// rejected it as invalid.
-    pub fn update_was_rejected(&self, status: &WorkloadStatus) -> bool {
+    /// rejected it as invalid or the restart policy is `never`.
+    pub fn update_failed_for_good(&self, status: &WorkloadStatus) -> bool {
+        let is_run_once = status.manifest.spec.restart.policy == RestartPolicy::Never;
         status.rollout.failed_update.as_ref().is_some_and(|(g, _)| *g == status.generation)
-            && self.may_have_been_rejected(&status.manifest.spec.image)
+            && (self.may_have_been_rejected(&status.manifest.spec.image)
+                || is_run_once && !status.rollout.will_retry)
     }
 
     /// Checks that a workload with one running container has converged. Test images stop crashing
     /// once fault injection ends, so the agent must have retried any failed update successfully.
-    /// The exception is an update that the engine rejected as invalid, which the agent does not
-    /// retry.
+    /// The exception is an update that the agent retries only on request.
     fn check_running(&self, status: &WorkloadStatus, container: &FakeContainer) -> Option<String> {
         if status.state != State::RunningOk || status.container.id.as_ref() != Some(&container.id) {
             return Some(format!("{} is running but not published as running", container.name));
@@ -166,7 +168,8 @@ impl World {
         let has_old_ports =
             created_from.is_some_and(|old| old.spec.ports != status.manifest.spec.ports);
         if *container.image != **image || has_old_ports {
-            let is_explained = self.update_was_rejected(status) || self.update_is_blocked(status);
+            let is_explained =
+                self.update_failed_for_good(status) || self.update_is_blocked(status);
             return (!is_explained).then(|| format!("runs the outdated {}", container.name));
         }
         self.check_resources(status, container)

@@ -46,7 +46,7 @@ impl World {
         let holder = holder.and_then(|holder| self.agent.as_ref()?.statuses.get(holder.owner()?));
         holder.filter(|holder| depth > 0 && holder.uid != status.uid).is_some_and(|holder| {
             self.shares_port(status)
-                || self.update_was_rejected(holder)
+                || self.update_failed_for_good(holder)
                 || self.is_blocked_within(holder, depth - 1)
         })
     }
