@@ -75,8 +75,12 @@ fn run_docker_compose(program: &Path, engine: &TestEngine, directory: &Path) -> 
     let ids = String::from_utf8(compose(&["ps", "--all", "--quiet"]).stdout).unwrap();
     let containers = ids.lines().map(|id| {
         let inspect = docker.container(id).unwrap().inspect;
-        let service = inspect["Config"]["Labels"]["com.docker.compose.service"].as_str().unwrap();
-        (service.replace('_', "-"), describe(&docker, &inspect, directory))
+        let label = |key: &str| inspect["Config"]["Labels"][key].as_str().unwrap();
+        let name = match label("com.docker.compose.service") {
+            "scaled" => format!("scaled-{}", label("com.docker.compose.container-number")),
+            service => service.replace('_', "-"),
+        };
+        (name, describe(&docker, &inspect, directory))
     });
     let containers = containers.collect();
     assert!(compose(&["down", "--volumes", "--timeout", "0"]).status.success());
@@ -146,6 +150,7 @@ fn describe(docker: &DockerApi, inspect: &Value, directory: &Path) -> Value {
             "Subnets": is_static.then(|| network["IPAM"]["Config"].take()),
             "Driver": network["Driver"],
             "Internal": network["Internal"],
+            "EnableIPv6": network["EnableIPv6"],
             "Mtu": network["Options"]["com.docker.network.driver.mtu"],
         });
         (name.clone(), description)
@@ -213,6 +218,13 @@ fn unify_mounts(all: &mut Value) {
     let binds = strings(&host["Binds"].take());
     host["VolumesFrom"].take();
     let mut mounts: Map<_, _> = all["Mounts"].as_object().cloned().unwrap_or_default();
+    // Docker Compose copies inline configs into the container, whereas bargee mounts them.
+    mounts.retain(|_, mount| {
+        !mount["Source"].as_str().is_some_and(|path| path.contains("/configs/"))
+    });
+    if let Some(anonymous) = mounts.get_mut("/anonymous") {
+        anonymous["Name"].take();
+    }
     for (target, mount) in &mut mounts {
         let request = requested.as_array().into_iter().flatten().find(|m| m["Target"] == **target);
         let bind = binds.iter().find(|bind| bind.split(':').nth(1) == Some(target));
