@@ -11,6 +11,7 @@ pub mod backend;
 mod cluster;
 mod context;
 pub(crate) mod convert;
+mod dashboard;
 mod dispatch;
 pub(crate) mod error;
 mod exec_sessions;

@@ -3,6 +3,7 @@
 pub mod catalog;
 pub mod cluster;
 pub mod coordinator;
+pub mod dashboard;
 pub mod parse;
 mod query;
 

@@ -4,6 +4,7 @@ pub mod attach;
 pub mod catalog;
 pub mod cluster;
 pub mod control_plane;
+pub mod dashboard;
 pub mod debug;
 pub mod deploy;
 pub mod events;

@@ -1,0 +1,3 @@
+//! The HTML of the web dashboard.
+
+pub mod assets;
