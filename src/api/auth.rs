@@ -201,6 +201,9 @@ impl AccessControl {
                 ClusterRoute::Info
                 | ClusterRoute::ListInstances { .. }
                 | ClusterRoute::ShowInstance(_)
+                | ClusterRoute::ListRollouts
+                | ClusterRoute::ShowRollout { .. }
+                | ClusterRoute::ShowHistory(_)
                 | ClusterRoute::ListRegistries
                 | ClusterRoute::ListNodes
                 | ClusterRoute::ShowNode(_)

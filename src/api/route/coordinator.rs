@@ -24,6 +24,20 @@ pub enum ClusterRoute {
         cascade: bool,
     },
     SetResources(String),
+    ListRollouts,
+    /// Show the rollout of the workload `name`, with up to `instances` of its instances.
+    ShowRollout {
+        name: String,
+        instances: usize,
+    },
+    ShowHistory(String),
+    PauseRollout(String),
+    ResumeRollout(String),
+    /// Apply the manifest of the generation `to` again, by default that of the previous one.
+    UndoRollout {
+        name: String,
+        to: Option<u64>,
+    },
     /// Apply manifests. The placement is the default for manifests that have none.
     Apply(ApplyOptions, Option<Placement>),
     Run {

@@ -167,6 +167,16 @@ api_enum! {
 }
 
 api_enum! {
+    /// The phase of a cluster workload's staged rollout.
+    ClusterRolloutPhase { Progressing, Paused, RollingBack, RolledBack, Complete, }
+}
+
+api_enum! {
+    /// Why a cluster workload's rollout was paused or rolled back.
+    RolloutReason { Requested, UpdateFailed, ProgressDeadlineExceeded, }
+}
+
+api_enum! {
     /// The state of the latest download of a model or a knowledge base.
     ItemState { Pending, Pulling, Ready, Failed, }
 }

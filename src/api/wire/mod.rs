@@ -18,6 +18,7 @@ mod inventory;
 mod journal;
 mod node;
 mod output;
+mod rollout;
 mod summary;
 mod system;
 mod task;
@@ -36,9 +37,9 @@ pub use controller::{ControllerFailure, ControllerStatus, ProvisionBody, Rejecte
 pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange};
 pub use enums::{
-    Action, AgentHealth, Change, ClusterRole, ControllerErrorReason, ControllerState, DesiredState,
-    Health, ItemState, NodeState, ProblemType, Reason, RolloutPhase, State, Substate, TaskState,
-    TransitionReason,
+    Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,
+    ControllerState, DesiredState, Health, ItemState, NodeState, ProblemType, Reason, RolloutPhase,
+    RolloutReason, State, Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
@@ -48,6 +49,7 @@ pub use inventory::{Image, PrunedImages, Volume};
 pub use journal::JournalEntry;
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
+pub use rollout::{ClusterRollout, RolloutFailure};
 pub use summary::{Severity, StatusSummary, plain_state};
 pub use system::{
     Condition, Engine, HealthResponse, JournalCounts, ManifestsDirectory, Problem, QuiescePeriod,

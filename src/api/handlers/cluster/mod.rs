@@ -53,6 +53,12 @@ pub fn unary(
             workloads::change(coordinator, target, action, cascade)
         }
         SetResources(name) => deploy::set_resources(coordinator, &name, &body),
+        ListRollouts
+        | ShowRollout { .. }
+        | ShowHistory(_)
+        | PauseRollout(_)
+        | ResumeRollout(_)
+        | UndoRollout { .. } => Err(ApiError::not_found("no URL maps to this route")),
         Apply(apply, placement) => deploy::apply(coordinator, files(body)?, apply, placement),
         Run { one_off, id, placement } => {
             deploy::run(coordinator, files(body)?, one_off, id, placement)

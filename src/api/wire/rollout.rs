@@ -1,0 +1,66 @@
+//! JSON types for the staged rollout of a cluster workload.
+
+use serde::{Deserialize, Serialize};
+
+use super::common::is_zero;
+use super::enums::{ClusterRolloutPhase, RolloutReason};
+use super::workload::Workload;
+
+/// The progress of a cluster workload's latest generation across its nodes. Each node counts in
+/// exactly one of `updated`, `updating`, `failed`, `waiting` and `unreachable`.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterRollout {
+    /// The workload's `application/name`.
+    pub key: String,
+    /// The workload's unique ID.
+    pub uid: String,
+    /// The workload's latest generation.
+    pub generation: u64,
+    /// The last generation whose rollout completed. Omitted if there is none.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub stable_generation: u64,
+    /// The phase of the rollout.
+    pub phase: ClusterRolloutPhase,
+    /// Why the rollout was paused or rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<RolloutReason>,
+    /// Human-readable form of `reason`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
+    /// The number of the current batch, starting at 1. Omitted if no batch is in progress.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub batch: u32,
+    /// Number of nodes that have an instance of the workload.
+    pub total: usize,
+    /// Number of nodes that have completed the update to `generation`.
+    pub updated: usize,
+    /// Number of nodes that are updating to `generation`.
+    pub updating: usize,
+    /// Number of nodes on which the update to `generation` failed.
+    pub failed: usize,
+    /// Number of nodes that wait for a later batch.
+    pub waiting: usize,
+    /// Number of nodes that cannot be updated now, for example because they are down.
+    pub unreachable: usize,
+    /// The first few nodes on which the update failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<RolloutFailure>,
+    /// The names of the first few unreachable nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_nodes: Vec<String>,
+    /// The instances that are furthest from being ready, without their manifests. Only set if the
+    /// request has `instances=N`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<Workload>,
+}
+
+/// A node on which the update of a cluster workload failed.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct RolloutFailure {
+    /// The node's name.
+    pub node: String,
+    /// Why the update failed on the node.
+    pub message: String,
+}
