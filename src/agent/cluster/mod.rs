@@ -9,7 +9,6 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, bounded, never};
 use platform::SystemPlatform;
 
-use super::server::tokens::random_token;
 use super::{AgentContext, AgentError};
 use crate::api::backend::role::Role;
 use crate::api::{ClusterOptions, ServerOptions};
@@ -21,7 +20,7 @@ use crate::domain::cluster::report::NodeApi;
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::ids::NodeName;
 use crate::limits;
-use crate::os::{boot, thread, tls};
+use crate::os::{boot, random, thread, tls};
 
 mod node;
 mod platform;
@@ -64,7 +63,7 @@ impl Roles {
             };
             let mut api = None;
             if let Some(address) = address.clone().filter(|_| bound.is_some()) {
-                let token = random_token()?;
+                let token = random::token()?;
                 server.access.set_tokens(Role::Proxy, std::slice::from_ref(&token));
                 api = Some(NodeApi { address, token });
             }

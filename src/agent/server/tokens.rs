@@ -14,7 +14,7 @@ use crate::api::backend::BackendError;
 use crate::api::backend::role::Role;
 use crate::config;
 use crate::domain::protocol::Rejection;
-use crate::limits::{TOKEN_BYTES, TOKEN_FILE_BYTES, TOKEN_MIN_BYTES};
+use crate::limits::{TOKEN_FILE_BYTES, TOKEN_MIN_BYTES};
 use crate::os::{atomic_file, open, random};
 
 /// The API's bearer tokens and the files that store them.
@@ -86,15 +86,8 @@ pub fn check_files(config: &config::AccessConfig) -> Result<(), String> {
     check("api.readTokenFile", &config.read_token_file.value)
 }
 
-/// Generates an API token.
-pub fn random_token() -> io::Result<String> {
-    let mut bytes = [0; TOKEN_BYTES];
-    random::fill(&mut bytes)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
 fn generate_token_file(path: &Path) -> io::Result<String> {
-    let token = random_token()?;
+    let token = random::token()?;
     atomic_file::replace(path, 0o600, &mut |out| writeln!(out, "{token}"))?;
     log::info!("wrote a new token to {}", path.display());
     Ok(token)
