@@ -1708,6 +1708,59 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/ui/{proxy}/codes:
+    post:
+      description: >-
+        Creates a one-time code for logging in to the dashboard through `bargee ui`. Returns 409
+        unless the request arrives on the Unix socket without a token.
+      parameters:
+        - name: proxy
+          in: path
+          required: true
+          example: 7
+          description: A random number that identifies one run of `bargee ui`.
+          schema: {type: integer, minimum: 0}
+        - name: readOnly
+          in: query
+          example: true
+          description: Make the session read-only.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The code.
+          content: {application/json: {schema: {$ref: "#/components/schemas/LoginCode"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+  /v1/ui/{proxy}/connect:
+    post:
+      description: >-
+        Permanently restricts this connection to the dashboard, so that `bargee ui` can forward an
+        untrusted client's requests on it. Requires `Connection: Upgrade` and `Upgrade: tcp`.
+        Returns 409 unless the request arrives on the Unix socket without a token.
+      parameters:
+        - name: proxy
+          in: path
+          required: true
+          example: 7
+          description: A random number that identifies one run of `bargee ui`.
+          schema: {type: integer, minimum: 0}
+      responses:
+        "101":
+          description: Further requests on the connection need a dashboard session of this proxy.
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
   /v1/cluster:
     get:
       description: >-
@@ -3682,6 +3735,13 @@ components:
       required: [token]
       properties:
         token: {type: string, description: "The bearer token."}
+    LoginCode:
+      description: A code that logs one browser in to the dashboard, within five minutes.
+      type: object
+      additionalProperties: false
+      required: [code]
+      properties:
+        code: {type: string, description: "The secret for the URL `/ui/#code=...`."}
     Version:
       description: The version of the agent.
       type: object

@@ -1,6 +1,9 @@
 //! Authenticates API clients, decides which routes they may use, and cancels their requests when
 //! their token is revoked.
 
+pub(super) mod dashboard;
+mod expiring;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,12 +12,14 @@ use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq;
 
+use self::expiring::{Digest, ExpiringTable};
 use super::backend::role::Role;
 use super::error::{ApiError, ApiResult, Code};
 use super::http::connection::Connection;
-use super::http::head::RequestHead;
+use super::http::head::{Initiator, RequestHead};
 use super::route::catalog::CatalogRoute;
 use super::route::coordinator::{ClusterRoute, ClusterStream};
+use super::route::ui::{ProxyId, UiRoute};
 use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
 
 /// The listening socket on which an API connection arrived.
@@ -24,10 +29,10 @@ pub enum Listener {
     Unix,
     /// The optional TCP port, where clients authenticate with a bearer token.
     Tcp,
+    /// The loopback port of a `bargee ui` process, which any local user can connect to. Its
+    /// connections arrive on the Unix socket, but serve only the dashboard.
+    UiProxy(ProxyId),
 }
-
-/// The SHA-256 hash of a bearer token. The API keeps only this hash, not the token itself.
-type Digest = [u8; 32];
 
 /// The client that made an API request, as identified by authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,9 +41,19 @@ pub struct Principal {
     pub(super) role: Role,
     /// Hash of the bearer token that the client presented, if any.
     pub(super) token: Option<Digest>,
+    /// Hash of the secrets of the client's dashboard session, if any.
+    pub(super) session: Option<Digest>,
 }
 
-/// The API's access control: known tokens, allowed host names, and the requests in progress.
+impl Principal {
+    /// Returns a client that has neither a token nor a dashboard session.
+    pub(super) fn new(listener: Listener, role: Role) -> Self {
+        Self { listener, role, token: None, session: None }
+    }
+}
+
+/// The API's access control: known tokens, dashboard sessions, allowed host names, and the requests
+/// in progress.
 #[derive(Debug, Default)]
 pub struct AccessControl {
     /// DNS names of this device that are accepted in the `Host` header, in addition to IP
@@ -52,6 +67,9 @@ pub struct AccessControl {
 #[derive(Debug, Default)]
 struct State {
     tokens: Vec<(Digest, Role)>,
+    /// The client that each one-time code of `bargee ui` logs in.
+    login_codes: ExpiringTable<Principal>,
+    sessions: ExpiringTable<Principal>,
     active_requests: BTreeMap<u64, (Principal, Arc<Connection>)>,
     is_shut_down: bool,
 }
@@ -69,12 +87,15 @@ impl AccessControl {
         Self { hosts, public, state: Mutex::default() }
     }
 
-    /// Replaces all API tokens of the access level `role` with `tokens`, and cancels requests whose
-    /// token is no longer valid.
+    /// Replaces all API tokens of the access level `role` with `tokens`, and ends the requests and
+    /// dashboard sessions whose token is no longer valid.
     pub fn set_tokens(&self, role: Role, tokens: &[String]) {
         let mut state = self.state.lock();
         state.tokens.retain(|(_, known)| *known != role);
         state.tokens.extend(tokens.iter().map(|token| (Sha256::digest(token).into(), role)));
+        let mut sessions = std::mem::take(&mut state.sessions);
+        sessions.retain(|session| state.has_valid_token(session));
+        state.sessions = sessions;
         state.cancel_unauthorized();
     }
 
@@ -112,15 +133,27 @@ impl AccessControl {
     /// the request matches no valid route; any authenticated client may see that routing error.
     ///
     /// # Errors
-    /// Fails if the request comes from a web page, the token is missing or unknown, or the token's
-    /// role does not allow the route.
+    /// Fails if the request comes from a web page other than the dashboard, the token or session is
+    /// missing or unknown, or its role does not allow the route.
     pub fn authorize(
         &self,
         head: &RequestHead,
         listener: Listener,
         route: Option<&Route>,
     ) -> ApiResult<Principal> {
-        self.reject_browser_requests(head)?;
+        self.check_host(head)?;
+        let is_from_web_page = head.initiator != Initiator::NoWebPage;
+        let is_dashboard = matches!(listener, Listener::UiProxy(_))
+            || head.csrf_token.is_some()
+            || route.is_some_and(Route::is_needed_to_log_in)
+            || (is_from_web_page && head.target.starts_with("/ui/"));
+        if is_dashboard {
+            return self.authorize_dashboard(head, listener, route);
+        }
+        if is_from_web_page {
+            let text = "requests from web pages are not allowed";
+            return Err(ApiError::new(Code::Forbidden, text));
+        }
         let principal = self.authenticate(head.authorization.as_deref(), listener)?;
         if principal.role >= route.map_or(Role::ReadOnly, |route| self.required_role(route)) {
             return Ok(principal);
@@ -139,14 +172,9 @@ impl AccessControl {
         Err(ApiError::new(Code::Forbidden, text))
     }
 
-    /// Rejects requests made by web pages. The API serves no pages, so every such request is
-    /// cross-site. Also checks the `Host` header, because in a DNS rebinding attack the browser
-    /// sends the attacker's domain name there.
-    fn reject_browser_requests(&self, head: &RequestHead) -> ApiResult<()> {
-        if head.is_from_web_page {
-            let text = "requests from web pages are not allowed";
-            return Err(ApiError::new(Code::Forbidden, text));
-        }
+    /// Checks the `Host` header, because in a DNS rebinding attack the browser sends the attacker's
+    /// domain name there.
+    fn check_host(&self, head: &RequestHead) -> ApiResult<()> {
         let host = head.host.as_deref().unwrap_or_default();
         let name = match host.strip_prefix('[') {
             Some(rest) => rest.split([']', '%']).next(),
@@ -173,7 +201,7 @@ impl AccessControl {
     ) -> ApiResult<Principal> {
         let Some(authorization) = authorization else {
             let role = if listener == Listener::Unix { Role::Admin } else { Role::Anonymous };
-            return Ok(Principal { listener, role, token: None });
+            return Ok(Principal::new(listener, role));
         };
         let (scheme, token) = authorization.split_once(' ').unwrap_or_default();
         let digest = Sha256::digest(token.trim()).into();
@@ -182,7 +210,7 @@ impl AccessControl {
             let text = "unknown bearer token; it may have been rotated";
             return Err(ApiError::new(Code::Unauthenticated, text));
         };
-        Ok(Principal { listener, role, token: Some(digest) })
+        Ok(Principal { token: Some(digest), ..Principal::new(listener, role) })
     }
 
     /// Returns the lowest access level that a client needs for `route`. Routes that are not listed
@@ -192,6 +220,7 @@ impl AccessControl {
         match route {
             Unary(Live | Ready) if self.public.contains(&"health") => Role::Anonymous,
             Unary(Metrics) if self.public.contains(&"metrics") => Role::Anonymous,
+            Ui(UiRoute::Page(_) | UiRoute::LogOut) => Role::ReadOnly,
             Unary(Live | Ready | Metrics | Status | Version | ShowControlPlane)
             | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
             | Unary(ShowHistory(_) | ListJournal | ShowJournalEntry(_) | ListRegistries)
@@ -238,9 +267,14 @@ impl State {
         matching.map(|(_, role)| *role).min()
     }
 
+    fn has_valid_token(&self, principal: &Principal) -> bool {
+        principal.token.is_none_or(|token| self.role_of(&token) == Some(principal.role))
+    }
+
     fn is_still_authorized(&self, principal: &Principal) -> bool {
-        let is_valid = |token: &Digest| self.role_of(token) == Some(principal.role);
-        !self.is_shut_down && principal.token.as_ref().is_none_or(is_valid)
+        !self.is_shut_down
+            && self.has_valid_token(principal)
+            && principal.session.is_none_or(|key| self.sessions.contains(&key))
     }
 
     fn cancel_unauthorized(&self) {

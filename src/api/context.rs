@@ -22,7 +22,7 @@ pub const FRAMES_CONTENT_TYPE: &str = "application/vnd.docker.multiplexed-stream
 /// How long a stream waits for data before it checks whether it has been canceled.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS);
 
-/// The connection, client and shared state of one streaming request.
+/// The connection, client and shared state of a request that is served on its own thread.
 pub struct RequestContext<'a> {
     pub state: &'a ApiState,
     pub connection: &'a Arc<Connection>,

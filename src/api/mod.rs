@@ -83,6 +83,7 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
         backend,
         access,
         debug,
+        has_tls: tls.is_some(),
         cluster,
         acceptor,
         http_server,

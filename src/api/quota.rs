@@ -10,7 +10,8 @@ use super::error::{ApiError, ApiResult};
 use super::route::{Route, StreamingRoute};
 use crate::limits::{
     MAX_ADMIN_REQUESTS, MAX_ANONYMOUS_REQUESTS, MAX_COMBINED_LOGS, MAX_LOCAL_REQUESTS,
-    MAX_READ_ONLY_REQUESTS, MAX_READ_ONLY_STREAMS, MAX_STREAMS, MAX_WAITING_CLIENTS,
+    MAX_LOGIN_REQUESTS, MAX_READ_ONLY_REQUESTS, MAX_READ_ONLY_STREAMS, MAX_SESSION_STREAMS,
+    MAX_STREAMS, MAX_WAITING_CLIENTS,
 };
 
 /// A limit on the number of concurrent requests of one kind.
@@ -58,6 +59,11 @@ pub struct Quotas {
     tcp_admin: Quota,
     read_only: Quota,
     anonymous: Quota,
+    /// Requests for the dashboard's files and login. Anonymous clients can send these slowly, so
+    /// they must not use up the quota of public health checks, or that of `bargee ui`.
+    logins: Quota,
+    ui_proxy_logins: Quota,
+    session_streams: Quota,
     streams: Quota,
     read_only_streams: Quota,
     outputs: Quota,
@@ -75,6 +81,9 @@ impl Default for Quotas {
             tcp_admin: requests(MAX_ADMIN_REQUESTS),
             read_only: requests(MAX_READ_ONLY_REQUESTS),
             anonymous: requests(MAX_ANONYMOUS_REQUESTS),
+            logins: requests(MAX_LOGIN_REQUESTS),
+            ui_proxy_logins: requests(MAX_LOGIN_REQUESTS),
+            session_streams: streams(MAX_SESSION_STREAMS, "open log streams in dashboards"),
             streams: streams(MAX_STREAMS, "open log, event and exec streams"),
             read_only_streams: streams(MAX_READ_ONLY_STREAMS, "open streams for read-only tokens"),
             outputs: streams(MAX_WAITING_CLIENTS, "clients waiting for a workload to finish"),
@@ -97,6 +106,13 @@ impl Quotas {
     pub fn acquire(&self, client: &Principal, route: Option<&Route>) -> ApiResult<Permits> {
         let quotas: &[&Quota] = match (route, client.role) {
             (Some(Route::Streaming(StreamingRoute::Output { .. })), _) => &[&self.outputs],
+            (Some(Route::Streaming(_)), _) if client.session.is_some() => {
+                &[&self.session_streams, &self.streams]
+            }
+            (Some(Route::Ui(_)), Role::Anonymous) => match client.listener {
+                Listener::UiProxy(_) => &[&self.ui_proxy_logins],
+                Listener::Unix | Listener::Tcp => &[&self.logins],
+            },
             (Some(Route::Streaming(_)), Role::Admin | Role::Proxy) => &[&self.streams],
             (Some(Route::Streaming(_)), _) => &[&self.read_only_streams, &self.streams],
             (_, Role::Admin) if client.listener == Listener::Unix => &[&self.unix_admin],
@@ -118,7 +134,7 @@ mod tests {
         let quotas = Quotas::default();
         let events = Route::Streaming(StreamingRoute::Events(EventsQuery::default()));
         let acquire_all = |role, listener, route| {
-            let principal = Principal { role, listener, token: None };
+            let principal = Principal::new(listener, role);
             std::iter::from_fn(|| quotas.acquire(&principal, route).ok()).collect::<Vec<_>>()
         };
         let mut permits = vec![

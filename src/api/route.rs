@@ -6,10 +6,13 @@ pub mod coordinator;
 pub mod dashboard;
 pub mod parse;
 mod query;
+pub mod ui;
 
 use self::catalog::CatalogRoute;
 use self::coordinator::{ClusterRoute, ClusterStream};
+use self::dashboard::Page;
 pub use self::query::{AttachQuery, EventsQuery, Filter, LogsQuery, STATE_NAMES};
+use self::ui::UiRoute;
 use self::{InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
 use super::backend::ApplyOptions;
 use super::backend::role::Role;
@@ -29,6 +32,7 @@ use crate::util::signal;
 pub enum Route {
     Unary(UnaryRoute),
     Streaming(StreamingRoute),
+    Ui(UiRoute),
 }
 
 /// An API route that responds quickly with a single buffered response. Served by a tiny_http worker
@@ -148,10 +152,17 @@ impl Route {
     /// container operations at startup, because the route only reads state that is already known,
     /// or concerns only the cluster.
     pub fn is_allowed_during_recovery(&self) -> bool {
+        if let Ui(UiRoute::Page(page)) = self {
+            return !matches!(
+                page,
+                Page::Home | Page::Workloads(_) | Page::Workload(_) | Page::Graph(_)
+            );
+        }
         matches!(
             self,
             Unary(Live | Ready | Metrics | Status | Version | ListJournal | ShowJournalEntry(_))
                 | Unary(Coordinator(_))
+                | Ui(_)
                 | Streaming(Threads | Profile { .. } | CoordinatorStream(_))
         )
     }
@@ -163,8 +174,14 @@ impl Route {
             self,
             Unary(Live | Ready | Metrics | Status | Version | Config | RotateToken(_))
                 | Unary(Coordinator(_))
+                | Ui(_)
                 | Streaming(Threads | Profile { .. } | CoordinatorStream(_))
         )
+    }
+
+    /// Returns true for the dashboard's static files and its login, which every client may use.
+    pub fn is_needed_to_log_in(&self) -> bool {
+        matches!(self, Ui(UiRoute::Redirect | UiRoute::Asset(_) | UiRoute::LogIn))
     }
 
     /// Returns true if the request body is streamed to its consumer and therefore has no size

@@ -18,6 +18,8 @@ pub(crate) struct ApiState {
     pub access: Arc<AccessControl>,
     /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
+    /// Whether the TCP listener serves HTTPS.
+    pub has_tls: bool,
     pub cluster: Option<ClusterOptions>,
     pub acceptor: AcceptorHandle,
     pub http_server: TinyHttpServer,

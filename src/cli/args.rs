@@ -9,7 +9,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use super::commands::{
     adopt, agent, catalog, cluster, completion, config, confirm, controlplane, debug, deploy,
     describe, diff, doctor, events, exec, graph, history, image, inspect, journal, lifecycle, logs,
-    node, pool, provision, ps, quiesce, registry, run, set, stats, status, token, validate,
+    node, pool, provision, ps, quiesce, registry, run, set, stats, status, token, ui, validate,
     version, volume,
 };
 use super::context::Context;
@@ -97,6 +97,7 @@ pub(crate) enum ClientCommand {
     Set(set::Args),
     Events(events::Args),
     Status(status::Args),
+    Ui(ui::Args),
     #[command(subcommand)]
     Node(node::Command),
     #[command(subcommand)]
@@ -152,6 +153,7 @@ impl ClientCommand {
             Self::Set(args) => args.run(cx),
             Self::Events(args) => args.run(cx),
             Self::Status(args) => args.run(cx),
+            Self::Ui(args) => args.run(cx),
             Self::Node(command) => command.run(cx),
             Self::Pool(command) => command.run(cx),
             Self::Cluster(command) => command.run(cx),
@@ -236,7 +238,7 @@ fn supported_formats(command: &Command) -> &'static [Format] {
         | Command::Config(config::Command::Check)
         | Command::Client(ClientCommand::Logs(_) | ClientCommand::Run(_))
         | Command::Client(ClientCommand::Cluster(cluster::Command::Export)) => &[],
-        Command::Client(ClientCommand::Describe(_)) => &[],
+        Command::Client(ClientCommand::Describe(_) | ClientCommand::Ui(_)) => &[],
         Command::Client(ClientCommand::Exec(args)) if !args.list => &[],
         Command::Client(ClientCommand::Graph(_)) => &[Tree, Dot, Json, Yaml],
         _ => &[Table, Json, Yaml],

@@ -77,6 +77,26 @@ pub const TOKEN_FILE_BYTES: u64 = 16 << 10;
 /// Maximum size of a file with TLS certificates or a private key.
 pub const PEM_FILE_BYTES: u64 = 1 << 20;
 
+/// How long a dashboard session lasts after the login.
+pub const SESSION_MS: u64 = 12 * 3_600_000;
+/// Maximum number of dashboard sessions of each role. A new one evicts the least recently used.
+pub const MAX_SESSIONS: usize = 32;
+/// Maximum number of concurrent log streams of all dashboard sessions together.
+pub const MAX_SESSION_STREAMS: usize = 8;
+/// How long the one-time URL of `bargee ui` is valid.
+pub const LOGIN_CODE_MS: u64 = 5 * 60_000;
+/// Maximum number of unused one-time URLs of `bargee ui`. A new one evicts the oldest.
+pub const MAX_LOGIN_CODES: usize = 16;
+/// Maximum size of the body of a request to log in to the dashboard.
+pub const LOGIN_BODY_BYTES: usize = HEAD_BYTES;
+/// Maximum number of concurrent requests for the dashboard's static files and login, on TCP and
+/// again through `bargee ui`. A browser opens up to six connections.
+pub const MAX_LOGIN_REQUESTS: usize = 8;
+/// Maximum number of connections that one `bargee ui` process forwards.
+pub const MAX_UI_CONNECTIONS: usize = 64;
+/// Maximum number of idle connections of one `bargee ui` process. A new one evicts the oldest.
+pub const MAX_IDLE_UI_CONNECTIONS: usize = 24;
+
 /// Maximum number of concurrent streaming requests: logs, events, execs, and engine calls made on
 /// behalf of a client.
 pub const MAX_STREAMS: usize = 16;
@@ -137,3 +157,8 @@ pub const LOG_CHUNK_BYTES: usize = 8 << 10;
 
 const _: () = assert!(BODY_BYTES < BODY_DRAIN_BYTES);
 const _: () = assert!(MAX_READ_ONLY_STREAMS < MAX_STREAMS);
+const _: () = assert!(MAX_READ_ONLY_STREAMS + MAX_SESSION_STREAMS < MAX_STREAMS);
+const _: () = assert!(
+    MAX_IDLE_UI_CONNECTIONS + MAX_LOGIN_REQUESTS + MAX_SESSION_STREAMS < MAX_UI_CONNECTIONS,
+    "the agent must evict idle connections before `bargee ui` rejects new ones"
+);

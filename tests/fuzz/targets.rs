@@ -97,13 +97,14 @@ pub fn config(bytes: &[u8], scratch_file: &Path) {
 }
 
 /// Checks an HTTP request: the method and target contain no line breaks, an unauthenticated TCP
-/// client is rejected, and no more than `Content-Length` bytes are read as the body.
+/// client can only log in, and no more than `Content-Length` bytes are read as the body.
 pub fn http(bytes: &[u8]) {
     let Ok(Some((head, end))) = head::parse(bytes) else { return };
     assert!(head.method.bytes().chain(head.target.bytes()).all(|byte| byte.is_ascii_graphic()));
     assert_eq!(head::parse(&bytes[..end]), Ok(Some((head.clone(), end))));
     let route = parse_route(&head.method, &head.target).ok();
-    assert!(AccessControl::default().authorize(&head, Listener::Tcp, route.as_ref()).is_err());
+    let authorized = AccessControl::default().authorize(&head, Listener::Tcp, route.as_ref());
+    assert!(authorized.is_err() || route.is_some_and(|route| route.is_needed_to_log_in()));
     let (mut rest, mut body) = (&bytes[end..], Vec::new());
     let read = BodyReader::new(&mut rest, head.length).read_to_end(&mut body);
     if let (Ok(_), BodyLength::Fixed(length)) = (read, head.length) {

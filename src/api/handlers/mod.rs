@@ -18,4 +18,5 @@ pub mod output;
 pub mod provision;
 pub mod registries;
 pub mod system;
+pub mod ui;
 pub mod workloads;

@@ -11,13 +11,18 @@ use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};
 /// The file name shown in errors when the request body itself is the manifest.
 const RAW_BODY_FILE_NAME: &str = "request body";
 
-/// Returns the error for a request body that exceeds the size limit.
-pub fn too_large() -> ApiError {
-    ApiError::new(Code::TooLarge, format!("request body is larger than {BODY_BYTES} bytes"))
+/// Returns the error for a request body that exceeds `limit` bytes.
+pub fn too_large(limit: usize) -> ApiError {
+    ApiError::new(Code::TooLarge, format!("request body is larger than {limit} bytes"))
 }
 
 /// Reads an entire request body. Fails if the body is too large, too slow, malformed or truncated.
 pub fn read(reader: &mut dyn Read) -> ApiResult<Vec<u8>> {
+    read_at_most(reader, BODY_BYTES)
+}
+
+/// Like [`read`], for a body that may have at most `limit` bytes.
+pub fn read_at_most(reader: &mut dyn Read, limit: usize) -> ApiResult<Vec<u8>> {
     let mut body = Vec::new();
     let to_api_error = |error: io::Error| match error.kind() {
         ErrorKind::TimedOut => {
@@ -26,8 +31,8 @@ pub fn read(reader: &mut dyn Read) -> ApiResult<Vec<u8>> {
         ErrorKind::InvalidData => ApiError::invalid(format!("malformed request body: {error}")),
         _ => ApiError::invalid("request body is incomplete"),
     };
-    reader.take(BODY_BYTES as u64 + 1).read_to_end(&mut body).map_err(to_api_error)?;
-    if body.len() > BODY_BYTES { Err(too_large()) } else { Ok(body) }
+    reader.take(limit as u64 + 1).read_to_end(&mut body).map_err(to_api_error)?;
+    if body.len() > limit { Err(too_large(limit)) } else { Ok(body) }
 }
 
 /// Extracts the manifest files from a request body. If the body `is_json`, an object with a

@@ -27,12 +27,32 @@ pub struct RequestHead {
     pub expects_continue: bool,
     /// Whether the client asked to upgrade the connection to a raw TCP stream.
     pub wants_upgrade: bool,
-    /// Whether the `Origin` or `Sec-Fetch-Site` header shows that a web page made the request.
-    pub is_from_web_page: bool,
+    /// The web page that made the request, if any.
+    pub initiator: Initiator,
     /// The `Host` header, which only HTTP/1.0 requests may omit.
     pub host: Option<String>,
     /// The `Authorization` header, including its scheme.
     pub authorization: Option<String>,
+    /// The values of all `Cookie` headers, separated by semicolons.
+    pub cookies: String,
+    /// The `X-CSRF-Token` header, which the dashboard's script sends.
+    pub csrf_token: Option<String>,
+    /// The `If-None-Match` header.
+    pub if_none_match: Option<String>,
+    /// Whether the `Accept-Encoding` header lists gzip.
+    pub accepts_gzip: bool,
+}
+
+/// The web page that made a request, according to the `Origin` and `Sec-Fetch-Site` headers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Initiator {
+    /// No header names a web page. Browsers also omit both headers from some GET requests over
+    /// plain HTTP.
+    NoWebPage,
+    /// A page from the host and port that the request is sent to.
+    SameOrigin,
+    /// Any other page, even one from another port of the same host.
+    OtherOrigin,
 }
 
 /// How the length of a request body is determined.
@@ -93,7 +113,10 @@ fn build_head(
         let mut items = list.unwrap_or_default().split([',', ';']);
         items.any(|item| item.trim().eq_ignore_ascii_case(token))
     };
-    let (connection, site) = (header("Connection")?, header("Sec-Fetch-Site")?);
+    let connection = header("Connection")?;
+    // Other servers on the same host may have set cookies that are not ASCII.
+    let cookies = headers.iter().filter(|header| header.name.eq_ignore_ascii_case("Cookie"));
+    let cookies: Vec<_> = cookies.map(|header| String::from_utf8_lossy(header.value)).collect();
     Ok(RequestHead {
         method: method.to_owned(),
         target: target.to_owned(),
@@ -105,11 +128,25 @@ fn build_head(
         wants_upgrade: !is_http_1_0
             && has_token(connection, "upgrade")
             && has_token(header("Upgrade")?, "tcp"),
-        // `Sec-Fetch-Site: none` means that the user typed the URL into the browser.
-        is_from_web_page: header("Origin")?.is_some() || site.is_some_and(|site| site != "none"),
+        initiator: initiator(host, header("Origin")?, header("Sec-Fetch-Site")?),
         host: host.map(str::to_owned),
         authorization: header("Authorization")?.map(str::to_owned),
+        cookies: cookies.join(";"),
+        csrf_token: header("X-CSRF-Token")?.map(str::to_owned),
+        if_none_match: header("If-None-Match")?.map(str::to_owned),
+        accepts_gzip: has_token(header("Accept-Encoding")?, "gzip"),
     })
+}
+
+fn initiator(host: Option<&str>, origin: Option<&str>, site: Option<&str>) -> Initiator {
+    // The scheme is not compared, because a reverse proxy may terminate TLS.
+    let is_own = |origin: &str| origin.split_once("://").is_some_and(|(_, at)| Some(at) == host);
+    // `Sec-Fetch-Site: none` means that the user typed the URL into the browser.
+    match (origin, site.filter(|site| *site != "none")) {
+        (None, None) => Initiator::NoWebPage,
+        (_, None | Some("same-origin")) if origin.is_none_or(is_own) => Initiator::SameOrigin,
+        _ => Initiator::OtherOrigin,
+    }
 }
 
 /// Returns the value of the header `name`, if present. Fails if the header is repeated or not

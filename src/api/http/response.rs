@@ -6,6 +6,9 @@ use crate::api::error::{ApiError, Code};
 use crate::api::wire;
 use crate::limits;
 
+/// The status of a response that has no body because the client's copy is current.
+pub const NOT_MODIFIED: u16 = 304;
+
 /// A fully buffered HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
@@ -35,9 +38,16 @@ impl Reply {
 
     /// Serializes the response with `Connection: close`, as the last one on its connection.
     pub fn into_final_bytes(mut self) -> Vec<u8> {
-        self.headers.push(("Content-Type", self.content_type.into()));
-        self.headers.push(("Content-Length", self.body.len().to_string()));
         self.headers.push(("Connection", "close".into()));
+        self.into_bytes()
+    }
+
+    /// Serializes the response.
+    pub fn into_bytes(mut self) -> Vec<u8> {
+        if self.status != NOT_MODIFIED {
+            self.headers.push(("Content-Type", self.content_type.into()));
+            self.headers.push(("Content-Length", self.body.len().to_string()));
+        }
         [head(self.status, &self.headers).into_bytes(), self.body].concat()
     }
 }
@@ -49,8 +59,11 @@ pub fn head(status: u16, headers: &[(&str, String)]) -> String {
     for (name, value) in headers {
         head.extend([name, ": ", value, "\r\n"]);
     }
+    if !headers.iter().any(|(name, _)| *name == "Cache-Control") {
+        head += "Cache-Control: no-store\r\n";
+    }
     // `nosniff` prevents a browser from rendering a container's log as a web page.
-    head + "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\r\n"
+    head + "X-Content-Type-Options: nosniff\r\n\r\n"
 }
 
 impl From<ApiError> for Reply {

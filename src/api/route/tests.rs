@@ -148,7 +148,7 @@ fn cascade_and_force_are_accepted_only_where_supported() {
 #[test]
 fn invalid_requests_get_expected_status_and_message() {
     let table = [
-        ("GET", "/", 404, "no route matches /"),
+        ("GET", "/v1", 404, "no route matches /v1"),
         ("GET", "/v1/ms/", 404, "no route matches /v1/ms/"),
         ("GET", "/v2/ms?x=1", 404, "no route matches /v2/ms"),
         ("GET", "/v1/ms/web/logs/more", 404, "no route"),

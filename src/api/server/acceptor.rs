@@ -201,6 +201,7 @@ impl Acceptor {
         let limit = match listener {
             Listener::Unix => limits::MAX_IDLE_UNIX_CONNECTIONS,
             Listener::Tcp => limits::MAX_IDLE_TCP_CONNECTIONS,
+            Listener::UiProxy(_) => limits::MAX_IDLE_UI_CONNECTIONS,
         };
         let waiting = || self.connections.iter().filter(|(_, other)| other.listener == listener);
         if waiting().count() < limit {

@@ -10,10 +10,11 @@ use crate::api::cluster::has_node_role;
 use crate::api::context::RequestContext;
 use crate::api::dispatch;
 use crate::api::error::{ApiError, ApiResult, catch_panic};
+use crate::api::handlers::ui::{self, Outcome};
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::decode;
 use crate::api::http::head::{BodyLength, RequestHead};
-use crate::api::http::response::Reply;
+use crate::api::http::response::{self, Reply};
 use crate::api::quota::Permits;
 use crate::api::route::parse::parse_route;
 use crate::api::route::{Route, UnaryRoute};
@@ -47,7 +48,7 @@ impl AdmittedRequest {
         let is_too_large =
             matches!(head.length, BodyLength::Fixed(n) if n > limits::BODY_BYTES as u64);
         if is_too_large && !route.as_ref().is_ok_and(Route::has_unlimited_body) {
-            return Err(decode::too_large());
+            return Err(decode::too_large(limits::BODY_BYTES));
         }
         let permits = state.quotas.acquire(&principal, route.as_ref().ok())?;
         Ok(Self { number, head, principal, route, permits })
@@ -87,12 +88,16 @@ impl AdmittedRequest {
         let reader = TimedReader::new(connection, &mut client.unread, head, route.as_ref().ok());
         let mut body = BodyReader::new(reader, head.length);
         let available = route.as_ref().map_or(Ok(()), |route| require_available(state, route));
+        let context = RequestContext { state, connection, head, number, principal, permits };
         let route = match route.clone() {
             Ok(Route::Streaming(route)) => {
                 available?;
-                let context =
-                    RequestContext { state, connection, head, number, principal, permits };
                 return dispatch::streaming(&context, route, body).map(|()| Phase::CLOSING);
+            }
+            Ok(Route::Ui(route)) => {
+                available?;
+                let outcome = ui::handle(&context, route, &mut body)?;
+                return Ok(complete(outcome, head, client));
             }
             Ok(Route::Unary(route)) => available.map(|()| route),
             // Pass a routing error to a worker thread, which sends it as an ordinary response and
@@ -103,6 +108,24 @@ impl AdmittedRequest {
         let request = UnaryRequest { number, peer, role, head: head.clone(), route, body };
         proxy(&state.http_server, request, connection)
     }
+}
+
+/// Sends the response to a dashboard request, and returns whether the connection stays open or
+/// closes.
+fn complete(outcome: Outcome, head: &RequestHead, client: &mut PendingConnection) -> Phase {
+    let (bytes, next) = match outcome {
+        Outcome::Reply(reply) if head.closes_connection => {
+            (reply.into_final_bytes(), Phase::CLOSING)
+        }
+        Outcome::Reply(reply) => (reply.into_bytes(), Phase::Idle),
+        Outcome::SwitchListener(listener) => {
+            client.listener = listener;
+            client.peer = "bargee ui".to_owned();
+            let headers = [("Connection", "Upgrade".into()), ("Upgrade", "tcp".into())];
+            (response::head(101, &headers).into_bytes(), Phase::Idle)
+        }
+    };
+    if client.connection.send(&bytes).is_ok() { next } else { Phase::CLOSING }
 }
 
 /// Fails if `route` needs the node role and the agent does not have it, or if the agent is still

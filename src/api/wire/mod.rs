@@ -22,6 +22,7 @@ mod rollout;
 mod summary;
 mod system;
 mod task;
+mod ui;
 mod workload;
 
 pub use crate::domain::status::state::RuntimeState;
@@ -56,6 +57,7 @@ pub use system::{
     RecoveryProgress, Registry, Status, TaskQueue, Token, Version,
 };
 pub use task::{Accepted, Task};
+pub use ui::{Login, LoginCode, Session};
 pub use workload::{
     Dependency, FailedUpdate, LastExit, PullProgress, RejectedResize, Rollout, Workload,
 };

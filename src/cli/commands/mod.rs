@@ -34,6 +34,7 @@ pub(crate) mod set;
 pub(crate) mod stats;
 pub(crate) mod status;
 pub(crate) mod token;
+pub(crate) mod ui;
 pub(crate) mod validate;
 pub(crate) mod version;
 pub(crate) mod volume;

@@ -118,6 +118,11 @@ impl Connection {
         String::from_utf8(chunk[..size].to_vec()).unwrap()
     }
 
+    /// Returns a reader of the bytes that have not been read yet.
+    pub fn into_reader(self) -> impl Read {
+        self.reader
+    }
+
     /// Reads everything until the server closes the connection.
     pub fn read_to_end(&mut self) -> String {
         let mut rest = String::new();

@@ -2,6 +2,7 @@
 
 mod access;
 pub mod cluster;
+pub mod dashboard_access;
 pub mod http;
 mod metrics;
 mod openapi;

@@ -25,4 +25,5 @@ mod run;
 mod set;
 mod status;
 pub mod terminal;
+mod ui;
 mod usage;

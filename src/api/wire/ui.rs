@@ -1,0 +1,30 @@
+//! JSON types for logging in to the dashboard.
+
+use serde::{Deserialize, Serialize};
+
+/// A one-time code that logs a browser in to the dashboard through `bargee ui`.
+#[derive(Serialize, Deserialize)]
+pub struct LoginCode {
+    /// The secret that the browser exchanges for a session.
+    pub code: String,
+}
+
+/// The body of a request to log in to the dashboard.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Login {
+    /// A one-time code from `bargee ui`.
+    Code(String),
+    /// An admin or read-only API token.
+    Token(String),
+}
+
+/// The response to a successful login. The session's other secret is in a cookie.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Session {
+    /// The value that the dashboard sends as `X-CSRF-Token` with every request.
+    pub csrf_token: String,
+    /// Whether the session may only read status.
+    pub read_only: bool,
+}
