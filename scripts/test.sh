@@ -22,6 +22,7 @@
 #   real-time     the agent on the fake engine, and its API under connection floods
 #   cluster-full  cluster-e2e with the production lease TTLs, a coordinator killed at each store
 #                 write, and the loss of an etcd member
+#   browser       the dashboard in a headless Chromium
 #   crash-pairs   the crash matrix with two crashes, or two requests, in each run
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
@@ -40,13 +41,13 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts
-    cluster-full crash-pairs systemd vm)
+    cluster-full browser crash-pairs systemd vm)
 ENGINES=(docker podman containerd)
 STORES=(etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    cluster cluster-e2e cluster-full crash-pairs systemd vm)
+    cluster cluster-e2e cluster-full browser crash-pairs systemd vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -235,6 +236,11 @@ set_up() {
             need_engines docker
             need_commands etcd=etcd-server etcdctl=etcd-client redis-server=redis-server
             ;;
+        browser)
+            need_engines docker
+            need_commands etcd=etcd-server etcdctl=etcd-client chromium=chromium \
+                chromedriver=chromium-driver
+            ;;
         fuzz) need_commands c++=g++ ;;
         schemathesis)
             need_engines docker
@@ -265,6 +271,7 @@ run_part() {
         unit) step unit "$CARGO" test --locked --no-fail-fast ;;
         system) run_marked system 8 system ;;
         crash) run_marked crash 3 crash ;;
+        browser) run_marked browser 2 browser ;;
         crash-pairs) run_marked crash-pairs 2 crash-pairs ;;
         conformance) run_marked conformance 6 conformance ;;
         smoke)

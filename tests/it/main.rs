@@ -5,6 +5,7 @@
 mod agent;
 mod api;
 mod architecture;
+mod browser;
 mod catalog;
 mod cli;
 mod cluster;

@@ -1,5 +1,5 @@
 //! Tests of cluster mode.
 
 mod coordinator;
-mod e2e;
+pub mod e2e;
 mod store;

@@ -6,6 +6,6 @@
 mod commands;
 mod coordinators;
 mod dependencies;
-mod harness;
+pub mod harness;
 mod nodes;
 mod store_faults;
