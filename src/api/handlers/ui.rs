@@ -32,7 +32,7 @@ const SECURITY_HEADERS: [(&str, &str); 4] = [
     ("Cross-Origin-Opener-Policy", "same-origin"),
 ];
 
-/// What the server must do to complete a request for a [`UiRoute`].
+/// The action with which the server completes a request for a [`UiRoute`].
 pub enum Outcome {
     Reply(Reply),
     /// Treat all further requests on the connection as if they arrived on this listener.

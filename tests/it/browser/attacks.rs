@@ -1,4 +1,4 @@
-//! What a hostile workload, node or web site cannot do with the dashboard.
+//! Tests that a hostile workload, node or web site cannot attack the dashboard.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -120,9 +120,9 @@ fn serve_other_site() -> (u16, Receiver<String>) {
     (port, cookies)
 }
 
-/// Tries to stop `web` and to read a page, and then frames the dashboard. The second argument is the
-/// session's CSRF token, to show that even a leaked token does not help. Returns how each `fetch`
-/// ended.
+/// A script that frames the dashboard, and tries to stop `web` and to read a page. Its second
+/// argument is the session's CSRF token, to show that even a leaked token does not help. Returns
+/// how each `fetch` ended.
 const ATTACK: &str = "
     const [origin, token] = arguments, stop = `${origin}/v1/ms/web/stop`;
     const headers = {'X-CSRF-Token': token};

@@ -30,7 +30,7 @@ impl Listening {
         Self { agent, origin: format!("http://{address}") }
     }
 
-    /// Starts a browser, and types the token from the agent's file `token_file` into the login form.
+    /// Starts a browser, and logs in with the token from the agent's file `token_file`.
     fn log_in(&self, token_file: &str) -> Browser {
         let token = fs::read_to_string(self.agent.data_dir().join(token_file)).unwrap();
         let browser = Browser::start();

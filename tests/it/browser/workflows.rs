@@ -1,4 +1,4 @@
-//! What a user does with the dashboard.
+//! Tests of logging in to the dashboard and using it.
 
 use super::{Listening, WEB_ROW, assert_clean_console, start_ui, visit};
 use crate::support::device::{Device, services};
