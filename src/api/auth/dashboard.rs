@@ -161,6 +161,8 @@ fn is_used_by_dashboard(route: &Route) -> bool {
         }
         Ui(UiRoute::Page(_) | UiRoute::LogOut)
         | Unary(RollBack { .. } | ShowTask(_))
+        | Unary(Coordinator(ClusterRoute::PauseRollout(_) | ClusterRoute::ResumeRollout(_)))
+        | Unary(Coordinator(ClusterRoute::UndoRollout { .. }))
         | Streaming(Logs(_) | CoordinatorStream(ClusterStream::Logs(..))) => true,
         _ => false,
     }
