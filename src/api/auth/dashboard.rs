@@ -23,7 +23,7 @@ use crate::os::{clock, random};
 const NEW_URL_HINT: &str = "press Enter in `bargee ui`, or run it again, to get a new URL";
 
 /// The secrets of a new session. The agent keeps only their hash.
-pub(in crate::api) struct NewSession {
+pub(crate) struct NewSession {
     pub cookie: String,
     pub csrf_token: String,
     pub role: Role,
@@ -31,11 +31,7 @@ pub(in crate::api) struct NewSession {
 
 impl AccessControl {
     /// Returns a one-time code that starts a session with `role`, only through `proxy`.
-    pub(in crate::api) fn create_login_code(
-        &self,
-        proxy: ProxyId,
-        role: Role,
-    ) -> ApiResult<String> {
+    pub(crate) fn create_login_code(&self, proxy: ProxyId, role: Role) -> ApiResult<String> {
         let code = new_secret()?;
         let principal = Principal::new(Listener::UiProxy(proxy), role);
         let expires_ms = clock::boot_ms() + limits::LOGIN_CODE_MS;
@@ -46,11 +42,7 @@ impl AccessControl {
     }
 
     /// Starts a session that is valid only on `listener`.
-    pub(in crate::api) fn log_in(
-        &self,
-        login: &Login,
-        listener: Listener,
-    ) -> ApiResult<NewSession> {
+    pub(crate) fn log_in(&self, login: &Login, listener: Listener) -> ApiResult<NewSession> {
         let (cookie, csrf_token) = (new_secret()?, new_secret()?);
         let (key, now_ms) = (session_key(&cookie, &csrf_token), clock::boot_ms());
         let rejected = |text: &str| ApiError::new(Code::Unauthenticated, text);
@@ -83,7 +75,7 @@ impl AccessControl {
     }
 
     /// Ends the session of `principal`, and cancels the session's requests.
-    pub(in crate::api) fn log_out(&self, principal: &Principal) {
+    pub(crate) fn log_out(&self, principal: &Principal) {
         let Some(key) = &principal.session else { return };
         let mut state = self.state.lock();
         state.sessions.remove(key);
@@ -143,7 +135,7 @@ impl AccessControl {
 /// Returns the name of the session cookie. The name contains the port that the browser uses,
 /// because all ports of a host share their cookies, and two SSH tunnels to different devices would
 /// otherwise overwrite each other's session.
-pub(in crate::api) fn cookie_name(head: &RequestHead) -> String {
+pub(crate) fn cookie_name(head: &RequestHead) -> String {
     let port = head.host.as_deref().and_then(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
     port.map_or("bargee-session".to_owned(), |port| format!("bargee-session-{port}"))
 }
