@@ -190,7 +190,7 @@ impl Manifests {
     ) -> Result<Contents> {
         let parsed: Result<(Vec<WorkloadManifest>, usize), _> = if scope.is_cluster() {
             manifest::parse_for_cluster(&self.files, None).map(|all| {
-                let workloads = all.workloads.into_iter().map(|(workload, _)| workload);
+                let workloads = all.workloads.into_iter().map(|workload| workload.manifest);
                 (workloads.collect(), all.registries.len() + all.nodes.len())
             })
         } else {

@@ -46,3 +46,8 @@ pub const CLUSTER_WATCH_QUEUE: usize = 256;
 /// more changes than this still finds its last applied one, because IDs are dropped from the
 /// middle.
 pub const CLUSTER_HEAD_CHANGES: usize = 64;
+/// Maximum value of `spec.placement.replicas`.
+pub const MAX_REPLICAS: u32 = 10_000;
+/// Minimum value of `spec.placement.stopAfterDisconnect`. It spans two heartbeat renewals, so that
+/// one slow renewal does not stop the workload.
+pub const STOP_AFTER_DISCONNECT_MIN_MS: u64 = 20_000;

@@ -1,41 +1,20 @@
-//! Decodes the parts of a manifest that exist only in a cluster, `spec.placement` and `kind: Node`,
-//! and renders a cluster's objects as manifests.
+//! Decodes manifests of `kind: Node`, and renders a cluster's objects as manifests.
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::validate_set::ParseContext;
 use super::workload::decode::label;
 use super::workload::render::{self, Object};
-use super::{enums, schema};
+use super::{enums, placement, schema};
 use crate::domain::cluster::desired::{
-    ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, Placement, check_label,
+    ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, WorkloadDocument, check_label,
 };
 use crate::domain::ids::NodeName;
 use crate::domain::spec::{CaCertificate, Login, Password, Registry};
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
-
-/// The error message for a field that a later version of bargee will have.
-pub const NOT_SUPPORTED: &str = "is not supported yet";
-
-/// Decodes `spec.placement`.
-pub fn placement(field: &Field) -> Option<Placement> {
-    let rejected =
-        ["replicas", "rescheduleAfter", "stopAfterDisconnect"].map(|key| (key, NOT_SUPPORTED));
-    let members = field.members_rejecting(&schema::PLACEMENT, &rejected)?;
-    let node = members.optional("node", node_name);
-    let labels = members.optional("selector", labels);
-    match members.if_valid((node, labels, members.optional("pool", label)))? {
-        (Some(node), None, None) => Some(Placement::Node(node)),
-        (None, Some(labels), pool) => Some(Placement::Selector { labels, pool }),
-        (Some(_), ..) => field.reject("node cannot be combined with selector or pool"),
-        (None, None, _) => {
-            field.reject("either node or selector must be set; selector: {} matches every node")
-        }
-    }
-}
 
 /// Decodes a manifest document of kind `Node`. If it is invalid, records a validation error and
 /// returns `None`.
@@ -67,14 +46,14 @@ fn node_spec(field: &Field) -> Option<NodeSettings> {
     })
 }
 
-fn node_name(field: &Field) -> Option<NodeName> {
+pub(super) fn node_name(field: &Field) -> Option<NodeName> {
     field.parse("a node name such as gateway-7", |text| {
         NodeName::parse(text).map_err(|rule| format!("{rule}, found {}", quoted(text)))
     })
 }
 
 /// Decodes the labels of a node or of a selector.
-fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
+pub(super) fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
     let entries = field.mapping("a mapping such as {site: oslo}")?.all().map(|(key, value)| {
         value.parse("a string, number or boolean", |text| {
             check_label(key, text)?;
@@ -115,19 +94,10 @@ pub fn export(documents: &ClusterDocuments) -> String {
             .with("insecure", registry.insecure);
         render::document("Registry", Object::default().with("name", &registry.name), spec)
     });
-    let workloads = documents.workloads.iter().map(|(workload, placement)| {
-        let placement = placement.as_ref().map(placement_json);
-        render::placed_manifest(&workload.key, &workload.labels, &workload.spec, placement)
-    });
+    let workloads =
+        documents.workloads.iter().map(|WorkloadDocument { manifest, placement, policy }| {
+            let fields = placement::render(placement.as_ref(), policy);
+            render::cluster_manifest(&manifest.key, &manifest.labels, &manifest.spec, fields)
+        });
     nodes.chain(registries).chain(workloads).map(|json| format!("---\n{json}\n")).collect()
-}
-
-fn placement_json(placement: &Placement) -> Value {
-    match placement {
-        Placement::Node(node) => json!({"node": node}),
-        Placement::Selector { labels, pool: None } => json!({"selector": labels}),
-        Placement::Selector { labels, pool: Some(pool) } => {
-            json!({"selector": labels, "pool": pool})
-        }
-    }
 }

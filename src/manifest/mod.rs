@@ -5,7 +5,8 @@
 
 use std::cell::RefCell;
 
-use crate::domain::cluster::desired::{ClusterDocuments, Placement};
+use self::placement::ClusterFields;
+use crate::domain::cluster::desired::{ClusterDocuments, Placement, WorkloadDocument};
 use crate::domain::ids::EngineKind;
 use crate::domain::spec::{CatalogItem, Registry, ValidationError, WorkloadManifest};
 use crate::domain::status::RegistryStatus;
@@ -21,6 +22,7 @@ mod edgelet;
 mod enums;
 pub mod iofog;
 mod microservice;
+mod placement;
 mod quantity;
 mod registry;
 mod schema;
@@ -103,8 +105,8 @@ pub fn parse_with_registries(
 }
 
 /// Parses manifest files that are deployed to a cluster together. Unlike [`parse`], it accepts
-/// `spec.placement` and `kind: Node`, and rejects inline registry passwords. A workload without a
-/// placement gets `default`.
+/// `spec.placement`, `spec.rollout` and `kind: Node`, and rejects inline registry passwords. A
+/// workload without a placement gets `default`.
 ///
 /// # Errors
 /// Returns all errors, as [`parse`] does.
@@ -115,8 +117,9 @@ pub fn parse_for_cluster(
     let mut all = ClusterDocuments::default();
     for document in decode_files(files, ParseContext::for_cluster())? {
         match document {
-            Document::Workload(workload, placement) => {
-                all.workloads.push((*workload, placement.or_else(|| default.cloned())));
+            Document::Workload(manifest, ClusterFields { placement, policy }) => {
+                let placement = placement.or_else(|| default.cloned());
+                all.workloads.push(WorkloadDocument { manifest: *manifest, placement, policy });
             }
             Document::Registry(registry) => all.registries.push(cluster::registry(registry)),
             Document::Item(_) => unreachable!("a catalog item is rejected in a cluster"),

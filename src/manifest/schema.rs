@@ -9,14 +9,15 @@ pub const DOCUMENT: Schema = Schema { path: "", keys: &["apiVersion", "kind", "m
 /// The keys of a workload's `metadata`.
 pub const METADATA: Schema = Schema { path: "metadata", keys: &["name", "application", "labels"] };
 
-/// The keys of a workload's `spec` outside a cluster: all except `placement`.
-pub const SPEC: Schema = Schema { path: "spec", keys: CLUSTER_SPEC.keys.split_at(1).1 };
+/// The keys of a workload's `spec` outside a cluster: all except `placement` and `rollout`.
+pub const SPEC: Schema = Schema { path: "spec", keys: CLUSTER_SPEC.keys.split_at(2).1 };
 
 /// The keys of a cluster workload's `spec`.
 pub const CLUSTER_SPEC: Schema = Schema {
     path: "spec",
     keys: &[
         "placement",
+        "rollout",
         "image",
         "registry",
         "pull",
@@ -190,8 +191,14 @@ pub const ITEM: Schema =
     Schema { path: "spec", keys: &["registry", "repo", "revision", "files", "format"] };
 
 /// The keys allowed under `spec.placement` in a cluster workload's manifest.
-pub const PLACEMENT: Schema =
-    Schema { path: "spec.placement", keys: &["node", "selector", "pool"] };
+pub const PLACEMENT: Schema = Schema {
+    path: "spec.placement",
+    keys: &["node", "selector", "pool", "replicas", "rescheduleAfter", "stopAfterDisconnect"],
+};
+
+/// The keys allowed under `spec.rollout` in a cluster workload's manifest.
+pub const ROLLOUT: Schema =
+    Schema { path: "spec.rollout", keys: &["batch", "onFailure", "progressDeadline"] };
 
 /// The keys allowed under `metadata` in a `Node` manifest.
 pub const NODE_METADATA: Schema = Schema { path: "metadata", keys: &["name", "labels"] };

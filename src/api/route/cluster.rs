@@ -136,5 +136,5 @@ fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
         }
     }
     let pool = labels.remove("pool").as_deref().map(pool_name).transpose()?;
-    Ok(Some(Placement::Selector { labels, pool }))
+    Ok(Some(Placement::Selector { labels, pool, replicas: None }))
 }

@@ -10,6 +10,7 @@ use super::desired::{ClusterRegistry, Controls, Deletion, OneOff, Placement};
 use super::transaction::{Value, encode};
 use crate::domain::ids::{InstanceId, Token, Uid, WorkloadKey};
 use crate::domain::spec::{Condition, Port, WorkloadManifest};
+use crate::domain::time::Millis;
 
 /// The commit point of a node's assignments. The leader writes it after all other keys of a change.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -36,8 +37,13 @@ pub fn digest<'a>(entries: impl IntoIterator<Item = (&'a String, &'a Value)>) ->
 }
 
 /// Returns a short hash of a placement, by which the leader detects that an operator changed it.
+/// The number of replicas is left out, because it excludes no node.
 pub fn placement_digest(placement: &Placement) -> String {
-    Sha256::digest(&*encode(placement)).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    let mut placement = placement.clone();
+    if let Placement::Selector { replicas, .. } = &mut placement {
+        *replicas = None;
+    }
+    Sha256::digest(&*encode(&placement)).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// One placement of a workload on a node.
@@ -95,6 +101,10 @@ pub struct Assignment {
     pub registry: Option<ClusterRegistry>,
     /// The operator's start, stop, restart and rebuild requests for the instance.
     pub controls: Controls,
+    /// How long after its last heartbeat the node must stop the instance, or `None` if the instance
+    /// keeps running on a disconnected node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_after_disconnect: Option<Millis>,
     /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
     /// there are any.
     pub stopped_for: BTreeSet<WorkloadKey>,

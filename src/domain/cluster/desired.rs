@@ -1,6 +1,7 @@
 //! The desired state of a cluster: the objects that operators create through a coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -13,12 +14,23 @@ use crate::limits::MANIFEST_NAME_BYTES;
 /// The objects in a set of manifest files for a cluster. No two of one kind have the same name.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ClusterDocuments {
-    /// The workloads, each with its placement if it has one.
-    pub workloads: Vec<(WorkloadManifest, Option<Placement>)>,
+    /// The workloads.
+    pub workloads: Vec<WorkloadDocument>,
     /// The image registries.
     pub registries: Vec<ClusterRegistry>,
     /// The nodes. A manifest sets only their `labels`, `pool`, `bypass` and `test`.
     pub nodes: Vec<(NodeName, NodeSettings)>,
+}
+
+/// A workload in a manifest file for a cluster.
+#[derive(Clone, PartialEq, Debug)]
+pub struct WorkloadDocument {
+    /// The part of the document that nodes receive.
+    pub manifest: WorkloadManifest,
+    /// The nodes on which the workload runs, if the document or the request says so.
+    pub placement: Option<Placement>,
+    /// The document's `spec.rollout` and `spec.placement.stopAfterDisconnect`.
+    pub policy: WorkloadPolicy,
 }
 
 /// A workload of the cluster. It has at most one instance on each node.
@@ -33,6 +45,9 @@ pub struct ClusterWorkload {
     pub manifest: String,
     /// The nodes on which the workload runs. Without a placement it is not scheduled.
     pub placement: Option<Placement>,
+    /// How updates are rolled out, and whether instances stop on a disconnected node.
+    #[serde(default)]
+    pub policy: WorkloadPolicy,
     /// The start, stop, restart and rebuild requests for instances that have no entry in
     /// `node_controls`.
     pub controls: Controls,
@@ -69,13 +84,98 @@ pub struct ParsedWorkload {
 pub enum Placement {
     /// Exactly this node, which need not have connected yet.
     Node(NodeName),
-    /// Every node that has these labels, including nodes that join later.
+    /// The nodes that have these labels, including nodes that join later.
     Selector {
         /// The labels that an operator must have set on the node.
         labels: BTreeMap<String, String>,
         /// The pool that the node must be in, or `None` for any pool.
         pool: Option<DnsLabel>,
+        /// How many of the matching nodes run the workload, or `None` for all of them.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        replicas: Option<Replicas>,
     },
+}
+
+impl Placement {
+    /// Returns the number of replicas and their settings, if the placement has a fixed number.
+    pub fn replicas(&self) -> Option<Replicas> {
+        match self {
+            Self::Node(_) => None,
+            Self::Selector { replicas, .. } => *replicas,
+        }
+    }
+}
+
+/// A fixed number of instances, whose nodes the leader chooses.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Replicas {
+    /// The number of instances, at least 1.
+    pub count: u32,
+    /// How long a node may be down before its replica is replaced, or `None` to never replace it.
+    pub reschedule_after: Option<Millis>,
+}
+
+/// The cluster's settings for a workload. Like the placement, they are not part of the manifest
+/// that nodes run, so changing them creates no new generation.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct WorkloadPolicy {
+    /// How long after its last heartbeat a node stops the workload, or `None` to keep it running.
+    pub stop_after_disconnect: Option<Millis>,
+    /// How a new generation is released to the nodes.
+    pub rollout: RolloutPolicy,
+}
+
+/// How a new generation of a workload is released to its nodes: `spec.rollout` in its manifest.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RolloutPolicy {
+    /// How many nodes are updated at a time.
+    pub batch: BatchSize,
+    /// What the leader does when a batch fails.
+    pub on_failure: FailureAction,
+    /// How long a batch may take before it counts as failed.
+    pub progress_deadline: Millis,
+}
+
+impl Default for RolloutPolicy {
+    fn default() -> Self {
+        Self {
+            batch: BatchSize::Percent(25),
+            on_failure: FailureAction::Pause,
+            progress_deadline: Millis::seconds(600),
+        }
+    }
+}
+
+/// The number of nodes in one batch of a rollout.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum BatchSize {
+    /// This many nodes, at least 1.
+    Count(u32),
+    /// This share of the workload's nodes, from 1 to 100, rounded up.
+    Percent(u8),
+}
+
+impl fmt::Display for BatchSize {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Count(count) => write!(f, "{count}"),
+            Self::Percent(percent) => write!(f, "{percent}%"),
+        }
+    }
+}
+
+/// What the leader does when a batch of a rollout fails.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum FailureAction {
+    /// Release no more batches until an operator resumes or undoes the rollout.
+    Pause,
+    /// Return all nodes to the last generation that was rolled out completely.
+    Rollback,
 }
 
 /// An operator's start, stop, restart and rebuild requests for an instance. Requests are counters,

@@ -83,7 +83,7 @@ pub(super) fn selects(workload: &ParsedWorkload, name: &NodeName, node: &NodeVie
     match &workload.stored.placement {
         None => false,
         Some(Placement::Node(only)) => only == name,
-        Some(Placement::Selector { labels, pool }) => {
+        Some(Placement::Selector { labels, pool, .. }) => {
             let label = |key: &String| settings?.labels.get(key);
             labels.iter().all(|(key, value)| label(key) == Some(value))
                 && (pool.is_none() || settings.is_some_and(|settings| settings.pool == *pool))

@@ -22,6 +22,7 @@ fn placement_overrides_the_default_and_is_not_part_of_the_workload() {
     let selector = |labels: &[(&str, &str)], pool| Placement::Selector {
         labels: labels.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
         pool: DnsLabel::parse(pool).ok(),
+        replicas: None,
     };
     for (spec, expected) in [
         ("", on_node("default")),
@@ -30,28 +31,35 @@ fn placement_overrides_the_default_and_is_not_part_of_the_workload() {
         ("  placement: {selector: {site: 08}, pool: edge}", selector(&[("site", "08")], "edge")),
     ] {
         let parsed = for_cluster(&workload(spec), Some(&on_node("default"))).unwrap();
-        assert_eq!(parsed.workloads, [(accepted(&workload("")), Some(expected))], "{spec}");
+        let WorkloadDocument { manifest, placement, .. } = parsed.workloads[0].clone();
+        assert_eq!((manifest, placement), (accepted(&workload("")), Some(expected)), "{spec}");
     }
 }
 
 #[test]
-fn invalid_and_unsupported_placements_are_rejected() {
+fn invalid_placements_and_rollouts_are_rejected() {
     for (spec, error) in [
-        ("placement: {pool: a}", "7: spec.placement: either node or selector must be set"),
+        ("placement: {pool: a}", "7: spec.placement: node, selector or replicas must be set"),
         ("placement: {node: a, selector: {}}", "7: spec.placement: node cannot be combined"),
         ("placement: {node: a, pool: b}", "7: spec.placement: node cannot be combined"),
         ("placement: {node: a/b}", "7: spec.placement.node: may only contain"),
         ("placement: {selector: {a: b c}}", "7: spec.placement.selector.a: a label may only"),
-        ("placement: {node: a, replicas: 2}", "7: spec.placement.replicas: is not supported yet"),
+        ("placement: {node: a, replicas: 2}", "7: spec.placement: node cannot be combined"),
+        ("placement: {replicas: 0}", "7: spec.placement.replicas: must be"),
         (
             "placement:\n    node: a\n    rescheduleAfter: 5m",
-            "9: spec.placement.rescheduleAfter: is not supported yet",
+            "9: spec.placement.rescheduleAfter: requires replicas",
         ),
         (
-            "placement: {node: a, stopAfterDisconnect: 2m}",
-            "7: spec.placement.stopAfterDisconnect: is not supported yet",
+            "placement: {node: a, stopAfterDisconnect: 19s}",
+            "7: spec.placement.stopAfterDisconnect: must be at least 20s",
         ),
-        ("rollout:\n    batch: 1", "7: spec.rollout: is not supported yet"),
+        (
+            "placement:\n    replicas: 1\n    rescheduleAfter: 30s\n    stopAfterDisconnect: 20s",
+            "9: spec.placement.rescheduleAfter: must be longer than stopAfterDisconnect (20s) plus",
+        ),
+        ("rollout:\n    batch: 0", "8: spec.rollout.batch: must be a number of nodes"),
+        ("rollout: {batch: 101%}", "7: spec.rollout.batch: must be a number of nodes"),
         ("placment: {node: a}", "7: spec.placment: is unknown; did you mean placement?"),
     ] {
         let errors = for_cluster(&workload(&format!("  {spec}")), None).unwrap_err();
@@ -66,6 +74,7 @@ fn invalid_and_unsupported_placements_are_rejected() {
 fn local_deploy_rejects_placement_and_nodes() {
     let hint = "is only allowed in a cluster; use `bargee deploy --cluster`";
     assert_each_rejected(&[("  placement:\n    node: a", &format!("7: spec.placement: {hint}"))]);
+    assert_each_rejected(&[("  rollout: {batch: 1}", &format!("7: spec.rollout: {hint}"))]);
     assert_rejected(NODE, &[&format!("f.yaml:2: kind: Node {hint}")]);
 }
 
@@ -113,6 +122,9 @@ fn export_parses_to_the_same_objects() {
         named("b", "  placement: {node: n1}"),
         named("c", "  placement: {selector: {}}"),
         named("d", "  placement: {selector: {site: oslo}, pool: edge}"),
+        named("e", "  placement: {replicas: 2, rescheduleAfter: 31s, stopAfterDisconnect: 20s}"),
+        named("f", "  rollout: {batch: 10%, onFailure: rollback, progressDeadline: 90s}"),
+        named("g", "  rollout: {batch: 3}"),
     ];
     let documents = for_cluster(&text.join("\n---\n"), None).unwrap();
     assert_eq!((documents.nodes.len(), documents.registries.len()), (2, 2));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{
     catalog, configs, depends, env, health, kernel, networks, ports, render, security, volumes,
 };
-use crate::domain::cluster::desired::{NodeSettings, Placement};
+use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
     CatalogItem, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources, RestartPolicy,
@@ -15,6 +15,7 @@ use crate::domain::spec::{
 };
 use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
+use crate::manifest::placement::{self, ClusterFields};
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
 use crate::manifest::{cluster, control_plane, edgelet, registry, schema, strings};
@@ -71,7 +72,7 @@ enum Kind {
 
 /// A decoded manifest document.
 pub enum Document {
-    Workload(Box<WorkloadManifest>, Option<Placement>),
+    Workload(Box<WorkloadManifest>, ClusterFields),
     Registry(Registry),
     Item(CatalogItem),
     /// The workload of a control plane, and the line of the document's `kind`.
@@ -139,7 +140,7 @@ fn kind(field: &Field, is_edgelet: bool) -> Option<Kind> {
 fn workload(root: &Field, document: &Members, context: &mut ParseContext) -> Option<Document> {
     let metadata = document.required("metadata", |field| metadata(field, context));
     let spec = document.required("spec", |field| spec(field, context));
-    let ((key, labels), (spec, placement)) = (metadata?, spec?);
+    let ((key, labels), (spec, cluster_fields)) = (metadata?, spec?);
     if !context.is_stored {
         check_new_manifest(root, &labels, &spec)?;
     }
@@ -155,7 +156,7 @@ fn workload(root: &Field, document: &Members, context: &mut ParseContext) -> Opt
     let manifest = Arc::from(render::manifest(&key, &labels, &spec));
     Some(Document::Workload(
         Box::new(WorkloadManifest { key, labels, spec, json: manifest }),
-        placement,
+        cluster_fields,
     ))
 }
 
@@ -211,12 +212,12 @@ pub fn label(field: &Field) -> Option<DnsLabel> {
 
 /// Decodes the `spec` section of a workload manifest. Every field is read even after an error, so
 /// that all errors are reported at once.
-fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Placement>)> {
+fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterFields)> {
     let schema = if context.is_cluster { &schema::CLUSTER_SPEC } else { &schema::SPEC };
-    let rejected = [("placement", CLUSTER_ONLY), ("rollout", cluster::NOT_SUPPORTED)];
+    let rejected = [("placement", CLUSTER_ONLY), ("rollout", CLUSTER_ONLY)];
     let members = field.members_rejecting(schema, &rejected)?;
-    let placement =
-        if context.is_cluster { members.optional("placement", cluster::placement) } else { None };
+    let cluster_fields =
+        if context.is_cluster { placement::decode(&members) } else { ClusterFields::default() };
     let (env, env_files) = members.or_default("env", env::env);
     let image = members.required("image", strings::image);
     // If `spec.restart` is invalid, treat the restart policy as unknown. Fields that are validated
@@ -262,7 +263,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, Option<Place
     };
     let spec = networks::depend_on_owner(&members, members.if_valid(spec)?, context)?;
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
-    Some((spec, placement))
+    placement::check_reschedule_after(field, &cluster_fields, &spec)?;
+    Some((spec, cluster_fields))
 }
 
 /// Parses a workload's `spec.registry`. The field is rejected in a cluster, where each node only

@@ -27,7 +27,12 @@ impl Object {
     }
 
     /// Adds a field to the JSON object, unless the JSON text of `value` is one of `omitted`.
-    fn with_unless(mut self, key: &'static str, value: impl Serialize, omitted: &[&str]) -> Self {
+    pub fn with_unless(
+        mut self,
+        key: &'static str,
+        value: impl Serialize,
+        omitted: &[&str],
+    ) -> Self {
         let json = to_raw_value(&value).expect("string keys and plain values always serialize");
         if !omitted.contains(&json.get()) {
             self.0.push((key, json));
@@ -54,21 +59,23 @@ impl Serialize for Object {
 
 /// Renders a manifest as one line of JSON. Parsing the result gives the same workload.
 pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spec) -> String {
-    placed_manifest(key, labels, spec, None)
+    cluster_manifest(key, labels, spec, Object::default())
 }
 
-/// Renders a manifest with the given `spec.placement` as one line of JSON.
-pub fn placed_manifest(
+/// Renders a manifest as one line of JSON, with `cluster_fields` added to its `spec`.
+pub fn cluster_manifest(
     key: &WorkloadKey,
     labels: &BTreeMap<String, String>,
     spec: &Spec,
-    placement: Option<Value>,
+    cluster_fields: Object,
 ) -> String {
     let metadata = Object::default()
         .with("name", key.name.as_str())
         .with("application", key.application.as_str())
         .with("labels", labels);
-    document("Workload", metadata, spec_json(key, spec).with("placement", placement))
+    let mut spec = spec_json(key, spec);
+    spec.0.extend(cluster_fields.0);
+    document("Workload", metadata, spec)
 }
 
 /// Renders a manifest document of any kind as one line of JSON.

@@ -130,9 +130,11 @@ impl Cluster {
             let nodes = self.nodes.iter().map(|node| (node.name.clone(), settings.clone()));
             documents.nodes = nodes.collect();
         }
-        let versions = documents.workloads.iter().map(|(it, _)| (it.key.clone(), version(it)));
+        let versions =
+            documents.workloads.iter().map(|it| (it.manifest.key.clone(), version(&it.manifest)));
         let versions: BTreeMap<_, _> = versions.collect();
-        let placements: Vec<_> = documents.workloads.iter().take(3).map(|(_, it)| it).collect();
+        let placements: Vec<_> =
+            documents.workloads.iter().take(3).map(|it| &it.placement).collect();
         let what = format!("apply version {event} of {names:?} to {placements:?}");
         let apply = ClusterApply { documents, ..ClusterApply::default() };
         let result = self.execute(what, ClusterRequest::Apply(apply));

@@ -15,6 +15,7 @@ use crate::domain::cluster::status::{InstanceReason, InstanceSummary};
 use crate::domain::cluster::view::{ClusterView, NodeView};
 use crate::domain::ids::Source;
 use crate::domain::message::Message;
+use crate::util::text::count_of;
 
 /// Converts an instance of a cluster workload, or a workload without instances, to its JSON form.
 pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wire::Workload {
@@ -169,14 +170,14 @@ fn parse_name<T: DeserializeOwned + Default>(name: &str) -> T {
 }
 
 fn describe(placement: &Placement) -> String {
-    match placement {
-        Placement::Node(node) => format!("node {node}"),
-        Placement::Selector { labels, pool: None } if labels.is_empty() => "every node".to_owned(),
-        Placement::Selector { labels, pool } => {
-            let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
-            let terms: Vec<_> =
-                pool.iter().map(|pool| format!("pool={pool}")).chain(labels).collect();
-            format!("selector {}", terms.join(","))
-        }
-    }
+    let (labels, pool, replicas) = match placement {
+        Placement::Node(node) => return format!("node {node}"),
+        Placement::Selector { labels, pool, replicas } => (labels, pool, replicas),
+    };
+    let labels = labels.iter().map(|(key, value)| format!("{key}={value}"));
+    let terms: Vec<_> = pool.iter().map(|pool| format!("pool={pool}")).chain(labels).collect();
+    let selector = (!terms.is_empty()).then(|| format!("selector {}", terms.join(",")));
+    let replicas = replicas.map(|it| count_of(it.count as usize, "replica", "replicas"));
+    let parts: Vec<_> = replicas.into_iter().chain(selector).collect();
+    if parts.is_empty() { "every node".to_owned() } else { parts.join(", ") }
 }

@@ -14,11 +14,12 @@ use crate::cluster::coordinator::Coordinator;
 use crate::domain::cluster::admission::{
     ClusterApply, ClusterRequest, ClusterResponse, RunRequest,
 };
-use crate::domain::cluster::desired::{ClusterDocuments, OneOff, Placement};
+use crate::domain::cluster::desired::{
+    ClusterDocuments, OneOff, Placement, WorkloadDocument, WorkloadPolicy,
+};
 use crate::domain::ids::{Source, Uid};
 use crate::domain::record::OneOffRun;
 use crate::domain::spec::RegistryKind;
-use crate::domain::spec::WorkloadManifest;
 use crate::manifest;
 use crate::os::random;
 
@@ -38,10 +39,10 @@ pub fn apply(
     for item in &mut response.items {
         if matches!(item.change, wire::Change::Unchanged | wire::Change::Started) {
             item.failed_update = failed_update(coordinator, &item.key);
-        } else if let Some((new, _)) = compared.iter().find(|it| it.0.key.to_string() == item.key)
+        } else if let Some(new) = compared.iter().find(|it| it.manifest.key.to_string() == item.key)
             && let Ok(Ok(old)) = coordinator.read(|view| find_workload(view, &item.key).cloned())
         {
-            item.fields = changed_fields(&old.manifest, new);
+            item.fields = changed_fields(&old.manifest, &new.manifest);
         }
     }
     Ok(Reply::ok(&response))
@@ -63,7 +64,7 @@ pub fn set_resources(coordinator: &Coordinator, name: &str, body: &[u8]) -> ApiR
     let patch = parse_patch(body)?;
     let current = coordinator.read(|view| find_workload(view, name).cloned())??;
     let file = patched_file(&current.manifest, patch)?;
-    let manifest = Box::new(only_workload(parse(vec![file], None)?)?.0);
+    let manifest = Box::new(only_workload(parse(vec![file], None)?)?.manifest);
     let generation = current.stored.generation;
     commit(coordinator, ClusterRequest::SetResources { generation, manifest })
 }
@@ -76,8 +77,16 @@ pub fn run(
     id: Option<u128>,
     placement: Option<Placement>,
 ) -> ApiResult<Reply> {
-    let (manifest, placement) = only_workload(parse(files, placement.as_ref())?)?;
-    let any_node = Placement::Selector { labels: Default::default(), pool: None };
+    let WorkloadDocument { manifest, placement, policy } =
+        only_workload(parse(files, placement.as_ref())?)?;
+    if policy != WorkloadPolicy::default()
+        || placement.as_ref().and_then(Placement::replicas).is_some()
+    {
+        let text = "a one-off run has one instance and is never updated; remove spec.rollout, and \
+                    replicas and stopAfterDisconnect from spec.placement";
+        return Err(ApiError::new(Code::InvalidManifest, text));
+    }
+    let any_node = Placement::Selector { labels: Default::default(), pool: None, replicas: None };
     let mut bytes = id.unwrap_or_default().to_be_bytes();
     if id.is_none() {
         random::fill(&mut bytes).map_err(|error| {
@@ -115,7 +124,7 @@ fn parse(files: Vec<ManifestFile>, placement: Option<&Placement>) -> ApiResult<C
     documents.map_err(|problems| ApiError::invalid_manifests(&problems))
 }
 
-fn only_workload(documents: ClusterDocuments) -> ApiResult<(WorkloadManifest, Option<Placement>)> {
+fn only_workload(documents: ClusterDocuments) -> ApiResult<WorkloadDocument> {
     let ClusterDocuments { workloads, registries, nodes } = documents;
     match <[_; 1]>::try_from(workloads) {
         Ok([workload]) if registries.is_empty() && nodes.is_empty() => Ok(workload),

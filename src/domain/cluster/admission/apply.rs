@@ -8,7 +8,7 @@ use super::{ClusterApply, Proposal, RequestInputs, RunRequest, actions, nodes};
 use crate::domain::cluster::coordination::JournalEvent;
 use crate::domain::cluster::desired::{
     ClusterDocuments, ClusterRegistry, ClusterWorkload, Controls, Deletion, NodeSettings,
-    ParsedWorkload, Placement,
+    ParsedWorkload, Placement, WorkloadDocument, WorkloadPolicy,
 };
 use crate::domain::cluster::keys::ObjectKey;
 use crate::domain::cluster::view::{ClusterView, NodeState};
@@ -31,12 +31,14 @@ pub(super) fn apply(
 ) -> Result<Proposal, Rejection> {
     let mut proposal = Proposal::default();
     let mut updated = Vec::new();
-    for (manifest, placement) in &request.documents.workloads {
+    for document in &request.documents.workloads {
+        let WorkloadDocument { manifest, placement, policy } = document;
         let (workload, change) = match view.workloads().get(&manifest.key) {
-            Some(existing) => update(existing, manifest, placement.as_ref(), request.start)?,
+            Some(existing) => update(existing, document, request.start)?,
             None => {
                 let uid = new_uid(inputs, &manifest.key);
-                (create(uid, manifest, placement.clone(), inputs), Change::Created)
+                let created = create(uid, manifest, placement.clone(), inputs);
+                (ClusterWorkload { policy: *policy, ..created }, Change::Created)
             }
         };
         proposal.set_workload(&manifest.key, &workload, change)?;
@@ -119,6 +121,7 @@ fn create(
         generation: 1,
         manifest: manifest.json.to_string(),
         placement,
+        policy: WorkloadPolicy::default(),
         controls: Controls::default(),
         node_controls: BTreeMap::new(),
         one_off: None,
@@ -128,13 +131,14 @@ fn create(
 }
 
 /// Applies a manifest to an existing workload. A manifest without a placement keeps the stored
-/// placement, so that a forgotten `--node` removes no instance.
+/// placement, including its `stopAfterDisconnect`, so that a forgotten `--node` removes no
+/// instance.
 fn update(
     existing: &ParsedWorkload,
-    manifest: &WorkloadManifest,
-    placement: Option<&Placement>,
+    document: &WorkloadDocument,
     start: bool,
 ) -> Result<(ClusterWorkload, Change), Rejection> {
+    let WorkloadDocument { manifest, placement, policy } = document;
     if existing.stored.one_off.is_some() {
         return Err(Rejection::Conflict(format!(
             "{} is a `bargee run` job; remove it first or choose another name",
@@ -142,9 +146,13 @@ fn update(
         )));
     }
     let (mut workload, mut change) = replace_manifest(existing, manifest);
-    if placement.is_some() && placement != workload.placement.as_ref() {
-        workload.placement = placement.cloned();
-        change = if change == Change::Unchanged { Change::UpdatedInPlace } else { change };
+    workload.policy.rollout = policy.rollout;
+    if placement.is_some() {
+        workload.placement = placement.clone();
+        workload.policy.stop_after_disconnect = policy.stop_after_disconnect;
+    }
+    if change == Change::Unchanged && workload != existing.stored {
+        change = Change::UpdatedInPlace;
     }
     if workload.deletion.take().is_some() || start {
         let stopped = actions::all_controls(&mut workload).filter(|controls| controls.stopped);
@@ -319,7 +327,11 @@ pub fn export(view: &ClusterView) -> ClusterDocuments {
     });
     ClusterDocuments {
         workloads: workloads
-            .map(|(workload, manifest)| (manifest.clone(), workload.placement.clone()))
+            .map(|(workload, manifest)| WorkloadDocument {
+                manifest: manifest.clone(),
+                placement: workload.placement.clone(),
+                policy: workload.policy,
+            })
             .collect(),
         registries: view.registries().values().cloned().collect(),
         nodes: nodes.collect(),

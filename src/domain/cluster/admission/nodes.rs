@@ -22,7 +22,7 @@ pub(super) fn settings(view: &ClusterView, name: &NodeName) -> NodeSettings {
     let workloads = assigned.filter_map(|assigned| view.workloads().get(&assigned.workload));
     let mut implied = NodeSettings::default();
     for workload in workloads.filter(|workload| !scheduler::excludes(workload, name, node)) {
-        if let Some(Placement::Selector { labels, pool }) = &workload.stored.placement {
+        if let Some(Placement::Selector { labels, pool, .. }) = &workload.stored.placement {
             implied.labels.extend(labels.clone());
             implied.pool = pool.clone().or(implied.pool);
         }

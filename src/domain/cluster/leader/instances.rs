@@ -145,6 +145,7 @@ impl InstancePlanner<'_> {
             placement: stored.placement.as_ref().map(placement_digest),
             registry: registries.find(|registry| registry.host == host).cloned(),
             controls: stored.controls_on(self.name),
+            stop_after_disconnect: stored.policy.stop_after_disconnect,
             stopped_for: BTreeSet::new(),
             one_off: stored.one_off,
             allocation: Allocation::of(&workload.manifest),

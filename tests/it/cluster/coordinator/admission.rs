@@ -107,7 +107,7 @@ fn dependency_with_a_selector_allows_only_ignore_or_the_default() {
 fn workload_that_exceeds_the_size_limit_is_rejected() {
     let (_, a) = start();
     let mut documents = documents(&[workload("web", "")]);
-    documents.workloads[0].0.json = " ".repeat(limits::CLUSTER_OBJECT_BYTES).into();
+    documents.workloads[0].manifest.json = " ".repeat(limits::CLUSTER_OBJECT_BYTES).into();
     let request = ClusterRequest::Apply(ClusterApply { documents, ..Default::default() });
     assert!(matches!(reject(&a, request), Rejection::Manifest(_)));
 }

@@ -119,7 +119,11 @@ fn missing_or_undecodable_values_cause_no_tombstone() {
             let mut cluster = Cluster::new(&["a"]);
             let labels: BTreeMap<_, _> = [("site".to_owned(), "oslo".to_owned())].into();
             cluster.edit_settings("a", |settings| settings.labels = labels.clone());
-            cluster.deploy("web", Some(Placement::Selector { labels, pool: None }), "");
+            cluster.deploy(
+                "web",
+                Some(Placement::Selector { labels, pool: None, replicas: None }),
+                "",
+            );
             cluster.sync("a");
             cluster.write([entry]);
             assert!(cluster.plan().is_empty(), "{key}");
@@ -142,8 +146,13 @@ fn edit_of_a_node_with_lost_settings_removes_only_what_it_deselects() {
     for (edit, expected) in cases {
         let mut cluster = Cluster::new(&["a"]);
         cluster.edit_settings("a", |node| (node.labels, node.pool) = (site.clone(), pool.clone()));
-        cluster.deploy("web", Some(Placement::Selector { labels: site.clone(), pool: None }), "");
-        let pooled = Placement::Selector { labels: BTreeMap::new(), pool: pool.clone() };
+        cluster.deploy(
+            "web",
+            Some(Placement::Selector { labels: site.clone(), pool: None, replicas: None }),
+            "",
+        );
+        let pooled =
+            Placement::Selector { labels: BTreeMap::new(), pool: pool.clone(), replicas: None };
         cluster.deploy("pooled", Some(pooled), "");
         cluster.sync("a");
         cluster.write([Entry::absent(&settings_key("a"))]);

@@ -49,7 +49,7 @@ fn on(name: &str) -> Option<Placement> {
 }
 
 fn everywhere() -> Option<Placement> {
-    Some(Placement::Selector { labels: BTreeMap::new(), pool: None })
+    Some(Placement::Selector { labels: BTreeMap::new(), pool: None, replicas: None })
 }
 
 struct Cluster {
@@ -149,6 +149,7 @@ impl Cluster {
             generation,
             manifest,
             placement,
+            policy: Default::default(),
             controls: Default::default(),
             node_controls: BTreeMap::new(),
             one_off: None,

@@ -28,7 +28,11 @@ fn selector_follows_labels_and_pool() {
     cluster.edit_settings("a", |node| (node.labels, node.pool) = (labels.clone(), pool.clone()));
     cluster.edit_settings("b", |node| node.labels = labels.clone());
     cluster.edit_settings("c", |node| node.pool = pool.clone());
-    cluster.deploy("web", Some(Placement::Selector { labels, pool: pool.clone() }), "");
+    cluster.deploy(
+        "web",
+        Some(Placement::Selector { labels, pool: pool.clone(), replicas: None }),
+        "",
+    );
     cluster.settle();
     assert_eq!(["a", "b", "c"].map(|name| cluster.instances(name).len()), [1, 0, 0]);
 
@@ -42,7 +46,7 @@ fn selector_follows_labels_and_pool() {
 fn node_without_settings_loses_an_instance_only_to_a_changed_placement() {
     let mut cluster = Cluster::new(&["a"]);
     let labels: BTreeMap<_, _> = [("site".to_owned(), "oslo".to_owned())].into();
-    let in_oslo = Some(Placement::Selector { labels: labels.clone(), pool: None });
+    let in_oslo = Some(Placement::Selector { labels: labels.clone(), pool: None, replicas: None });
     cluster.edit_settings("a", |node| node.labels = labels);
     cluster.deploy("kept", on("a"), "");
     cluster.deploy("moved", on("a"), "");

@@ -54,6 +54,7 @@ impl Cluster {
             placement: None,
             registry: None,
             controls: Controls::default(),
+            stop_after_disconnect: None,
             stopped_for: Default::default(),
             one_off: None,
             allocation: Allocation::default(),
