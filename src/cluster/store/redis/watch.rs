@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use redis::{Value as Reply, cmd};
+use sha2::{Digest, Sha256};
 
 use super::connection::{Connection, decode};
 use crate::cluster::store::{ClusterStoreError, StoreResult};
@@ -36,10 +37,13 @@ pub struct Follower {
     partition: String,
     /// The ID of the last transaction that was read from the log.
     cursor: String,
-    /// The last known keys and values of each node's report partition, unless it is empty.
-    reports: BTreeMap<String, BTreeMap<String, Value>>,
+    /// The last known keys of each node's report partition, unless it is empty, and the SHA-256 of
+    /// their values.
+    reports: BTreeMap<String, BTreeMap<String, [u8; 32]>>,
     /// When each leased key expires unless it was kept alive, on the boot clock.
     deadlines_ms: BTreeMap<String, u64>,
+    /// The entries of `deadlines_ms` by deadline, so that a change does not have to scan them all.
+    expiry_queue: BTreeSet<(u64, String)>,
 }
 
 /// Makes Redis send a push message on `connection` when a log or a node's reports change.
@@ -103,22 +107,25 @@ impl Follower {
     /// Returns the time until the next deadline.
     fn expire_leases(&mut self, connection: &mut Connection) -> StoreResult<Option<Duration>> {
         let now_ms = clock::boot_ms();
-        let due = self.deadlines_ms.iter().filter(|(_, deadline_ms)| **deadline_ms <= now_ms);
-        let due: Vec<String> = due.map(|(key, _)| key.clone()).collect();
+        let due = self.expiry_queue.iter().take_while(|(deadline_ms, _)| *deadline_ms <= now_ms);
+        let due: Vec<String> = due.map(|(_, key)| key.clone()).collect();
         if !due.is_empty() {
             let ttls_ms: Vec<Option<u64>> = connection.call("expire", &due)?;
             due.iter().zip(ttls_ms).for_each(|(key, ttl_ms)| self.set_deadline(key, ttl_ms));
         }
-        let next_ms = self.deadlines_ms.values().min();
+        let next_ms = self.expiry_queue.first().map(|(deadline_ms, _)| deadline_ms);
         Ok(next_ms.map(|next_ms| Duration::from_millis(next_ms.saturating_sub(now_ms).max(1))))
     }
 
     fn set_deadline(&mut self, key: &str, ttl_ms: Option<u64>) {
-        let deadline_ms = |ttl_ms| clock::boot_ms().saturating_add(ttl_ms);
-        match ttl_ms.map(|ttl_ms| deadline_ms(ttl_ms).next_multiple_of(EXPIRY_RESOLUTION_MS)) {
-            Some(deadline_ms) => self.deadlines_ms.insert(key.to_owned(), deadline_ms),
-            None => self.deadlines_ms.remove(key),
-        };
+        if let Some((key, deadline_ms)) = self.deadlines_ms.remove_entry(key) {
+            self.expiry_queue.remove(&(deadline_ms, key));
+        }
+        let Some(ttl_ms) = ttl_ms else { return };
+        let deadline_ms =
+            clock::boot_ms().saturating_add(ttl_ms).next_multiple_of(EXPIRY_RESOLUTION_MS);
+        self.deadlines_ms.insert(key.to_owned(), deadline_ms);
+        self.expiry_queue.insert((deadline_ms, key.to_owned()));
     }
 
     /// Adds to `batch` the keys written since the watch's position in the change log, and the
@@ -149,8 +156,9 @@ impl Follower {
         let mut current = BTreeMap::new();
         for Record { entry, ttl_ms } in records {
             self.set_deadline(&entry.key, ttl_ms);
-            current.extend(entry.value.clone().map(|value| (entry.key.clone(), value)));
-            if previous.remove(&entry.key) != entry.value {
+            let hash = entry.value.as_deref().map(|value| Sha256::digest(value).into());
+            current.extend(hash.map(|hash| (entry.key.clone(), hash)));
+            if previous.remove(&entry.key) != hash {
                 batch.push(entry);
             }
         }
