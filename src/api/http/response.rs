@@ -1,6 +1,6 @@
 //! Builds buffered HTTP responses.
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::api::error::{ApiError, Code};
 use crate::api::wire;
@@ -31,9 +31,14 @@ impl Reply {
         Self::json(200, body)
     }
 
-    /// Creates a 200 response whose JSON body lists `items`.
+    /// Creates a 200 response whose body is a [`wire::List`] of `items`. Each item is serialized
+    /// before the next is taken, so that a long list is in memory only as text.
     pub fn list<T: Serialize>(items: impl IntoIterator<Item = T>) -> Self {
-        Self::ok(&wire::List { items: items.into_iter().collect() })
+        let mut body = br#"{"items":"#.to_vec();
+        let written = serde_json::Serializer::new(&mut body).collect_seq(items);
+        written.expect("wire types should always serialize to JSON");
+        body.push(b'}');
+        Self { status: 200, content_type: "application/json", body, headers: Vec::new() }
     }
 
     /// Serializes the response with `Connection: close`, as the last one on its connection.
@@ -48,7 +53,9 @@ impl Reply {
             self.headers.push(("Content-Type", self.content_type.into()));
             self.headers.push(("Content-Length", self.body.len().to_string()));
         }
-        [head(self.status, &self.headers).into_bytes(), self.body].concat()
+        // The body can be many megabytes, so it is not copied.
+        self.body.splice(..0, head(self.status, &self.headers).into_bytes());
+        self.body
     }
 }
 

@@ -22,18 +22,19 @@ pub fn list(
     node: Option<NodeName>,
     role: Role,
 ) -> ApiResult<Reply> {
-    let mut items = match name {
-        Some(name) => {
-            coordinator.read(|view| find_instances(view, &Target { name, node }, role))??.items
-        }
-        None => coordinator.read(|view| {
-            let all = status::instances(view);
-            let shown = all.iter().filter(|one| node.is_none() || one.node == node.as_ref());
-            shown.map(|one| instance(view, one, role)).collect::<Vec<_>>()
-        })?,
+    let is_listed = |item: &wire::Workload| {
+        filter.matches(&item.source, &item.application, &item.state.to_string())
     };
-    items.retain(|item| filter.matches(&item.source, &item.application, &item.state.to_string()));
-    Ok(Reply::list(items))
+    if let Some(name) = name {
+        let found =
+            coordinator.read(|view| find_instances(view, &Target { name, node }, role))??;
+        return Ok(Reply::list(found.items.into_iter().filter(is_listed)));
+    }
+    Ok(coordinator.read(|view| {
+        let all = status::instances(view);
+        let shown = all.iter().filter(|one| node.is_none() || one.node == node.as_ref());
+        Reply::list(shown.map(|one| instance(view, one, role)).filter(is_listed))
+    })?)
 }
 
 pub fn show(coordinator: &Coordinator, target: &Target, role: Role) -> ApiResult<Reply> {
