@@ -87,7 +87,8 @@ impl Mirror {
                 match decode(&entry) {
                     Some(Instance::Assignment(assignment)) => {
                         let manifest = manifest::parse_stored(&assignment.manifest).map(Arc::new);
-                        let parsed = ParsedAssignment { stored: *assignment, manifest };
+                        let stored = Arc::unwrap_or_clone(assignment);
+                        let parsed = ParsedAssignment { stored, manifest };
                         self.decoded.assignments.insert(id, parsed);
                     }
                     Some(Instance::Tombstone(tombstone)) => {

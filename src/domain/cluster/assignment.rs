@@ -51,9 +51,24 @@ pub fn placement_digest(placement: &Placement) -> String {
 #[serde(tag = "kind", rename_all = "camelCase")]
 pub enum Instance {
     /// The node must have this instance.
-    Assignment(Box<Assignment>),
+    Assignment(#[serde(with = "shared")] Arc<Assignment>),
     /// The node must remove this instance. Nothing else makes a node remove a cluster workload.
     Tombstone(Tombstone),
+}
+
+/// Serializes an assignment that the instances on many nodes share.
+mod shared {
+    use serde::{Deserializer, Serializer};
+
+    use super::{Arc, Assignment, Deserialize, Serialize};
+
+    pub fn serialize<S: Serializer>(value: &Assignment, to: S) -> Result<S::Ok, S::Error> {
+        value.serialize(to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Assignment>, D::Error> {
+        Assignment::deserialize(from).map(Arc::new)
+    }
 }
 
 impl Instance {

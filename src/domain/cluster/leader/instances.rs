@@ -69,7 +69,7 @@ impl InstancePlanner<'_> {
             {
                 let assignment = self.assign(workload);
                 load.add(&assignment.allocation);
-                instances.insert(new_id(), Instance::Assignment(Box::new(assignment)));
+                instances.insert(new_id(), Instance::Assignment(assignment.into()));
             }
         }
         instances
@@ -84,7 +84,7 @@ impl InstancePlanner<'_> {
         stopped_for: BTreeSet<WorkloadKey>,
     ) -> Option<Instance> {
         let remove = |deletion| Some(tombstone(&old.workload, deletion, &old.allocation));
-        let keep = |new| Some(Instance::Assignment(Box::new(Assignment { stopped_for, ..new })));
+        let keep = |new| Some(Instance::Assignment(Assignment { stopped_for, ..new }.into()));
         let Some(workload) = self.view.workloads().get(&old.workload) else {
             return if self.must_remove(id) { remove(FORCED) } else { keep(old.clone()) };
         };

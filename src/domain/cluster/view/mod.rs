@@ -16,10 +16,12 @@ use crate::domain::spec::{Dependency, WorkloadManifest};
 use crate::domain::time::BootInstant;
 use crate::limits;
 
+mod interner;
 mod node;
 #[cfg(test)]
 mod tests;
 
+use interner::InstanceInterner;
 pub use node::{NodeState, NodeView, PlacedInstance};
 
 /// Parses [`WorkloadManifest::json`].
@@ -35,6 +37,7 @@ pub struct ClusterView {
     workloads: BTreeMap<WorkloadKey, ParsedWorkload>,
     registries: BTreeMap<DnsLabel, ClusterRegistry>,
     nodes: BTreeMap<NodeName, NodeView>,
+    interner: InstanceInterner,
     /// The assignments and tombstones of each workload name.
     instances: Index<WorkloadKey, (NodeName, InstanceId)>,
     /// The workloads that depend on each workload name.
@@ -57,6 +60,7 @@ impl ClusterView {
             workloads,
             registries,
             nodes,
+            interner: InstanceInterner::default(),
             instances,
             dependents,
             placements,
@@ -124,6 +128,11 @@ impl ClusterView {
             if let Key::Object(object) | Key::Staged(_, object) = &key {
                 objects.insert(object.clone());
             }
+            if let Key::Instance(name, id) = &key {
+                self.update_instance(name, id, text, value);
+                changed.insert(key);
+                continue;
+            }
             self.update_node(&key, value.as_ref());
             if !matches!(key, Key::Heartbeat(_) | Key::NodeReport(_) | Key::InstanceReport(..)) {
                 set(&mut self.raw, text, value);
@@ -190,15 +199,27 @@ impl ClusterView {
         }
     }
 
+    fn update_instance(
+        &mut self,
+        name: &NodeName,
+        id: &InstanceId,
+        key: String,
+        new: Option<Value>,
+    ) {
+        let (value, instance) = new.map(|value| self.interner.acquire(value)).unzip();
+        if let Some(old) = self.raw.get(&key) {
+            self.interner.release(old);
+        }
+        set(&mut self.raw, key, value);
+        self.index_instance(name, id, false);
+        self.edit_node(name, |node| set(&mut node.instances, id.clone(), instance.flatten()));
+        self.index_instance(name, id, true);
+    }
+
     fn update_node(&mut self, key: &Key, value: Option<&Value>) {
         let report = value.filter(|value| value.len() <= limits::CLUSTER_REPORT_BYTES);
         match key {
             Key::Head(name) => self.edit_node(name, |node| node.head = decode(value)),
-            Key::Instance(name, id) => {
-                self.index_instance(name, id, false);
-                self.edit_node(name, |node| set(&mut node.instances, id.clone(), decode(value)));
-                self.index_instance(name, id, true);
-            }
             Key::Allocation(name) => self.edit_node(name, |node| node.allocation = decode(value)),
             // An invalid heartbeat or node report still shows that the node has connected.
             Key::Heartbeat(name) => {
