@@ -284,7 +284,7 @@ fn oversized_reports_are_reduced() {
     let mut fixture = Fixture::connected();
     let long = "x".repeat(limits::CLUSTER_REPORT_BYTES);
     let report = fixture.reports().instances.values_mut().next().unwrap();
-    report.status.as_mut().unwrap().details = json!(long);
+    report.status.as_mut().unwrap().details = json!(long).into();
     let conditions = vec![json!({"type": "DiskPressure", "message": long}); 20];
     fixture.reports().node.conditions = serde_json::from_value(json!(conditions)).unwrap();
     fixture.tick();

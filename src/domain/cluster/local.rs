@@ -58,7 +58,7 @@ pub fn instance_reports(
             active: instance.active,
             updating: instance.updating,
             started_locally: instance.assignment.started_locally,
-            details: details(workload),
+            details: details(workload).into(),
         });
         let report = InstanceReport { status, rejection, ..empty(&workload.manifest.key) };
         reports.insert(id.clone(), report);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use super::assignment::Allocation;
 use super::desired::Controls;
@@ -103,8 +104,38 @@ pub struct InstanceStatus {
     pub started_locally: bool,
     /// The workload as the node's API shows it, without the manifest and without the fields that
     /// change continuously. Used only for display, never for the leader's decisions.
-    pub details: serde_json::Value,
+    pub details: Details,
 }
+
+/// The JSON of [`InstanceStatus::details`]. It stays text until it is displayed, because a parsed
+/// tree takes several times as much of a coordinator's memory.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+pub struct Details(Option<Box<RawValue>>);
+
+impl Details {
+    /// Returns the parsed details, or null if they are missing or nested too deeply.
+    pub fn parse(&self) -> serde_json::Value {
+        serde_json::from_str(self.text()).unwrap_or_default()
+    }
+
+    fn text(&self) -> &str {
+        self.0.as_deref().map_or("null", RawValue::get)
+    }
+}
+
+impl From<serde_json::Value> for Details {
+    fn from(value: serde_json::Value) -> Self {
+        Self(serde_json::value::to_raw_value(&value).ok())
+    }
+}
+
+impl PartialEq for Details {
+    fn eq(&self, other: &Self) -> bool {
+        self.text() == other.text()
+    }
+}
+
+impl Eq for Details {}
 
 /// A node's reason for not applying an assignment.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]

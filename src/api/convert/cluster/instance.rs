@@ -20,7 +20,7 @@ use crate::util::text::count_of;
 /// Converts an instance of a cluster workload, or a workload without instances, to its JSON form.
 pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wire::Workload {
     let node = summary.node.and_then(|name| view.nodes().get(name));
-    let details = summary.status.and_then(|status| untrusted::decode(&status.details));
+    let details = summary.status.and_then(|status| untrusted::decode(&status.details.parse()));
     let mut item: wire::Workload = details.unwrap_or_default();
     redact(&mut item, role);
     item.application = summary.workload.application.to_string();

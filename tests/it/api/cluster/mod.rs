@@ -229,5 +229,10 @@ fn running(generation: u64) -> InstanceStatus {
         "observedGeneration": generation,
         "rollout": {"phase": "Complete", "generation": generation},
     });
-    InstanceStatus { generation, state: "Running(Ok)".into(), details, ..Default::default() }
+    InstanceStatus {
+        generation,
+        state: "Running(Ok)".into(),
+        details: details.into(),
+        ..Default::default()
+    }
 }

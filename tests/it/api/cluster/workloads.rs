@@ -152,7 +152,8 @@ fn report_cannot_pose_as_another_workload_or_carry_escape_sequences() {
         status.details = json!({
             "uid": "other", "application": "bank", "name": "vault", "node": "n2", "generation": 9,
             "manifest": {"forged": true}, "stateInfo": "\u{1b}[2Ja\nb", "ports": ["\u{9b}"],
-        });
+        })
+        .into();
     });
     cluster.edit_node_report("n1", |report| report.version = "\u{1b}[2J".into());
     let fields = ["/uid", "/application", "/name", "/node", "/generation", "/manifest/forged"];
@@ -194,7 +195,8 @@ fn read_only_token_sees_no_manifest_output_or_proxy_token() {
         report.status.as_mut().unwrap().details = json!({
             "stateInfo": probe, "errorMessage": probe, "lastError": probe,
             "failedUpdate": {"generation": 1, "message": probe, "output": ["secret"]},
-        });
+        })
+        .into();
     });
     let paths = "/ms /ms/web /events /nodes /nodes/n1 /nodes/n1/resources /pools/edge/resources";
     for path in paths.split(' ').chain([""]) {

@@ -47,7 +47,9 @@ fn obey(report: &mut InstanceReport) {
 fn set_status(report: &mut InstanceReport, state: &str, details: Value) {
     let Some(status) = &mut report.status else { return };
     status.state = state.to_owned();
-    status.details.as_object_mut().unwrap().extend(details.as_object().unwrap().clone());
+    let mut merged = status.details.parse();
+    merged.as_object_mut().unwrap().extend(details.as_object().unwrap().clone());
+    status.details = merged.into();
 }
 
 /// Returns a cluster in which `shop/web` runs on the nodes `n1` and `n2`.
