@@ -157,7 +157,7 @@ impl Cluster {
                 return false;
             };
             nodes.entry(node).or_default().memory_bytes += one.allocation.memory_bytes;
-            assigned.push((one.workload, one.generation, one.one_off));
+            assigned.push((one.workload.clone(), one.generation, one.one_off));
         }
         assigned.sort_by(|a, b| a.0.cmp(&b.0));
         let wanted = self.workloads().into_iter();
