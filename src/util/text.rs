@@ -16,6 +16,16 @@ pub(crate) fn tail(text: &str, max_bytes: usize) -> &str {
     (earliest..text.len()).find_map(|at| text.get(at..)).unwrap_or("")
 }
 
+/// Returns `text` on one line and without control characters, which could start an escape sequence.
+pub fn single_line(text: &str) -> String {
+    let replace = |c: char| match c {
+        '\n' | '\r' | '\t' => ' ',
+        c if c.is_control() => '?',
+        c => c,
+    };
+    text.chars().map(replace).collect()
+}
+
 /// Joins the first `max_listed` items with commas and counts the rest: `a, b and 3 more`.
 pub(crate) fn join_limited(items: &[impl Display], max_listed: usize) -> String {
     let listed: Vec<String> = items.iter().take(max_listed).map(ToString::to_string).collect();

@@ -3,15 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// Returns `text` on one line and without control characters, which could start an escape sequence.
-pub fn text(text: &str) -> String {
-    let replace = |c: char| match c {
-        '\n' | '\r' | '\t' => ' ',
-        c if c.is_control() => '?',
-        c => c,
-    };
-    text.chars().map(replace).collect()
-}
+pub use crate::util::text::single_line as text;
 
 /// Decodes `value` after passing each of its strings through [`text`]. Returns `None` if the value
 /// has another shape than `T`.
