@@ -1,4 +1,5 @@
-//! Logging and error reporting.
+//! Logging, error reporting and the alert webhook.
 
+mod client;
 pub mod log;
 pub mod sentry;

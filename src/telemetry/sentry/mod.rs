@@ -16,6 +16,7 @@ use self::dsn::Dsn;
 use crate::limits;
 use crate::os::log_context::{self, LogContext};
 use crate::os::{clock, ffi, random, thread, tls};
+use crate::telemetry::client;
 use crate::telemetry::log::dedup::{Deduplicator, Line};
 
 /// How long queued error reports may take to be sent when the process exits.
@@ -132,16 +133,9 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
     }
 }
 
-/// Sends one report with a new client, so that the trust store is not kept in memory between
-/// reports.
 fn send(dsn: &Dsn, envelope: &str) -> Result<(), String> {
-    let timeout = Some(Duration::from_millis(SEND_TIMEOUT_MS));
-    let mut config = ureq::Agent::config_builder().proxy(None).timeout_global(timeout);
-    if dsn.uses_tls() {
-        let tls = tls::ureq_config(&tls::ClientOptions::default());
-        config = config.tls_config(tls.map_err(|error| error.to_string())?);
-    }
-    let client: ureq::Agent = config.max_redirects(0).build().into();
+    let options = tls::ClientOptions::default();
+    let client = client::new(SEND_TIMEOUT_MS, dsn.uses_tls().then_some(&options))?;
     let request = client.post(dsn.url()).header("X-Sentry-Auth", dsn.auth_header());
     let sent = request.content_type("application/x-sentry-envelope").send(envelope);
     sent.map(drop).map_err(|error| tls::explain(&error))
