@@ -3592,7 +3592,7 @@ components:
       properties:
         type:
           type: string
-          enum: [EngineUnreachable, CoordinatorUnavailable, JournalFailing, Condition,
+          enum: [EngineUnreachable, CoordinatorUnavailable, JournalFailing, AlertsFailing, Condition,
             WorkloadFailing, WorkloadUnhealthy, WorkloadRolledBack]
           description: The kind of problem; see docs/states.md.
         subject:

@@ -2,13 +2,14 @@
 //! `bargee config check`.
 
 use super::server::{listeners, tokens};
-use super::{AgentError, cluster};
+use super::{AgentError, alerts, cluster};
 use crate::config::Config;
 
 /// Reads the files that the agent reads when it starts, and changes nothing. Returns warnings, or
 /// an error for each problem that would prevent the agent from starting.
 pub fn check_config_files(config: &Config) -> Result<Vec<String>, Vec<String>> {
     let mut results = vec![cluster::check_files(&config.cluster)];
+    results.push(alerts::check_files(config).map_err(AgentError::Config));
     if config.access.listen.value.is_some() {
         results.push(tokens::check_files(&config.access).map_err(AgentError::Config));
         results.push(listeners::load_certificate(&config.access).map(drop));

@@ -27,6 +27,7 @@ pub use config_files::check_config_files;
 pub use engine::migration::{MIGRATION_FAILURES_VAR, migration_failures};
 pub use shutdown::signals::ExitReason;
 
+mod alerts;
 mod attach;
 mod cluster;
 mod config_files;
@@ -104,6 +105,7 @@ pub fn run(
     let mut stop_signals = vec![SIGTERM, SIGINT];
     stop_signals.extend(config.cluster.is_coordinator().then_some(SIGQUIT));
     let (stops, reloads) = signal::stop_and_reload_signals(&stop_signals)?;
+    alerts::check_files(config).map_err(AgentError::Config)?;
     let _lock = startup::lock_data_dir(&config.data_dir.value)?;
     if !config.cluster.runs_workloads() {
         return run_coordinator_only(config, load_config, service_manager, &stops, &reloads);

@@ -53,12 +53,15 @@ fn apply(
     warnings.iter().for_each(|warning| log::warn!("{warning}"));
     let both = next.entries().into_iter().zip(new.entries());
     let mut needs_restart: Vec<_> = both.filter(|(a, b)| a.1 != b.1).map(|(a, _)| a.0).collect();
-    // Compare the Sentry DSN directly, because its displayed value hides the key and would not
-    // reveal a change to it.
-    if next.telemetry.sentry_dsn.value != new.telemetry.sentry_dsn.value
-        && !needs_restart.contains(&"sentryDsn")
-    {
-        needs_restart.push("sentryDsn");
+    // Compare the Sentry DSN and the webhook URL directly, because their displayed values hide the
+    // secret parts and would not reveal a change to them.
+    for (key, has_changed) in [
+        ("sentryDsn", next.telemetry.sentry_dsn.value != new.telemetry.sentry_dsn.value),
+        ("alerts.url", next.alerts.url.value != new.alerts.url.value),
+    ] {
+        if has_changed && !needs_restart.contains(&key) {
+            needs_restart.push(key);
+        }
     }
     if !needs_restart.is_empty() {
         let keys = needs_restart.join(", ");

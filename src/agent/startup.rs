@@ -30,7 +30,7 @@ use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::StoreRead;
 use super::workers::{operation, prober, puller, store_writer};
-use super::{AgentContext, AgentError, now};
+use super::{AgentContext, AgentError, alerts, now};
 use crate::catalog::Catalog;
 use crate::config::Config;
 use crate::domain::engine::migration::MigrationDecision;
@@ -74,6 +74,7 @@ pub struct Services {
     pub backend: Arc<AgentBackend>,
     pub roles: RoleThreads,
     _statsd: Option<Sender<()>>,
+    _alerts: Option<Sender<()>>,
 }
 
 /// Starts all of the agent's threads, the API server last.
@@ -216,7 +217,7 @@ fn create_backend(
     })
 }
 
-/// Starts the cluster roles, the statsd sender and the API server.
+/// Starts the cluster roles, the statsd sender, the alerts thread and the API server.
 fn start_services(
     config: &Config,
     backend: Arc<AgentBackend>,
@@ -228,10 +229,12 @@ fn start_services(
     let start_statsd =
         |to| statsd::start(to, interval, Arc::downgrade(&backend), server_options.cluster.clone());
     let _statsd = config.telemetry.statsd.value.clone().map(start_statsd).transpose()?;
+    let coordinator = server_options.cluster.as_ref().and_then(|it| it.coordinator.clone());
+    let _alerts = alerts::start(config, &backend.context, coordinator)?;
     let server = api::serve(server_options, backend.clone())?;
     let socket = config.api_socket.value.display();
     log::info!("bargee {} listens on {socket}", env!("CARGO_PKG_VERSION"));
-    Ok(Services { server, backend, roles, _statsd })
+    Ok(Services { server, backend, roles, _statsd, _alerts })
 }
 
 /// Creates the data directory with owner-only access, and locks it against other agents.

@@ -7,10 +7,10 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
-    adopt, agent, catalog, cluster, completion, config, confirm, controlplane, debug, deploy,
-    describe, diff, doctor, events, exec, graph, history, image, inspect, journal, lifecycle, logs,
-    node, pool, provision, ps, quiesce, registry, run, set, stats, status, token, ui, validate,
-    version, volume,
+    adopt, agent, alerts, catalog, cluster, completion, config, confirm, controlplane, debug,
+    deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
+    lifecycle, logs, node, pool, provision, ps, quiesce, registry, run, set, stats, status, token,
+    ui, validate, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -68,6 +68,8 @@ pub(crate) enum Command {
     Validate(validate::Command),
     #[command(subcommand)]
     Config(config::Command),
+    #[command(subcommand)]
+    Alerts(alerts::Command),
     Doctor(doctor::Args),
     Agent(agent::Args),
     Completion(completion::Args),
@@ -233,6 +235,7 @@ fn supported_formats(command: &Command) -> &'static [Format] {
     use Format::{Dot, Json, Table, Tree, Yaml};
     match command {
         Command::Agent(_)
+        | Command::Alerts(_)
         | Command::Completion(_)
         | Command::Validate(validate::Command::Convert { .. })
         | Command::Config(config::Command::Check)

@@ -74,6 +74,7 @@ fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcom
         Command::Agent(args) => return Ok(Outcome::Agent(Box::new(args.into_flags(global)))),
         Command::Validate(command) => command.run(global.format(), io)?,
         Command::Config(command) => command.run(global, io)?,
+        Command::Alerts(command) => command.run(global, io)?,
         Command::Doctor(args) => args.run(global, io)?,
         Command::Completion(args) => args.run(<Cli as clap::CommandFactory>::command(), io)?,
         Command::Client(command) => run_client_command(global, command, io)?,

@@ -20,6 +20,7 @@ pub(super) const ROOT: Schema = Schema {
         "imageGc",
         "statsd",
         "sentryDsn",
+        "alerts",
         "debug",
         "controller",
         "cluster",
@@ -48,6 +49,9 @@ pub(super) const SHUTDOWN: Schema = Schema { path: "shutdown", keys: &["policy",
 
 pub(super) const IMAGE_GC: Schema =
     Schema { path: "imageGc", keys: &["highThresholdPercent", "lowThresholdPercent"] };
+
+pub(super) const ALERTS: Schema =
+    Schema { path: "alerts", keys: &["url", "urlFile", "tokenFile", "caFile"] };
 
 pub(super) const CONTROLLER: Schema = Schema { path: "controller", keys: &["rebootCommand"] };
 
@@ -81,7 +85,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 38] = [
+pub(super) const KEYS: [&Key; 42] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -110,6 +114,10 @@ pub(super) const KEYS: [&Key; 38] = [
     &key("imageGc.lowThresholdPercent", "BARGEE_IMAGE_GC_LOW_THRESHOLD_PERCENT", ""),
     &key("statsd", "BARGEE_STATSD", ""),
     &key("sentryDsn", "BARGEE_SENTRY_DSN", ""),
+    &key("alerts.url", "BARGEE_ALERTS_URL", ""),
+    &key("alerts.urlFile", "BARGEE_ALERTS_URL_FILE", ""),
+    &key("alerts.tokenFile", "BARGEE_ALERTS_TOKEN_FILE", ""),
+    &key("alerts.caFile", "BARGEE_ALERTS_CA_FILE", ""),
     &key("debug", "BARGEE_DEBUG", ""),
     &key("controller.rebootCommand", "BARGEE_CONTROLLER_REBOOT_COMMAND", ""),
     &key("cluster.store", "BARGEE_CLUSTER_STORE", ""),

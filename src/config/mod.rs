@@ -23,6 +23,7 @@ use crate::yaml::field::{Field, Schema};
 use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{self, Bounds, Diagnostics};
 
+mod alerts;
 mod api;
 mod cluster;
 mod engine_recovery;
@@ -30,10 +31,13 @@ mod keys;
 mod telemetry;
 mod values;
 
+pub use alerts::AlertsConfig;
 pub use api::AccessConfig;
 pub use cluster::{ClusterConfig, ClusterRoles};
 pub use engine_recovery::EngineRecoveryConfig;
-use keys::{API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN};
+use keys::{
+    ALERTS, API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN,
+};
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
 
@@ -110,6 +114,8 @@ pub struct Config {
     pub access: AccessConfig,
     /// The statsd, Sentry and debugging settings.
     pub telemetry: TelemetryConfig,
+    /// The settings of the alert webhook.
+    pub alerts: AlertsConfig,
     /// The program that reboots the device at an ioFog Controller's request, followed by its
     /// arguments. Empty if such requests are ignored.
     pub reboot_command: Setting<Vec<String>>,
@@ -279,10 +285,13 @@ impl Config {
             self.image_gc_low_percent.entry("imageGc.lowThresholdPercent", u8::to_string),
             telemetry.statsd.entry("statsd", |server| or_none(server.as_slice())),
             telemetry.sentry_dsn.entry("sentryDsn", |dsn| or_none(dsn.as_slice())),
+        ];
+        entries.extend(self.alerts.entries());
+        entries.extend([
             telemetry.debug.entry("debug", bool::to_string),
             self.reboot_command
                 .entry(REBOOT_COMMAND_KEY, |words| engine_recovery::format_command(words)),
-        ];
+        ]);
         entries.extend(self.cluster.entries());
         entries
     }
@@ -362,9 +371,18 @@ impl ConfigBuilder {
     fn add_mapping(&mut self, field: &Field<'_>, schema: &Schema, path: &Path) {
         let Some(members) = field.members(schema) else { return };
         for (name, value) in members.all().filter(|(name, _)| schema.keys.contains(name)) {
-            let inner = [&API, &ENGINE_RECOVERY, &LOG, &SHUTDOWN, &IMAGE_GC, &CONTROLLER, &CLUSTER]
-                .into_iter()
-                .find(|inner| inner.path == name);
+            let inner = [
+                &API,
+                &ENGINE_RECOVERY,
+                &LOG,
+                &SHUTDOWN,
+                &IMAGE_GC,
+                &ALERTS,
+                &CONTROLLER,
+                &CLUSTER,
+            ]
+            .into_iter()
+            .find(|inner| inner.path == name);
             if let Some(inner) = inner.filter(|_| schema.path.is_empty()) {
                 self.add_mapping(&value, inner, path);
                 continue;
@@ -442,6 +460,7 @@ impl ConfigBuilder {
             image_gc_high_percent,
             image_gc_low_percent,
             telemetry: self.telemetry(),
+            alerts: self.alerts(),
             reboot_command: self.resolve(REBOOT_COMMAND_KEY, Vec::new(), |text| {
                 engine_recovery::parse_command(text, r#"["systemctl", "reboot"]"#)
             }),

@@ -72,6 +72,10 @@ fn empty_config_uses_defaults() {
             "imageGc.lowThresholdPercent=75",
             "statsd=none",
             "sentryDsn=none",
+            "alerts.url=none",
+            "alerts.urlFile=none",
+            "alerts.tokenFile=none",
+            "alerts.caFile=none",
             "debug=false",
             "controller.rebootCommand=none",
             "cluster.store=none",
@@ -103,7 +107,9 @@ fn every_key_is_read_from_the_file() {
                 engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n\
                 cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
                 advertise: 'https://a.b:1', credentialsFile: /u, caFile: /ca, certFile: /c, \
-                keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f]}\n";
+                keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f]}\n\
+                alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
+                tokenFile: /t, caFile: /ca}\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
@@ -136,6 +142,10 @@ fn every_key_is_read_from_the_file() {
             "imageGc.lowThresholdPercent=60",
             "statsd=s:1",
             "sentryDsn=http://***@h:9/p/7",
+            "alerts.url=https://h:8/***",
+            "alerts.urlFile=none",
+            "alerts.tokenFile=/t",
+            "alerts.caFile=/ca",
             "debug=true",
             r#"controller.rebootCommand=["reboot","-f"]"#,
             "cluster.store=etcds://e:1",
@@ -152,9 +162,24 @@ fn every_key_is_read_from_the_file() {
     let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
     assert_eq!(
         lines.join(" "),
-        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 22 \
-         25 24 24 24 24 24 24 24 24"
+        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 \
+         26 26 26 26 22 25 24 24 24 24 24 24 24 24"
     );
+}
+
+#[test]
+fn alert_settings_need_one_url_and_errors_do_not_quote_it() {
+    for (keys, error) in [
+        (
+            "url: 'ftp://h/secret'",
+            "alerts.url: the webhook URL must be http[s]://HOST[:PORT][/PATH]",
+        ),
+        ("urlFile: 'https://h/secret'", "alerts.urlFile: must be the absolute path of a file"),
+        ("url: 'http://h', urlFile: /u", "set only one of alerts.url and alerts.urlFile"),
+        ("tokenFile: /t", "alerts.tokenFile requires alerts.url or alerts.urlFile"),
+    ] {
+        assert_rejected(&format!("alerts: {{{keys}}}"), &[&format!("c.yaml:1: {error}")]);
+    }
 }
 
 #[test]
@@ -188,7 +213,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "shutdown.perContainer" => "500ms",
         "api.group" | "api.listen" | "api.hosts" | "api.public" | "statsd" | "sentryDsn" => "none",
         "api.readTokenFile" => "/y",
-        "api.certFile" | "api.keyFile" => "none",
+        "api.certFile" | "api.keyFile" | "alerts.url" => "none",
         "debug" => "true",
         "cluster.store" => "etcds://x:1",
         "cluster.roles" => "node,coordinator",
@@ -248,7 +273,7 @@ fn file_errors_include_line_number() {
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
              engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, log, \
-             shutdown, imageGc, statsd, sentryDsn, debug, controller, cluster"],
+             shutdown, imageGc, statsd, sentryDsn, alerts, debug, controller, cluster"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",

@@ -2,6 +2,7 @@
 //! use clocks, threads, channels, files, sockets, randomness or logging, and a test enforces that.
 
 pub(crate) mod admission;
+pub mod alerts;
 pub(crate) mod catalog;
 pub mod cluster;
 pub mod dependencies;

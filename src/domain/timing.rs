@@ -20,6 +20,7 @@ pub struct Timing {
     /// Interval between two comparisons of all workloads with the engine's container list.
     pub full_compare: Millis,
     /// Interval between attempts while the engine, its event stream or the store is failing.
+    /// Also the first delay before a failed webhook request is retried.
     pub retry: Millis,
     /// Grace period before the agent removes a container that it created and no workload owns.
     pub orphan: Millis,
@@ -34,6 +35,12 @@ pub struct Timing {
     pub stats: Millis,
     /// Interval between two sends of the metrics to statsd.
     pub statsd: Millis,
+    /// How long disk pressure must last, or a node must be down, before its alert fires.
+    pub alert_pending: Millis,
+    /// How long a problem must be absent before its alert is resolved.
+    pub alert_resolve: Millis,
+    /// How long a notification waits for others to share its webhook request.
+    pub alert_group: Millis,
     /// How long an image pull may make no progress before the agent cancels it, if no earlier
     /// attempt has stalled.
     pub pull_stall: Millis,
@@ -63,6 +70,9 @@ impl Timing {
         shutdown_exit: Millis(limits::SHUTDOWN_EXIT_MS),
         stats: Millis(limits::STATS_INTERVAL_MS),
         statsd: Millis(limits::STATSD_MS),
+        alert_pending: Millis(limits::ALERT_PENDING_MS),
+        alert_resolve: Millis(limits::ALERT_RESOLVE_MS),
+        alert_group: Millis(limits::ALERT_GROUP_MS),
         pull_stall: Millis(limits::PULL_STALL_MS),
         old_engine_wait: Millis(limits::OLD_ENGINE_WAIT_MS),
         old_engine_cleanup: Millis(limits::OLD_ENGINE_POLL_INTERVAL_MS),

@@ -8,6 +8,7 @@
 //! Product code must use the `Timing` field instead of such a constant.
 
 mod agent;
+mod alerts;
 mod api;
 mod catalog;
 mod cli;
@@ -22,7 +23,7 @@ mod store;
 mod telemetry;
 
 pub use self::{
-    agent::*, api::*, catalog::*, cli::*, cluster::*, download::*, engine::*, iofog::*,
+    agent::*, alerts::*, api::*, catalog::*, cli::*, cluster::*, download::*, engine::*, iofog::*,
     iofog_client::*, manifest::*, reconciler::*, store::*, telemetry::*,
 };
 

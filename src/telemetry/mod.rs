@@ -3,3 +3,4 @@
 mod client;
 pub mod log;
 pub mod sentry;
+pub mod webhook;

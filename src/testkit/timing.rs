@@ -14,7 +14,7 @@ pub const CLUSTER_VARIABLE: &str = "_BARGEE_CLUSTER_TIMING";
 
 /// Returns each interval and timeout in `timing`, with the name it has in the `_BARGEE_TIMING`
 /// environment variable.
-fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 15] {
+fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 18] {
     let Timing {
         stable,
         full_compare,
@@ -25,6 +25,9 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 15] {
         shutdown_exit,
         stats,
         statsd,
+        alert_pending,
+        alert_resolve,
+        alert_group,
         pull_stall,
         old_engine_wait,
         old_engine_cleanup,
@@ -42,6 +45,9 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 15] {
         ("shutdown_exit", shutdown_exit),
         ("stats", stats),
         ("statsd", statsd),
+        ("alert_pending", alert_pending),
+        ("alert_resolve", alert_resolve),
+        ("alert_group", alert_group),
         ("pull_stall", pull_stall),
         ("old_engine_wait", old_engine_wait),
         ("old_engine_cleanup", old_engine_cleanup),

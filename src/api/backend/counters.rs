@@ -1,5 +1,6 @@
 //! The counters and histograms that the agent accumulates for its metrics.
 
+use crate::domain::alerts::DeliveryStatus;
 use crate::domain::time::BootInstant;
 use crate::limits::BUCKETS_US;
 
@@ -21,6 +22,8 @@ pub struct Counters {
     pub engine_calls: Histogram,
     /// Durations of the reconciler's steps, each of which handles one event.
     pub steps: Histogram,
+    /// The delivery of alerts, or `None` if no webhook is configured.
+    pub alerts: Option<DeliveryStatus>,
 }
 
 /// A histogram of durations.

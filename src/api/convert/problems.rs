@@ -9,6 +9,7 @@ use crate::api::convert::state::reason;
 use crate::api::convert::workload::{ResponseContext, workload};
 use crate::api::wire::{Health, Problem, ProblemType, Reason, Severity};
 use crate::cluster::coordinator::NotServing;
+use crate::domain::alerts::DeliveryStatus;
 use crate::domain::status::{ConditionType, NodeStatus, WorkloadStatus};
 use crate::domain::time::Now;
 use crate::util::text::count_of;
@@ -38,6 +39,13 @@ pub(super) fn of_node(status: &NodeStatus, cluster: Option<&ClusterOptions>) -> 
         add(ProblemType::Condition, condition.kind.to_string(), condition.message.clone());
     }
     problems
+}
+
+/// Returns a problem if the latest request to the alert webhook has failed.
+pub(super) fn of_alerts(status: DeliveryStatus) -> Option<Problem> {
+    let message =
+        format!("{} ({} queued, {} dropped)", status.error?, status.queued, status.dropped);
+    Some(Problem { kind: ProblemType::AlertsFailing, subject: String::new(), message })
 }
 
 /// Returns one problem for each workload whose status is [`Severity::Failing`]. The jobs of

@@ -32,6 +32,7 @@ pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> w
     });
     let ready = not_ready_reason(&status, cluster).is_none();
     let mut problems = problems::of_node(&status, cluster);
+    problems.extend(backend.counters().alerts.and_then(problems::of_alerts));
     problems.extend(problems::of_workloads(&workloads, &status, now));
     let health = match (problems.is_empty(), ready) {
         (false, _) => wire::AgentHealth::Degraded,

@@ -12,6 +12,7 @@ struct NodeValues {
     name: NodeName,
     pool: Option<DnsLabel>,
     is_schedulable: bool,
+    is_unexpectedly_down: bool,
     resources: ClusterResources,
 }
 
@@ -46,6 +47,9 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
         per_node("cluster_node_up", "1 if the node is up and not cordoned.", |node| {
             u8::from(node.is_schedulable).into()
         }),
+        per_node("cluster_node_down", "1 if the node is down and not cordoned.", |node| {
+            u8::from(node.is_unexpectedly_down).into()
+        }),
         per_node("cluster_node_memory_capacity_bytes", "Reservable memory.", |node| {
             node.resources.memory as f64
         }),
@@ -69,6 +73,7 @@ fn node_values(coordinator: &Coordinator) -> Vec<NodeValues> {
             name: name.clone(),
             pool: node.settings.as_ref().and_then(|settings| settings.pool.clone()),
             is_schedulable: node.is_up() && !node.is_cordoned(),
+            is_unexpectedly_down: node.is_unexpectedly_down(),
             resources: resources(node),
         });
         values.collect::<Vec<_>>()

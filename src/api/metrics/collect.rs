@@ -10,9 +10,10 @@ use crate::api::cluster::{ClusterOptions, has_node_role};
 use crate::api::convert::{catalog, node, system};
 use crate::api::route::STATE_NAMES;
 use crate::api::wire::ItemState;
+use crate::domain::alerts::DeliveryStatus;
 use crate::domain::runtime::Health;
 use crate::domain::spec::ItemKind;
-use crate::domain::status::{ControllerState, ItemStatus, WorkloadStatus};
+use crate::domain::status::{ConditionType, ControllerState, ItemStatus, WorkloadStatus};
 use crate::os::process;
 
 /// Collects the current values of all metrics.
@@ -25,6 +26,7 @@ pub fn snapshot(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) ->
         families.push(catalog_metric(&backend.status().catalog));
     }
     families.extend(process_metrics());
+    families.extend(backend.counters().alerts.iter().flat_map(alert_metrics));
     if let Some(coordinator) = cluster.and_then(|cluster| cluster.coordinator.as_ref()) {
         families.extend(coordinator_metrics(coordinator));
     }
@@ -54,6 +56,9 @@ fn workload_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> 
         family("workload_last_exit_code", "Exit code of the last run.", &|status| {
             status.container.exit_code.map(f64::from)
         }),
+        family("workload_rolled_back", "1 if the latest update has failed.", &|status| {
+            Some(status.rollout.failed_update.is_some().into())
+        }),
         family("workload_cpu_seconds_total", "CPU time since the last start.", &|status| {
             usage(status)?.cpu_seconds
         }),
@@ -73,6 +78,7 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
     let oldest = counters.oldest_entry.map_or(0.0, |since| now.since(since).0 as f64 / 1_000.0);
     let controller = status.managed.connection.as_ref();
     let controller_up = controller.map(|to| f64::from(to.state == ControllerState::Connected));
+    let has_disk_pressure = status.conditions.contains(ConditionType::DiskPressure);
     let is_ready = system::not_ready_reason(&status, None).is_none();
     let float = |name, help, value| Family { name, help, values: Values::Node(value) };
     let integer = |name, help, value: u64| float(name, help, Some(value as f64));
@@ -81,6 +87,7 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
         integer("deploys_total", "Workload generations applied.", counters.deploys),
         integer("deploys_in_flight", "Rollouts and one-off runs in progress.", deploying as u64),
         integer("node_up", "1 if the agent is ready.", is_ready.into()),
+        integer("node_disk_pressure", "1 if the disk is almost full.", has_disk_pressure.into()),
         integer("node_memory_capacity_bytes", "Reservable memory.", capacity.memory_bytes),
         integer("node_memory_reserved_bytes", "Reserved memory.", used.memory_reservation),
         integer("node_cpu_capacity_cores", "Number of CPUs.", capacity.cpus.len() as u64),
@@ -110,6 +117,21 @@ fn catalog_metric(items: &[ItemStatus]) -> Family {
     }
     let help = "Models and knowledge bases by state.";
     Family { name: "catalog_items", help, values: Values::CatalogItems(counts) }
+}
+
+fn alert_metrics(status: &DeliveryStatus) -> [Family; 4] {
+    let integer =
+        |name, help, value: u64| Family { name, help, values: Values::Node(Some(value as f64)) };
+    [
+        integer(
+            "alerts_webhook_up",
+            "0 if the last request failed.",
+            status.error.is_none().into(),
+        ),
+        integer("alerts_queued", "Notifications that wait for delivery.", status.queued as u64),
+        integer("alerts_sent_total", "Notifications that the webhook accepted.", status.sent),
+        integer("alerts_dropped_total", "Notifications that were lost.", status.dropped),
+    ]
 }
 
 fn process_metrics() -> Vec<Family> {

@@ -102,7 +102,7 @@ api_enum! {
 api_enum! {
     /// The kind of a problem that makes the agent's health `degraded`.
     ProblemType {
-        EngineUnreachable, CoordinatorUnavailable, JournalFailing, Condition,
+        EngineUnreachable, CoordinatorUnavailable, JournalFailing, AlertsFailing, Condition,
         WorkloadFailing, WorkloadUnhealthy, WorkloadRolledBack,
     }
 }

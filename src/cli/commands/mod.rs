@@ -3,6 +3,7 @@
 
 pub(crate) mod adopt;
 pub(crate) mod agent;
+pub(crate) mod alerts;
 pub(crate) mod catalog;
 pub(crate) mod cluster;
 pub(crate) mod completion;

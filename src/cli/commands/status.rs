@@ -48,6 +48,7 @@ fn summarize(problems: &[Problem]) -> String {
             ProblemType::EngineUnreachable => "engine unreachable",
             ProblemType::CoordinatorUnavailable => "coordinator unavailable",
             ProblemType::JournalFailing => "journal entries failing",
+            ProblemType::AlertsFailing => "alert webhook failing",
             ProblemType::Condition => &problem.subject,
             _ => &problem.message,
         })
@@ -95,6 +96,8 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
     for condition in status.conditions.iter().filter(|one| Some(&one.kind) != listed.as_ref()) {
         rows.push(("condition", format!("{}: {}", condition.kind, condition.message)));
     }
+    let of_alerts = status.problems.iter().filter(|one| one.kind == ProblemType::AlertsFailing);
+    rows.extend(of_alerts.map(|problem| ("alerts", problem.message.clone())));
     rows.extend(problem_rows(&status.problems));
     rows
 }

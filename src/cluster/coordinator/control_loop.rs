@@ -41,6 +41,8 @@ pub struct CoordinatorLoop {
     /// After a failed tick, the coordinator only renews its leases until this time.
     retry_at: BootInstant,
     retry_delay: Millis,
+    /// Whether the coordinator was the leader, and whether it was serving, after the last tick.
+    announced_role: (bool, bool),
 }
 
 impl CoordinatorLoop {
@@ -61,6 +63,7 @@ impl CoordinatorLoop {
             replay_at: None,
             retry_at: BootInstant::default(),
             retry_delay: FIRST_RETRY,
+            announced_role: (false, false),
         }
     }
 
@@ -85,6 +88,11 @@ impl CoordinatorLoop {
         if self.leases.leader_fence().is_none() {
             self.term = None;
             shared.lock().leader = None;
+        }
+        let mut state = shared.lock();
+        let role = (state.leader.is_some(), state.not_serving.is_none());
+        if std::mem::replace(&mut self.announced_role, role) != role {
+            state.notify_subscribers();
         }
         self.leases.renew_at().map_or(deadline, |renew_at| renew_at.min(deadline))
     }

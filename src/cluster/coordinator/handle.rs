@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crossbeam_channel::{Receiver, bounded};
+
 use super::commit;
 use super::error::{ClusterError, NotServing};
 use super::shared::{Counters, Shared};
@@ -106,6 +108,14 @@ impl Coordinator {
         let (changed, mut state) = (&self.shared.view_changed, self.shared.lock());
         changed.wait_while_for(&mut state, |state| state.events.last_seq() <= since, timeout);
         state.events.since(since)
+    }
+
+    /// Returns a new channel that becomes ready when the cluster has changed, or this coordinator
+    /// has started or stopped leading or serving. Drop the channel to unsubscribe.
+    pub fn subscribe(&self) -> Receiver<()> {
+        let (sender, changes) = bounded(1);
+        self.shared.lock().subscribers.push(sender);
+        changes
     }
 
     /// Returns the number of the latest event, or 0 if there is none. Each coordinator process

@@ -51,6 +51,15 @@ pub(super) struct State {
     /// loop must then replay.
     pub needs_replay: bool,
     pub counters: Counters,
+    /// The channels that [`State::notify_subscribers`] makes ready.
+    pub subscribers: Vec<Sender<()>>,
+}
+
+impl State {
+    /// Announces a change of the cluster or of this coordinator's leadership.
+    pub fn notify_subscribers(&mut self) {
+        self.subscribers.retain(|to| !to.try_send(()).is_err_and(|error| error.is_disconnected()));
+    }
 }
 
 /// A coordinator's metric counters since its process started.
@@ -84,6 +93,7 @@ impl Shared {
             active_entries: BTreeSet::new(),
             needs_replay: false,
             counters: Counters::default(),
+            subscribers: Vec::new(),
         });
         Self { store, platform, address, timing, view_changed: Condvar::new(), state, wake }
     }
@@ -128,6 +138,9 @@ impl Shared {
         state.events.observe(&state.view, &changed, self.platform.now().wall_ms);
         if let Some(leader) = &mut state.leader {
             leader.observe(&state.view, &changed);
+        }
+        if changed.iter().any(|key| *key != Key::Probe) {
+            state.notify_subscribers();
         }
         self.view_changed.notify_all();
     }

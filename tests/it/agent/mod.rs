@@ -2,6 +2,7 @@
 //! hostile input.
 
 mod agent_log;
+mod alerts;
 mod catalog_download;
 mod concurrency;
 mod control_plane;

@@ -5,12 +5,15 @@ use std::process::{Command, Stdio};
 
 use bargee::domain::runtime::Health;
 
+use crate::api::cluster::Cluster;
 use crate::api::http::get;
 use crate::support::fake_backend::{FakeBackend, WEB, modified, serve, view};
 
 const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_code \
     workload_cpu_seconds_total workload_memory_bytes workload_health deploys_total \
     deploys_in_flight node_up node_memory_capacity_bytes node_memory_reserved_bytes \
+    workload_rolled_back node_disk_pressure \
+    alerts_webhook_up alerts_queued alerts_sent_total alerts_dropped_total \
     node_cpu_capacity_cores node_cpu_reserved_cores journal_entries journal_replayed_total \
     journal_oldest_entry_age_seconds task_queue_length engine_up \
     engine_call_duration_seconds_count reconcile_step_duration_seconds_count \
@@ -40,6 +43,32 @@ fn promtool_accepts_metrics_for_0_1_and_200_workloads() {
         check.stdin.take().unwrap().write_all(scrape(workloads).as_bytes()).unwrap();
         let checked = check.wait_with_output().unwrap();
         assert!(checked.status.success() && checked.stderr.is_empty(), "{checked:?}");
+    }
+}
+
+#[test]
+#[ignore = "test.sh system"]
+fn promtool_accepts_the_example_rules_and_their_tests_pass() {
+    for args in [
+        ["check", "rules", "examples/prometheus/rules.yaml"],
+        ["test", "rules", "tests/fixtures/prometheus-rules-test.yaml"],
+    ] {
+        let mut promtool = Command::new("promtool");
+        let output = promtool.args(args).current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+#[test]
+fn example_rules_use_only_exported_metrics() {
+    let coordinator = Cluster::with_nodes(&["n1"]);
+    let exported = scrape(1) + &get(&coordinator.server.socket, "/metrics").body;
+    let rules = include_str!("../../../examples/prometheus/rules.yaml");
+    let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let names: Vec<_> = words.filter(|word| word.starts_with("bargee_")).collect();
+    assert!(!names.is_empty());
+    for name in names {
+        assert!(exported.contains(&format!("# TYPE {name} ")), "{name} is not exported");
     }
 }
 

@@ -306,6 +306,7 @@ impl StatusReader for FakeBackend {
         let mut counters =
             Counters { last_list: self.state.lock().last_list, ..Counters::default() };
         counters.steps.add(50);
+        counters.alerts = Some(Default::default());
         counters
     }
 

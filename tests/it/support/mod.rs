@@ -38,6 +38,7 @@ pub mod scripted_engine;
 pub mod strace;
 pub mod timing;
 pub mod webdriver;
+pub mod webhook;
 
 /// Timeout for every wait in the tests. It is long enough even under an emulator on a busy machine,
 /// so reaching it means that the test has failed.

@@ -70,6 +70,11 @@ impl NodeView {
         self.state() == NodeState::Up
     }
 
+    /// Returns true if the node is down and not cordoned. Operators cordon a node for maintenance.
+    pub fn is_unexpectedly_down(&self) -> bool {
+        self.state() == NodeState::Down && !self.is_cordoned()
+    }
+
     /// Returns true if the node is cordoned, and so gets no new instances.
     pub fn is_cordoned(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.bypass)

@@ -105,6 +105,7 @@ fn metrics_are_documented_and_a_removed_node_has_no_series() {
         r#"leader{hostname="gate-1"} 1"#,
         r#"node_up{hostname="gate-1",pool="edge",node="n1"} 1"#,
         r#"node_up{hostname="gate-1",pool="",node="n2"} 0"#,
+        r#"node_down{hostname="gate-1",pool="",node="n2"} 0"#,
         r#"node_cpu_capacity_cores{hostname="gate-1",pool="",node="n2"} 4"#,
     ] {
         assert!(text.contains(&format!("\nbargee_cluster_{line}\n")), "{line}: {text}");
@@ -112,7 +113,8 @@ fn metrics_are_documented_and_a_removed_node_has_no_series() {
     let names =
         text.lines().filter_map(|line| line.strip_prefix("# TYPE bargee_")?.split_once(' '));
     for (name, _) in names {
-        assert!(name.starts_with("cluster_") || name.starts_with("process_"), "{name}");
+        let prefixes = ["cluster_", "process_", "alerts_"];
+        assert!(prefixes.iter().any(|prefix| name.starts_with(prefix)), "{name}");
         let reference = include_str!("../../../../docs/reference/metrics.md");
         assert!(reference.contains(&format!("`{name}`")), "{name} is not documented");
     }

@@ -3,6 +3,7 @@
 //! `BARGEE_TEST_STORE` selects `etcd` (the default) or `redis`. The tests shorten the cluster's
 //! lease TTLs and retry intervals unless `BARGEE_TEST_REAL_TIME` is set.
 
+mod alerts;
 mod commands;
 mod coordinators;
 mod dependencies;

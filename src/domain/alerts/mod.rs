@@ -1,0 +1,124 @@
+//! Decides which alerts fire and resolve, and when their notifications go to the webhook.
+//!
+//! Alerts are level-triggered: the caller passes in the published status whenever it has changed.
+//! `debounce` turns the problems in that status into notifications, `queue` holds the notifications
+//! until they are delivered, and `payload` formats them. All state is in memory.
+
+mod alert;
+mod debounce;
+pub mod payload;
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub use alert::{Alert, Notification};
+use debounce::Debouncer;
+pub use queue::{Delivery, DeliveryStatus, Queue};
+
+use super::cluster::view::ClusterView;
+use super::ids::Uid;
+use super::record::Desired;
+use super::status::{ConditionType, NodeStatus, State, StatusReason, WorkloadStatus};
+use super::time::BootInstant;
+use super::timing::Timing;
+use crate::limits;
+
+/// The state of all alerts of one agent.
+#[derive(Debug)]
+pub struct Alerts {
+    debouncer: Debouncer,
+    queue: Queue,
+    /// The restart count of each workload at the last observation.
+    restart_counts: BTreeMap<Uid, u64>,
+}
+
+impl Alerts {
+    /// Creates the state of an agent that has just started, in which no alert fires.
+    pub fn new(timing: Timing) -> Self {
+        Self {
+            debouncer: Debouncer::new(timing),
+            queue: Queue::new(timing),
+            restart_counts: BTreeMap::new(),
+        }
+    }
+
+    /// Updates the alerts about this node and its workloads.
+    pub fn observe_node(
+        &mut self,
+        now: BootInstant,
+        node: &NodeStatus,
+        workloads: &[Arc<WorkloadStatus>],
+    ) {
+        let mut present = BTreeSet::new();
+        if let Some(message) = node.conditions.message(ConditionType::DiskPressure) {
+            self.debouncer.raise(now, Alert::DiskPressure, message);
+            present.insert(Alert::DiskPressure);
+        }
+        for status in workloads.iter().filter(|status| !status.is_one_off) {
+            let key = &status.manifest.key;
+            if let Some((generation, error)) = &status.rollout.failed_update {
+                let alert = Alert::WorkloadRolledBack(key.clone(), *generation);
+                self.debouncer.raise(now, alert.clone(), &error.redacted());
+                present.insert(alert);
+            }
+            self.count_restarts(now, status);
+            // A crash loop is not over while its workload waits for a restart or has given up.
+            if status.desired == Desired::Running
+                && !matches!(status.state, State::RunningOk | State::SucceededOk)
+            {
+                present.insert(Alert::WorkloadCrashLooping(key.clone()));
+            }
+        }
+        let counts = workloads.iter().map(|it| (it.uid.clone(), it.failures.restart_count));
+        self.restart_counts = counts.collect();
+        self.debouncer.update(now, &present, |alert| !alert.is_cluster_wide());
+    }
+
+    /// Counts restarts instead of looking for a crashed state, which can be too brief to observe.
+    fn count_restarts(&mut self, now: BootInstant, status: &WorkloadStatus) {
+        let count = status.failures.restart_count;
+        let restarts = match status.reason {
+            StatusReason::CrashLoop { .. } => limits::ALERT_RESTARTS,
+            _ => self.restart_counts.get(&status.uid).map_or(0, |old| count.saturating_sub(*old)),
+        };
+        if restarts > 0 {
+            let exit = status.container.last_exit.as_ref().map(|exit| exit.description());
+            let alert = Alert::WorkloadCrashLooping(status.manifest.key.clone());
+            self.debouncer.raise(now, alert, &exit.unwrap_or_default()).add_restarts(restarts);
+        }
+    }
+
+    /// Updates the alerts about the cluster. Only the leader calls this, so that a cluster with
+    /// several coordinators sends each notification once.
+    pub fn observe_cluster(&mut self, now: BootInstant, view: &ClusterView) {
+        let mut present = BTreeSet::new();
+        for (name, _) in view.nodes().iter().filter(|(_, node)| node.is_unexpectedly_down()) {
+            self.debouncer.raise(now, Alert::NodeDown(name.clone()), "its heartbeat has expired");
+            present.insert(Alert::NodeDown(name.clone()));
+        }
+        self.debouncer.update(now, &present, Alert::is_cluster_wide);
+    }
+
+    /// Drops the alerts about the cluster without resolving them, because this coordinator is not
+    /// the leader. Notifications that are already queued are still delivered.
+    pub fn forget_cluster(&mut self) {
+        self.debouncer.forget(Alert::is_cluster_wide);
+    }
+
+    /// Queues a notification for each alert that fires or resolves by `now`, and returns the queue.
+    pub fn advance(&mut self, now: BootInstant) -> &mut Queue {
+        for notification in self.debouncer.take_due(now) {
+            self.queue.push(now, notification);
+        }
+        &mut self.queue
+    }
+
+    /// Returns when to call [`Self::advance`] again, or `None` if nothing happens until the status
+    /// changes.
+    pub fn next_deadline(&self) -> Option<BootInstant> {
+        self.debouncer.next_deadline().into_iter().chain(self.queue.next_deadline()).min()
+    }
+}
