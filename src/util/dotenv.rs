@@ -98,9 +98,9 @@ enum Statement<'a> {
     Blank,
     /// A variable name without `=`. Its value is looked up, for example in the environment.
     Inherited(&'a str),
-    /// A variable name and a value that needs no substitution.
+    /// An env file entry (name and value) whose value needs no variable substitution.
     Literal(&'a str, String),
-    /// A name and a value in which variables have to be substituted.
+    /// An env file entry (name and value) whose value has variables to substitute.
     Template(&'a str, String),
 }
 

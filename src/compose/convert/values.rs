@@ -48,7 +48,7 @@ pub fn read<T>(members: &Members, key: &str, read: impl FnOnce(&Field) -> Option
     read(&given(members, key)?)
 }
 
-/// Returns the string at `key`, unless it is missing or empty.
+/// Returns the string value of `key` in a Compose mapping, or `None` if it is missing or empty.
 pub fn text_at<'a>(members: &Members<'a>, key: &str) -> Option<&'a str> {
     given(members, key)?.text("a string")
 }
