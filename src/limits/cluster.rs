@@ -51,3 +51,12 @@ pub const MAX_REPLICAS: u32 = 10_000;
 /// Minimum value of `spec.placement.stopAfterDisconnect`. It spans two heartbeat renewals, so that
 /// one slow renewal does not stop the workload.
 pub const STOP_AFTER_DISCONNECT_MIN_MS: u64 = 20_000;
+/// Number of revisions that the cluster store keeps of each workload, as in Kubernetes.
+pub const ROLLOUT_REVISIONS_KEPT: usize = 10;
+/// Maximum number of instances in one batch of a rollout. Their IDs must fit in half of a
+/// transaction.
+pub const ROLLOUT_BATCH_INSTANCES: usize = 10_000;
+/// Maximum number of failed nodes that a rollout stores and lists.
+pub const ROLLOUT_FAILURES_LISTED: usize = 10;
+/// Maximum length of the reason why a generation failed on one node.
+pub const ROLLOUT_MESSAGE_BYTES: usize = 512;

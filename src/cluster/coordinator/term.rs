@@ -125,12 +125,15 @@ impl Term {
         shared: &Shared,
         leases: &mut Leases,
     ) -> Result<Option<BootInstant>, WriteError> {
-        let (Plan { nodes, mut objects, deadline }, head, previous) = {
+        let (Plan { rollouts, nodes, mut objects, deadline }, head, previous) = {
             let state = &mut *shared.lock();
             let (Some(leader), view) = (&mut state.leader, &state.view) else { return Ok(None) };
-            let plan = leader.plan(view, shared.now(), &mut || shared.platform.random());
+            let plan = leader.plan(view, shared.platform.now(), &mut || shared.platform.random());
             (plan, view.entry(&Key::ApplyHead), view.apply_head())
         };
+        for writes in batches(rollouts) {
+            self.write(shared, leases, Transaction { expected: Vec::new(), writes })?;
+        }
         for nodes in nodes.chunks(NODES_PER_JOURNAL_ENTRY) {
             self.write_nodes(shared, leases, nodes)?;
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::revision::Failure;
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, Uid};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
@@ -48,6 +49,9 @@ pub struct ClusterWorkload {
     /// How updates are rolled out, and whether instances stop on a disconnected node.
     #[serde(default)]
     pub policy: WorkloadPolicy,
+    /// The requests that concern the rollout of `generation`. A new generation resets them.
+    #[serde(default, skip_serializing_if = "RolloutControls::is_default")]
+    pub rollout: RolloutControls,
     /// The start, stop, restart and rebuild requests for instances that have no entry in
     /// `node_controls`.
     pub controls: Controls,
@@ -191,6 +195,25 @@ pub struct Controls {
     pub restarts: u64,
     /// The number of `rebuild` requests.
     pub rebuilds: u64,
+}
+
+/// The requests that concern the rollout of a workload's latest generation. They are part of the
+/// desired state, because any coordinator accepts them but only the leader writes `rollouts/`.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RolloutControls {
+    /// True if an operator has paused the rollout.
+    pub paused: bool,
+    /// The ID of the last failure that an operator accepted with `bargee rollout resume`.
+    pub accepted_failure: Option<Token>,
+    /// The failure for which the leader created this generation, under `onFailure: rollback`.
+    pub rolled_back: Option<Failure>,
+}
+
+impl RolloutControls {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// The options of a job that `bargee run` started. It runs on one node and is never rescheduled.

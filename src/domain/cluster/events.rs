@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::keys::{Key, ObjectKey};
+use super::rollout::{self, Phase, Reason};
 use super::status;
 use super::view::{ClusterView, NodeState, NodeView};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
@@ -13,15 +14,15 @@ use crate::util::text::truncate;
 /// Maximum length of an instance state in an event. Limited because a node can report any text.
 const STATE_BYTES: usize = 64;
 
-/// A change of a node's or an instance's state, as one coordinator saw it.
+/// A change of a node's, an instance's or a rollout's state, as one coordinator saw it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterEvent {
     /// The event's number, starting at 1 in each coordinator process.
     pub seq: u64,
     /// When the coordinator saw the change, in Unix milliseconds.
     pub at_ms: u64,
-    /// The node that changed, or that has the instance.
-    pub node: NodeName,
+    /// The node that changed or has the instance. `None` for a rollout.
+    pub node: Option<NodeName>,
     /// The change.
     pub kind: ClusterEventKind,
 }
@@ -46,6 +47,19 @@ pub enum ClusterEventKind {
         /// The new state, such as `Running(Ok)`, or `Removed` if the instance is gone.
         to: String,
     },
+    /// A workload's rollout has begun or changed its phase. A first generation has no such events.
+    Rollout {
+        /// The workload's `application/name`.
+        workload: WorkloadKey,
+        /// The workload's latest generation.
+        generation: u64,
+        /// The rollout's new phase.
+        phase: Phase,
+        /// Why the rollout is paused or rolled back.
+        reason: Option<Reason>,
+        /// A description of the phase and the reason.
+        message: String,
+    },
 }
 
 /// The most recent cluster events, and the last seen node and instance states, which are used to
@@ -56,6 +70,8 @@ pub struct EventLog {
     /// The state of each node, and whether it waits for `bargee cluster confirm`.
     nodes: BTreeMap<NodeName, (NodeState, bool)>,
     instances: BTreeMap<(NodeName, InstanceId), (WorkloadKey, String)>,
+    /// The generation and phase of each workload that has been updated.
+    rollouts: BTreeMap<WorkloadKey, (u64, Phase, Option<Reason>)>,
 }
 
 impl EventLog {
@@ -63,6 +79,9 @@ impl EventLog {
     pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>, now_ms: u64) {
         let mut instances = BTreeSet::new();
         for key in changed {
+            if let Some(workload) = key.rollout_of() {
+                self.observe_rollout(view, workload, now_ms);
+            }
             match key {
                 Key::Instance(node, id) | Key::InstanceReport(node, id) => {
                     instances.insert((node.clone(), id.clone()));
@@ -96,8 +115,10 @@ impl EventLog {
         let previous = self.nodes.insert(name.clone(), current);
         if previous.map(|(state, _)| state) != Some(current.0) {
             match current.0 {
-                NodeState::Up => self.push(name.clone(), ClusterEventKind::NodeUp, now_ms),
-                NodeState::Down => self.push(name.clone(), ClusterEventKind::NodeDown, now_ms),
+                NodeState::Up => self.push(Some(name.clone()), ClusterEventKind::NodeUp, now_ms),
+                NodeState::Down => {
+                    self.push(Some(name.clone()), ClusterEventKind::NodeDown, now_ms)
+                }
                 NodeState::NeverConnected => {}
             }
         }
@@ -122,10 +143,30 @@ impl EventLog {
         let generation = view.workloads().get(&workload).map_or(0, |one| one.stored.generation);
         let (node, instance) = key;
         let kind = ClusterEventKind::Instance { workload, instance, generation, from, to };
-        self.push(node, kind, now_ms);
+        self.push(Some(node), kind, now_ms);
     }
 
-    fn push(&mut self, node: NodeName, kind: ClusterEventKind, at_ms: u64) {
+    fn observe_rollout(&mut self, view: &ClusterView, key: &WorkloadKey, now_ms: u64) {
+        let Some(workload) = view.workloads().get(key).filter(|it| it.stored.generation > 1) else {
+            self.rollouts.remove(key);
+            return;
+        };
+        let (summary, generation) =
+            (rollout::summarize(view, workload), workload.stored.generation);
+        let (phase, reason, message) = (summary.phase, summary.reason, summary.message);
+        let is_news = match self.rollouts.insert(key.clone(), (generation, phase, reason)) {
+            Some(previous) => previous != (generation, phase, reason),
+            // A coordinator that starts does not repeat the events of finished rollouts.
+            None => view.rollout(key).is_some(),
+        };
+        if is_news {
+            let workload = key.clone();
+            let kind = ClusterEventKind::Rollout { workload, generation, phase, reason, message };
+            self.push(None, kind, now_ms);
+        }
+    }
+
+    fn push(&mut self, node: Option<NodeName>, kind: ClusterEventKind, at_ms: u64) {
         self.events.push_back(ClusterEvent { seq: self.last_seq() + 1, at_ms, node, kind });
         if self.events.len() > limits::CLUSTER_EVENTS_KEPT {
             self.events.pop_front();

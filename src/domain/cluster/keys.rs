@@ -37,6 +37,10 @@ pub enum Key {
     Processing(Token),
     /// A [`Token`] that asks the leader to recompute this node's allocated resources.
     Repair(NodeName),
+    /// The [`Revision`](super::revision::Revision) of a workload with this generation.
+    Revision(WorkloadKey, u64),
+    /// The current [`Batch`](super::revision::Batch) of a workload's rollout.
+    Batch(WorkloadKey),
     /// A node's [`Head`](super::assignment::Head).
     Head(NodeName),
     /// An [`Instance`](super::assignment::Instance) that the leader assigned to a node.
@@ -81,6 +85,11 @@ pub fn reports_prefix(node: &NodeName) -> String {
     format!("report/{node}/")
 }
 
+/// Returns the prefix of a workload's revisions and of its rollout's batch.
+pub fn rollout_prefix(workload: &WorkloadKey) -> String {
+    format!("rollouts/{workload}/")
+}
+
 /// Returns the prefix of the journal of the coordinator with this address.
 pub fn journal_prefix(address: &str) -> String {
     format!("{JOURNALS_PREFIX}{}/", escape(address))
@@ -117,6 +126,12 @@ impl Key {
             }
             ["processing", apply] => Self::Processing(Token::new(apply)),
             ["repair", name] => Self::Repair(node(name)?),
+            ["rollouts", application, name, "revisions", generation] => {
+                Self::Revision(workload_key(application, name)?, generation.parse().ok()?)
+            }
+            ["rollouts", application, name, "batch"] => {
+                Self::Batch(workload_key(application, name)?)
+            }
             ["assign", name, "head"] => Self::Head(node(name)?),
             ["assign", name, "instances", id] => Self::Instance(node(name)?, InstanceId::new(id)),
             ["assign", name, "remote", application, workload] => {
@@ -130,6 +145,16 @@ impl Key {
             }
             ref object => Self::Object(ObjectKey::parse(object)?),
         })
+    }
+
+    /// Returns the workload whose record, revision or batch this key holds.
+    pub fn rollout_of(&self) -> Option<&WorkloadKey> {
+        match self {
+            Self::Object(ObjectKey::Workload(key)) | Self::Revision(key, _) | Self::Batch(key) => {
+                Some(key)
+            }
+            _ => None,
+        }
     }
 }
 
@@ -164,6 +189,8 @@ impl fmt::Display for Key {
             Self::Staged(apply, object) => write!(f, "{}{object}", staged_prefix(apply)),
             Self::Processing(apply) => write!(f, "processing/{apply}"),
             Self::Repair(node) => write!(f, "{REPAIRS_PREFIX}{node}"),
+            Self::Revision(key, generation) => write!(f, "rollouts/{key}/revisions/{generation}"),
+            Self::Batch(key) => write!(f, "rollouts/{key}/batch"),
             Self::Head(node) => write!(f, "assign/{node}/head"),
             Self::Instance(node, id) => write!(f, "assign/{node}/instances/{id}"),
             Self::RemoteDependency(node, key) => write!(f, "assign/{node}/remote/{key}"),
@@ -193,7 +220,7 @@ mod tests {
     fn keys_round_trip() {
         let keys = "meta services/https:%2F%2Fa:1 selfmon/active wal/a:1/00000000000000000007 \
             wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
-            selfmon/write selfmon/probe \
+            selfmon/write selfmon/probe rollouts/shop/web/revisions/2 rollouts/shop/web/batch \
             staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \
             assign/n/remote/shop/db alloc/n report/n/heartbeat report/n/node report/n/instances/i";
         for text in keys.split(' ') {

@@ -57,6 +57,7 @@ pub fn instance_reports(
             met,
             active: instance.active,
             updating: instance.updating,
+            update: instance.update.clone(),
             started_locally: instance.assignment.started_locally,
             details: details(workload).into(),
         });

@@ -16,6 +16,8 @@ pub mod local;
 mod met_conditions;
 pub mod report;
 pub mod resources;
+pub mod revision;
+pub mod rollout;
 pub mod scheduler;
 pub mod status;
 pub mod timing;

@@ -99,6 +99,8 @@ pub struct InstanceStatus {
     pub active: bool,
     /// True if the applied generation needs a new container that has not started yet.
     pub updating: bool,
+    /// Whether the applied generation works on the node.
+    pub update: UpdateState,
     /// True if a user started the instance on its node although the leader had stopped it for a
     /// dependency's update. That update then does not wait for the instance to stop.
     pub started_locally: bool,
@@ -136,6 +138,21 @@ impl PartialEq for Details {
 }
 
 impl Eq for Details {}
+
+/// Whether a generation works on a node. Staged rollouts advance and fail by it.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase")]
+pub enum UpdateState {
+    /// The generation has not run for long enough, or still waits for a dependency or its image.
+    #[default]
+    Progressing,
+    /// The generation's container is stable, or has succeeded as a job.
+    Verified,
+    /// The instance is stopped on request, so the node cannot tell.
+    Stopped,
+    /// The generation was rolled back or has crashed, for this reason. Lasts during retries.
+    Failed(String),
+}
 
 /// A node's reason for not applying an assignment.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]

@@ -8,6 +8,7 @@ use super::dependencies::{AGENT_DISCONNECTED, Holds, NOT_SCHEDULED, Waits};
 use super::desired::ParsedWorkload;
 use super::keys::{Key, ObjectKey};
 use super::report::{AssignmentRejection, InstanceStatus};
+use super::rollout;
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeState, NodeView, PlacedInstance};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey, format_names};
@@ -27,6 +28,9 @@ pub struct InstanceSummary<'a> {
     pub id: Option<&'a InstanceId>,
     /// The node's last report, which may be about an older generation.
     pub status: Option<&'a InstanceStatus>,
+    /// The older generation on which a staged rollout keeps the instance for now, or `None` if the
+    /// instance should have the latest one.
+    pub kept_generation: Option<u64>,
     /// The coordinator's explanation of the instance's state, or `None` if the node's report needs
     /// none.
     pub reason: Option<InstanceReason>,
@@ -177,6 +181,7 @@ fn summarize<'a>(
             node: None,
             id: None,
             status: None,
+            kept_generation: None,
             reason,
         });
     }
@@ -200,7 +205,12 @@ fn unplaced_reason(
     });
     let hosts: BTreeSet<_> = staying.map(|placed| placed.node_name).collect();
     let is_updating = |node: &NodeName| !holds.held_dependencies(record, node).is_empty();
-    match scheduler::explain(view, record, &hosts, is_updating) {
+    match scheduler::explain(
+        view,
+        view.for_new_instance(record).unwrap_or(record),
+        &hosts,
+        is_updating,
+    ) {
         None => Some(InstanceReason::WaitingForLeader),
         Some(cause) => hosts.is_empty().then_some(InstanceReason::NotScheduled(cause)),
     }
@@ -218,7 +228,8 @@ fn summarize_one<'a>(
     let (id, workload, record, reason) = match node.instances.get_key_value(id) {
         Some((id, instance)) => {
             let record = view.workloads().get(instance.workload());
-            let reason = reason(holds, record, PlacedInstance { node_name, node, id, instance });
+            let reason =
+                reason(view, holds, record, PlacedInstance { node_name, node, id, instance });
             (id, instance.workload(), record, reason)
         }
         None => {
@@ -226,10 +237,15 @@ fn summarize_one<'a>(
             (id, &report.workload, None, Some(InstanceReason::Unassigned))
         }
     };
-    Some(InstanceSummary { workload, record, node: Some(node_name), id: Some(id), status, reason })
+    let kept_generation = record.zip(node.instances.get(id)).and_then(|(record, instance)| {
+        rollout::kept_generation(view, record, PlacedInstance { node_name, node, id, instance })
+    });
+    let (node, id) = (Some(node_name), Some(id));
+    Some(InstanceSummary { workload, record, node, id, status, kept_generation, reason })
 }
 
 fn reason(
+    view: &ClusterView,
     holds: &Holds,
     record: Option<&ParsedWorkload>,
     placed: PlacedInstance,
@@ -255,7 +271,10 @@ fn reason(
             .or_else(|| on_node(&hold.update).map(InstanceReason::UpdateWaiting))
     });
     let is_latest = |rejection: &AssignmentRejection| {
-        record.is_some_and(|record| record.stored.generation == rejection.generation)
+        record.is_some_and(|record| {
+            let kept = rollout::kept_generation(view, record, placed);
+            kept.unwrap_or(record.stored.generation) == rejection.generation
+        })
     };
     let rejection = report.and_then(|report| report.rejection.clone()).filter(is_latest);
     let is_unreported = report.is_none_or(|report| report.status.is_none());

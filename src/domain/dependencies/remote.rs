@@ -118,6 +118,7 @@ impl DependencyGraph {
             met,
             active,
             updating,
+            update: workload.update_state(status, cx.now()),
             restart_pending,
             remote,
         }))

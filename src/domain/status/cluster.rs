@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::cluster::assignment::RemoteDependency;
-use crate::domain::cluster::report::AssignmentRejection;
+use crate::domain::cluster::report::{AssignmentRejection, UpdateState};
 use crate::domain::ids::{InstanceId, WorkloadKey};
 use crate::domain::record::{AppliedAssignment, AppliedChange};
 use crate::domain::spec::Condition;
@@ -58,6 +58,8 @@ pub struct ClusterInstanceStatus {
     pub active: bool,
     /// True if the workload's latest generation needs a new container that has not started yet.
     pub updating: bool,
+    /// Whether the workload's latest generation works on this node.
+    pub update: UpdateState,
     /// True if a restart was requested and the container has not been stopped for it yet.
     pub restart_pending: bool,
     /// The states of the workload's dependencies on other nodes, or `None` if the agent has not

@@ -47,6 +47,7 @@ impl Workload {
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
         self.check_stable(context);
+        self.watch_new_limits(context);
         self.expire_call_failure(context);
     }
 
@@ -93,6 +94,7 @@ impl Workload {
             self.update_retry_at(),
             self.resize_retry_at(),
             self.stable_at(context),
+            self.limits_verified_at(),
             self.crash_loop_ends_at(context),
             self.timeout_at(context),
             self.auto_remove_at(),

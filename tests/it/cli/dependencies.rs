@@ -105,8 +105,15 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
             started_locally: false,
         };
         let (met, active, updating, restart_pending) = (BTreeSet::new(), false, false, false);
-        let instance =
-            ClusterInstanceStatus { assignment, met, active, updating, restart_pending, remote };
+        let instance = ClusterInstanceStatus {
+            assignment,
+            met,
+            active,
+            updating,
+            update: Default::default(),
+            restart_pending,
+            remote,
+        };
         let web = modified(view("shop", "web", WEB), |status| {
             (status.source, status.instance) = (Source::Cluster, Some(Box::new(instance)));
         });

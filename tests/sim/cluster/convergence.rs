@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     pub(super) fn check_empty(&self) {
-        self.check_no_keys(&["workloads/", "wal/"]);
+        self.check_no_keys(&["workloads/", "wal/", "rollouts/"]);
         for node in &self.nodes {
             let name = &node.name;
             assert_eq!(node.world.lock().engine.model.all().count(), 0, "containers on {name}");

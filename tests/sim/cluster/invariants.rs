@@ -61,7 +61,7 @@ impl NodeHistory {
 
     /// Checks that the node reports `ClusterStoreChanged` or rejects an assignment only after the
     /// cluster store has lost data, and goes back to an older generation of a workload only after
-    /// `bargee cluster confirm`.
+    /// `bargee cluster confirm` or when a staged rollout withdraws a superseded one.
     fn check_trust(&mut self, node: &NodeName, agent: &Agent, operator: &Operator) {
         let distrusts = agent.status.conditions.contains(ConditionType::ClusterStoreChanged);
         assert!(!distrusts || operator.may_need_confirm(), "{node} distrusts an intact store");
@@ -70,7 +70,10 @@ impl NodeHistory {
         for status in agent.statuses.values() {
             let applied = &status.instance.as_ref().unwrap().assignment;
             let before = self.generations.insert(applied.instance.clone(), applied.generation);
-            let is_allowed = before <= Some(applied.generation) || operator.has_confirmed;
+            let name = status.manifest.key.name.as_str();
+            let is_on_one_node = name == ANCHOR || CHAIN.contains(&name);
+            let is_allowed =
+                before <= Some(applied.generation) || operator.has_confirmed || !is_on_one_node;
             assert!(is_allowed, "{node} went back to an old generation of {}", status.manifest.key);
         }
     }
@@ -120,6 +123,7 @@ impl Cluster {
     /// Records a write to the cluster store, and checks that only the leader writes assignments.
     pub(super) fn on_commit(&self, writer: &str, writes: &[Entry]) {
         self.store_writes.fetch_add(1, Relaxed);
+        self.exposure.lock().on_commit(writes);
         let describe = |entry: &Entry| {
             let is_tombstone = entry.value.as_ref().is_some_and(|value| {
                 matches!(serde_json::from_slice(value), Ok(Instance::Tombstone(_)))

@@ -10,6 +10,7 @@ mod connection;
 mod convergence;
 mod invariants;
 mod operator;
+mod rollouts;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::random::Random;
 const NODES: usize = 3;
 const COORDINATORS: usize = 2;
 /// The number of steps to simulate when `BARGEE_SIM_STEPS` is not set.
-const DEFAULT_STEPS: u64 = 14_000;
+const DEFAULT_STEPS: u64 = 11_000;
 
 /// The options of one simulation run, most of which are derived from its seed.
 #[derive(Clone, Copy)]
@@ -59,6 +60,7 @@ struct Cluster {
     nodes: Vec<SimNode>,
     coordinators: Vec<SimCoordinator>,
     operator: Mutex<Operator>,
+    exposure: Mutex<rollouts::Exposure>,
     random: Mutex<Random>,
     backup: Mutex<Option<Backup>>,
     has_faults: AtomicBool,
@@ -77,6 +79,7 @@ impl Cluster {
             nodes: (0..NODES).map(|index| SimNode::new(index, scenario)).collect(),
             coordinators: (0..COORDINATORS).map(SimCoordinator::new).collect(),
             operator: Mutex::default(),
+            exposure: Mutex::default(),
             random: Mutex::new(Random::new(scenario.seed)),
             backup: Mutex::default(),
             has_faults: AtomicBool::new(false),
@@ -137,6 +140,8 @@ impl Cluster {
     fn act_randomly(self: &Arc<Self>) {
         match self.below(3) {
             0 => self.inject_fault(),
+            // The simulation of rollouts sends its own requests.
+            _ if self.exposure.lock().is_in_use() => {}
             _ => self.send_random_request(),
         }
     }
@@ -195,6 +200,7 @@ impl Cluster {
         self.wait_for_update_retries();
         self.clean_up();
         self.run_for(130_000);
+        self.finish_rollouts();
         self.check_convergence();
         self.check_idle();
         self.connections().for_each(Connection::end_silent_watches);

@@ -102,7 +102,7 @@ fn fleet_label() -> (String, String) {
 }
 
 impl Cluster {
-    fn execute(
+    pub(super) fn execute(
         self: &Arc<Self>,
         what: String,
         request: ClusterRequest,

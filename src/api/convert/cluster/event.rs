@@ -8,7 +8,8 @@ use crate::cluster::coordinator::{ClusterEvent, ClusterEventKind};
 /// workload key.
 pub fn transition(event: ClusterEvent) -> Transition {
     let ClusterEvent { seq, at_ms, node, kind } = event;
-    let base = Transition { seq, at: at_ms, node: node.to_string(), ..Transition::default() };
+    let node = node.map(|node| node.to_string()).unwrap_or_default();
+    let base = Transition { seq, at: at_ms, node: node.clone(), ..Transition::default() };
     let heartbeat = |base, to: &str| Transition {
         reason: TransitionReason::Heartbeat,
         to: to.to_owned(),
@@ -18,6 +19,14 @@ pub fn transition(event: ClusterEvent) -> Transition {
     match kind {
         ClusterEventKind::NodeUp => heartbeat(base, "Up"),
         ClusterEventKind::NodeDown => heartbeat(base, "Down"),
+        ClusterEventKind::Rollout { workload, generation, phase, message, .. } => Transition {
+            reason: TransitionReason::Report,
+            key: workload.to_string(),
+            generation,
+            to: phase.as_str().to_owned(),
+            message,
+            ..base
+        },
         ClusterEventKind::Instance { workload, instance, generation, from, to } => Transition {
             reason: TransitionReason::Report,
             uid: untrusted::text(instance.as_str()),

@@ -114,12 +114,12 @@ fn set_desired_state(
     }
 }
 
-/// Returns true until the instance's node has reported that it applied the workload's latest
-/// generation and the latest start, stop, restart and rebuild requests.
+/// Returns true until the instance's node has reported that it applied the generation that it
+/// should have, and the latest start, stop, restart and rebuild requests.
 fn is_pending(summary: &InstanceSummary, record: &ParsedWorkload) -> bool {
     let Some((node, status)) = summary.node.zip(summary.status) else { return true };
     summary.reason == Some(InstanceReason::NeedsConfirm)
-        || status.generation != record.stored.generation
+        || status.generation != summary.kept_generation.unwrap_or(record.stored.generation)
         || status.controls != record.stored.controls_on(node)
 }
 

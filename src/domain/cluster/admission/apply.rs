@@ -8,9 +8,10 @@ use super::{ClusterApply, Proposal, RequestInputs, RunRequest, actions, nodes};
 use crate::domain::cluster::coordination::JournalEvent;
 use crate::domain::cluster::desired::{
     ClusterDocuments, ClusterRegistry, ClusterWorkload, Controls, Deletion, NodeSettings,
-    ParsedWorkload, Placement, WorkloadDocument, WorkloadPolicy,
+    ParsedWorkload, Placement, RolloutControls, WorkloadDocument, WorkloadPolicy,
 };
 use crate::domain::cluster::keys::ObjectKey;
+use crate::domain::cluster::rollout;
 use crate::domain::cluster::view::{ClusterView, NodeState};
 use crate::domain::dependencies::cycle;
 use crate::domain::dependencies::warnings::missing_health_checks;
@@ -122,6 +123,7 @@ fn create(
         manifest: manifest.json.to_string(),
         placement,
         policy: WorkloadPolicy::default(),
+        rollout: RolloutControls::default(),
         controls: Controls::default(),
         node_controls: BTreeMap::new(),
         one_off: None,
@@ -147,6 +149,7 @@ fn update(
     }
     let (mut workload, mut change) = replace_manifest(existing, manifest);
     workload.policy.rollout = policy.rollout;
+    workload.rollout.rolled_back = None;
     if placement.is_some() {
         workload.placement = placement.clone();
         workload.policy.stop_after_disconnect = policy.stop_after_disconnect;
@@ -164,7 +167,8 @@ fn update(
     Ok((workload, change))
 }
 
-fn replace_manifest(
+/// Returns the workload with `manifest` as a new generation, unless it has that manifest already.
+pub(super) fn replace_manifest(
     existing: &ParsedWorkload,
     manifest: &WorkloadManifest,
 ) -> (ClusterWorkload, Change) {
@@ -173,19 +177,20 @@ fn replace_manifest(
         return (workload, Change::Unchanged);
     }
     workload.generation += 1;
+    workload.rollout = RolloutControls::default();
     workload.manifest = manifest.json.to_string();
     let same_hash = spec_hash(current) == spec_hash(manifest);
     (workload, if same_hash { Change::UpdatedInPlace } else { Change::Replaced })
 }
 
-fn active_workloads(view: &ClusterView) -> Workloads<'_> {
+pub(super) fn active_workloads(view: &ClusterView) -> Workloads<'_> {
     let active = view.workloads().iter().filter(|(_, workload)| workload.stored.deletion.is_none());
     active.map(|(key, workload)| (key, (&workload.stored, &*workload.manifest))).collect()
 }
 
 /// Adds `updated` to `all`, and rejects the result if it has too many workloads, a dependency
 /// cycle, or an unsupported `onUpdate`.
-fn check_workloads<'a>(
+pub(super) fn check_workloads<'a>(
     view: &ClusterView,
     mut all: Workloads<'a>,
     updated: &'a [(ClusterWorkload, &'a WorkloadManifest)],
@@ -319,18 +324,19 @@ pub(super) fn run(
 /// Returns the manifests that recreate the cluster's desired state in an empty store. Jobs of
 /// `bargee run` and workloads that are being removed are left out.
 pub fn export(view: &ClusterView) -> ClusterDocuments {
-    let workloads = active_workloads(view).into_values();
-    let workloads = workloads.filter(|(workload, _)| workload.one_off.is_none());
+    let workloads = view.workloads().values();
+    let workloads =
+        workloads.filter(|it| it.stored.deletion.is_none() && it.stored.one_off.is_none());
     let nodes = view.nodes().iter().filter_map(|(name, node)| {
         let NodeSettings { labels, pool, bypass, test, .. } = node.settings.clone()?;
         Some((name.clone(), NodeSettings { labels, pool, bypass, test, ..Default::default() }))
     });
     ClusterDocuments {
         workloads: workloads
-            .map(|(workload, manifest)| WorkloadDocument {
-                manifest: manifest.clone(),
-                placement: workload.placement.clone(),
-                policy: workload.policy,
+            .map(|workload| WorkloadDocument {
+                manifest: (*rollout::exported_manifest(view, workload)).clone(),
+                placement: workload.stored.placement.clone(),
+                policy: workload.stored.policy,
             })
             .collect(),
         registries: view.registries().values().cloned().collect(),

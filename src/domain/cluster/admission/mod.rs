@@ -18,12 +18,13 @@ mod actions;
 mod apply;
 mod nodes;
 mod request;
+mod rollout;
 
 pub use apply::export;
 pub use nodes::is_node_removed;
 pub use request::{
     ActionRequest, AppliedNode, ClusterAction, ClusterApply, ClusterRequest, ClusterResponse,
-    NodeEdit, RunRequest,
+    NodeEdit, RolloutAction, RunRequest,
 };
 
 /// New values of objects of the desired state. `None` deletes the object.
@@ -124,6 +125,7 @@ pub fn admit(
         ClusterRequest::SetResources { generation, manifest } => {
             apply::set_resources(view, *generation, manifest)
         }
+        ClusterRequest::Rollout(key, action) => rollout::act(view, key, *action),
         ClusterRequest::Run(request) => apply::run(view, request, inputs),
         ClusterRequest::RemoveRegistry(name) => apply::remove_registry(view, name),
         ClusterRequest::EditNode(node, edit) => nodes::edit(view, node, edit),

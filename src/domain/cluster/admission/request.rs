@@ -22,6 +22,8 @@ pub enum ClusterRequest {
         /// The new manifest, which also names the workload.
         manifest: Box<WorkloadManifest>,
     },
+    /// Pause, resume or undo a workload's rollout.
+    Rollout(WorkloadKey, RolloutAction),
     /// Create a job that runs once, on one node.
     Run(Box<RunRequest>),
     /// Remove a registry definition.
@@ -84,6 +86,17 @@ pub enum ClusterAction {
     Rebuild,
     /// Remove the workload. With a node, remove an instance that has no assignment.
     Remove(Deletion),
+}
+
+/// An action on the rollout of a workload's latest generation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RolloutAction {
+    /// Release no more batches. A new generation ends the pause.
+    Pause,
+    /// End a pause. After a failure, accept the failed nodes and go on with the next batch.
+    Resume,
+    /// Create a new generation with the manifest of this one, or of the last completed one.
+    Undo(Option<u64>),
 }
 
 /// A request to create a job for `bargee run`.

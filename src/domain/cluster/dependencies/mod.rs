@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::assignment::{Assignment, RemoteDependency};
 use super::desired::ParsedWorkload;
-use super::scheduler;
 use super::view::{ClusterView, NodeState, PlacedInstance};
+use super::{rollout, scheduler};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::domain::spec::Condition;
 use crate::domain::status::State;
@@ -30,7 +30,7 @@ pub(super) fn remote_state(view: &ClusterView, key: &WorkloadKey) -> Option<Remo
     let states: Vec<RemoteDependency> = view
         .instances_of(key)
         .filter(|placed| !scheduler::excludes(workload, placed.node_name, placed.node))
-        .filter_map(|placed| Some(instance_state(workload, placed, placed.assignment()?)))
+        .filter_map(|placed| Some(instance_state(view, workload, placed, placed.assignment()?)))
         .collect();
     let Some(best) = states.iter().max_by_key(|state| (state.met.len(), &state.state)) else {
         return Some(RemoteDependency { met: BTreeSet::new(), state: NOT_SCHEDULED.to_owned() });
@@ -44,6 +44,7 @@ pub(super) fn remote_state(view: &ClusterView, key: &WorkloadKey) -> Option<Remo
 }
 
 fn instance_state(
+    view: &ClusterView,
     workload: &ParsedWorkload,
     placed: PlacedInstance,
     assignment: &Assignment,
@@ -60,10 +61,15 @@ fn instance_state(
     // A node that has rejected the latest generation keeps the old one, which dependents may use.
     let report = placed.node.trusted_report(placed.id);
     let rejected = report.and_then(|report| Some(report.rejection.as_ref()?.generation));
+    let kept = rollout::kept_generation(view, workload, placed);
     let is_current = assignment.uid == stored.uid
-        && rejected.unwrap_or(status.generation) == stored.generation
+        && rejected.unwrap_or(status.generation) == kept.unwrap_or(stored.generation)
         && status.controls == stored.controls_on(placed.node_name);
-    let met = if is_current { status.met.clone() } else { BTreeSet::new() };
+    let mut met = if is_current { status.met.clone() } else { BTreeSet::new() };
+    // A job that is about to run again in a later batch has no outcome yet.
+    if kept.is_some() && rollout::is_progressing(view, workload) {
+        met.retain(|condition| !condition.is_outcome());
+    }
     RemoteDependency { met, state: truncate(&status.state, STATE_BYTES).to_owned() }
 }
 
@@ -208,6 +214,7 @@ fn lags(view: &ClusterView, workload: &ParsedWorkload) -> bool {
         placed.assignment().is_some_and(|assignment| {
             stored.deletion.is_some()
                 || assignment.manifest != stored.manifest
+                    && rollout::is_released(view, workload, placed)
                 || is_stop_pending(workload, placed)
         })
     })

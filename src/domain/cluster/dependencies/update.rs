@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Hold, Holds};
-use crate::domain::cluster::assignment::Assignment;
 use crate::domain::cluster::desired::ParsedWorkload;
-use crate::domain::cluster::scheduler;
 use crate::domain::cluster::view::{ClusterView, PlacedInstance};
+use crate::domain::cluster::{rollout, scheduler};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{OnUpdate, RestartPolicy};
@@ -22,13 +21,12 @@ pub(super) fn hold_update(
 ) {
     let key = &workload.manifest.key;
     for placed in view.instances_of(key) {
-        let Some(assignment) = placed.assignment() else { continue };
         let mut waits_for = holds.held_dependencies(workload, placed.node_name);
         // For a workload with a selector, the `onUpdate` of remote dependents is `ignore`.
         let is_ignored = waits_for.is_empty() && scheduler::has_selector(workload);
         if is_ignored
             || scheduler::excludes(workload, placed.node_name, placed.node)
-            || !replaces_container(view, workload, assignment)
+            || !replaces_container(view, workload, placed)
         {
             continue;
         }
@@ -41,12 +39,18 @@ pub(super) fn hold_update(
     }
 }
 
-/// Returns true if updating from the assignment `old` to the workload's latest manifest requires
-/// recreating the container.
-fn replaces_container(view: &ClusterView, workload: &ParsedWorkload, old: &Assignment) -> bool {
-    let new = &workload.manifest;
+/// Returns true if an instance is due to be updated to the workload's latest manifest, and that
+/// requires recreating the container.
+fn replaces_container(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    placed: PlacedInstance,
+) -> bool {
+    let (Some(old), new) = (placed.assignment(), &workload.manifest) else { return false };
     // Only the node can hash the contents of secret files, so their paths are compared instead.
     old.manifest != workload.stored.manifest
+        && rollout::is_released(view, workload, placed)
+        && !rollout::is_reverted(view, placed)
         && view.manifest_of(old).is_some_and(|old| {
             spec_hash(&old) != spec_hash(new) || old.spec.secret_files().ne(new.spec.secret_files())
         })
@@ -152,7 +156,7 @@ fn assess<'a>(
     let may_stop = was_told_to_stop
         || on_update == OnUpdate::Restart && !is_job
         || placed.trusted_status().is_some_and(|status| status.updating)
-        || replaces_container(view, dependent, assignment);
+        || replaces_container(view, dependent, placed);
     let is_overridden =
         was_told_to_stop && placed.trusted_status().is_some_and(|status| status.started_locally);
     let is_active = placed.may_be_active() && !is_overridden || !placed.node.is_up_to_date();

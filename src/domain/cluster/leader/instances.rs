@@ -11,8 +11,9 @@ use crate::domain::cluster::assignment::{
 };
 use crate::domain::cluster::dependencies::Holds;
 use crate::domain::cluster::desired::{Deletion, ParsedWorkload};
+use crate::domain::cluster::rollout::{self, Target};
 use crate::domain::cluster::scheduler::{self, NodeLoad};
-use crate::domain::cluster::view::{ClusterView, NodeView};
+use crate::domain::cluster::view::{ClusterView, NodeView, PlacedInstance};
 use crate::domain::ids::{InstanceId, NodeName, Uid, WorkloadKey};
 use crate::domain::spec::image_ref::host_of;
 
@@ -58,7 +59,8 @@ impl InstancePlanner<'_> {
         let assigned = instances.values().filter_map(Instance::assignment);
         let assigned: BTreeSet<_> = assigned.map(|assigned| assigned.workload.clone()).collect();
         let mut load = NodeLoad::new(self.name, self.node, instances.values());
-        for workload in self.view.candidates_for(self.name) {
+        let candidates = self.view.candidates_for(self.name).into_iter();
+        for workload in candidates.filter_map(|workload| self.view.for_new_instance(workload)) {
             let stored = &workload.stored;
             let awaits_node_choice = stored.one_off.is_some() && scheduler::has_selector(workload);
             if stored.deletion.is_none()
@@ -103,7 +105,18 @@ impl InstancePlanner<'_> {
         }
         let keeps_manifest =
             deletion.is_some() || hold.is_some_and(|hold| hold.update.contains_key(self.name));
-        let mut new = if keeps_manifest { old.clone() } else { self.assign(workload) };
+        let placed = self.node.instances.get(id).filter(|_| !keeps_manifest);
+        let placed = placed.map(|instance| PlacedInstance {
+            node_name: self.name,
+            node: self.node,
+            id,
+            instance,
+        });
+        let mut new = match placed.map(|placed| rollout::target(self.view, workload, placed)) {
+            Some(Target::Latest) => self.assign(workload),
+            Some(Target::Stable(stable)) => self.assign(stable),
+            Some(Target::Unchanged) | None => old.clone(),
+        };
         if deletion.is_none() {
             new.placement = workload.stored.placement.as_ref().map(placement_digest);
         }

@@ -11,13 +11,15 @@ use super::assignment::RemoteDependency;
 use super::dependencies::{self, Holds};
 use super::desired::Placement;
 use super::keys::{Key, ObjectKey};
+use super::rollout::step::Rollout;
 use super::transaction::{Entry, batches};
 use super::view::{ClusterView, assignee};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
-use crate::domain::time::BootInstant;
+use crate::domain::time::{BootInstant, Now};
 
 mod instances;
 mod objects;
+mod rollouts;
 #[cfg(test)]
 mod tests;
 mod writes;
@@ -25,6 +27,8 @@ mod writes;
 /// The writes that the leader must make next.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
+    /// The writes under `rollouts/`. They must be made first, and in order.
+    pub rollouts: Vec<Entry>,
     /// The writes to each node's assignments. Different nodes can be written in any order.
     pub nodes: Vec<NodePlan>,
     /// Changes to the desired state. They fit in one transaction, and must be committed like an
@@ -37,7 +41,7 @@ pub struct Plan {
 impl Plan {
     /// Returns true if there is nothing to write.
     pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty() && self.objects.is_empty()
+        self.rollouts.is_empty() && self.nodes.is_empty() && self.objects.is_empty()
     }
 }
 
@@ -67,6 +71,7 @@ pub struct Leader {
     /// The workloads that had an instance on each node when the node's keys last changed.
     hosted: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
     holds: Holds,
+    rollouts: rollouts::Rollouts,
     remote: BTreeMap<WorkloadKey, Subscription>,
     /// When each finished one-off job is removed. Not stored, so a new leader restarts the
     /// countdowns.
@@ -97,9 +102,17 @@ impl Leader {
     pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>) {
         let (mut nodes, mut affects_all) = (BTreeSet::<&NodeName>::new(), false);
         for key in changed {
+            if let Some(workload) = key.rollout_of() {
+                self.rollouts.observe_workload(workload);
+            }
             match key {
                 Key::Meta | Key::Object(ObjectKey::Registry(_)) => affects_all = true,
-                Key::Object(ObjectKey::Workload(key)) => {
+                Key::Batch(key) => {
+                    self.changed_workloads.insert(key.clone());
+                    let batch = Rollout::of(view, key).into_iter().flat_map(Rollout::members);
+                    self.due_nodes.extend(batch.map(|placed| placed.node_name.clone()));
+                }
+                Key::Object(ObjectKey::Workload(key)) | Key::Revision(key, _) => {
                     self.changed_workloads.insert(key.clone());
                     let hosts = view.instances_of(key).map(|placed| placed.node_name.clone());
                     self.due_nodes.extend(hosts);
@@ -130,8 +143,10 @@ impl Leader {
         for name in nodes {
             let instances = view.nodes().get(name).into_iter().flat_map(|node| &node.instances);
             let hosted: BTreeSet<_> = instances.map(|(_, one)| one.workload().clone()).collect();
-            self.changed_workloads.extend(self.hosted.remove(name).unwrap_or_default());
-            self.changed_workloads.extend(hosted.iter().cloned());
+            for key in self.hosted.remove(name).unwrap_or_default().union(&hosted) {
+                self.rollouts.observe_instance(view, key, name);
+                self.changed_workloads.insert(key.clone());
+            }
             if !hosted.is_empty() {
                 self.hosted.insert(name.clone(), hosted);
             }
@@ -141,7 +156,10 @@ impl Leader {
 
     fn observe_report(&mut self, view: &ClusterView, node: &NodeName, id: &InstanceId) {
         let instance = view.nodes().get(node).and_then(|node| node.instances.get(id));
-        self.due_workloads.extend(instance.map(|instance| instance.workload().clone()));
+        if let Some(key) = instance.map(|instance| instance.workload()) {
+            self.rollouts.observe_instance(view, key, node);
+            self.due_workloads.insert(key.clone());
+        }
         // A report about an assigned instance matters to nodes only through dependencies, which
         // `refresh_dependencies` handles.
         if instance.is_none_or(|instance| instance.assignment().is_none()) {
@@ -154,13 +172,21 @@ impl Leader {
     pub fn plan(
         &mut self,
         view: &ClusterView,
-        now: BootInstant,
+        now: Now,
         random: &mut dyn FnMut() -> [u8; 16],
     ) -> Plan {
         let mut plan = Plan::default();
         let Some(meta) = view.meta() else { return plan };
+        let rollouts = self.rollouts.plan(view, now, random);
+        plan.rollouts = rollouts.progress;
+        // Assignments wait until the store has the revisions and batches that they follow from. The
+        // first batches of one apply then also reach a node in the same change.
+        if rollouts.releases {
+            return plan;
+        }
+        let now = now.instant;
         self.refresh_dependencies(view);
-        let mut objects = Vec::new();
+        let mut objects = rollouts.objects;
         for name in mem::take(&mut self.due_nodes) {
             let node = self.plan_node(view, &meta.cluster, &name, random);
             let settings = objects::clean_settings(view, &name);
@@ -171,10 +197,19 @@ impl Leader {
             objects.extend(settings);
         }
         objects.extend(self.plan_workloads(view, now, &plan.nodes));
+        // A transaction may write a key only once. A dropped write is planned again.
+        let mut written = BTreeSet::new();
+        objects.retain(|entry| written.insert(entry.key.clone()));
         if !objects.is_empty() && !view.apply_head().is_some_and(|head| head.staged) {
             plan.objects = batches(objects).into_iter().next().unwrap_or_default();
         }
-        plan.deadline = self.auto_remove_at.values().copied().filter(|at| *at > now).min();
+        plan.deadline = self
+            .auto_remove_at
+            .values()
+            .copied()
+            .chain(self.rollouts.deadline())
+            .filter(|at| *at > now)
+            .min();
         plan
     }
 

@@ -18,11 +18,13 @@ use crate::limits;
 
 mod interner;
 mod node;
+mod rollout;
 #[cfg(test)]
 mod tests;
 
 use interner::InstanceInterner;
 pub use node::{NodeState, NodeView, PlacedInstance};
+pub use rollout::{RolloutView, Strategy};
 
 /// Parses [`WorkloadManifest::json`].
 pub type ManifestParser = fn(&str) -> Result<WorkloadManifest, String>;
@@ -35,6 +37,8 @@ pub struct ClusterView {
     /// The stored values of all keys except those that nodes write.
     raw: BTreeMap<String, Value>,
     workloads: BTreeMap<WorkloadKey, ParsedWorkload>,
+    /// The unfinished rollouts.
+    rollouts: BTreeMap<WorkloadKey, RolloutView>,
     registries: BTreeMap<DnsLabel, ClusterRegistry>,
     nodes: BTreeMap<NodeName, NodeView>,
     interner: InstanceInterner,
@@ -58,6 +62,7 @@ impl ClusterView {
             parse,
             raw,
             workloads,
+            rollouts: BTreeMap::new(),
             registries,
             nodes,
             interner: InstanceInterner::default(),
@@ -150,6 +155,8 @@ impl ClusterView {
             self.update_object(&object, staged.as_ref());
             changed.insert(Key::Object(object));
         }
+        let rollouts: BTreeSet<_> = changed.iter().filter_map(Key::rollout_of).collect();
+        rollouts.into_iter().for_each(|key| self.update_rollout(key));
         changed
     }
 

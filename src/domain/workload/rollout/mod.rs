@@ -5,6 +5,7 @@ pub mod failure_output;
 pub(crate) mod rebuild;
 pub mod recreate;
 pub(super) mod remove_first;
+mod report;
 pub(super) mod rollback;
 pub(crate) mod verify;
 
@@ -40,6 +41,8 @@ pub struct RolloutState {
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
     pub(super) is_verification_held: bool,
+    /// When a cluster workload has run for long enough with its latest resource limits.
+    limits_verified_at: Option<BootInstant>,
     /// When the workload's update last failed, if that was since the agent started.
     failed_at: Option<BootInstant>,
     /// The last change of the container's resource limits that the engine rejected since the agent

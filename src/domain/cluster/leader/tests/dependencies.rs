@@ -47,7 +47,12 @@ fn only_the_current_instance_on_a_trusted_node_that_is_up_meets_a_condition() {
         let mut cluster = chain();
         change(&mut cluster);
         // Check the leader's first writes: the dependent's node may act on them before later ones.
-        let plan = cluster.plan();
+        let mut plan = cluster.plan();
+        // An update's revisions are stored before anything is written for a node.
+        if plan.nodes.is_empty() {
+            cluster.write(plan.rollouts);
+            plan = cluster.plan();
+        }
         cluster.write(plan.nodes.into_iter().flat_map(|node| node.writes));
         assert_eq!(cluster.met("b", "db"), [], "case {index}");
         cluster.settle();

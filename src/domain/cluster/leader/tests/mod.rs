@@ -10,17 +10,20 @@ use crate::domain::cluster::assignment::{Assignment, Head, Instance, RemoteDepen
 use crate::domain::cluster::coordination::Meta;
 use crate::domain::cluster::desired::{ClusterWorkload, Deletion, NodeSettings, Placement};
 use crate::domain::cluster::keys::{Key, ObjectKey, assignments_prefix};
-use crate::domain::cluster::report::{Heartbeat, InstanceReport, InstanceStatus, NodeReport};
+use crate::domain::cluster::report::{
+    Heartbeat, InstanceReport, InstanceStatus, NodeReport, UpdateState,
+};
 use crate::domain::cluster::status::{self, InstanceReason};
 use crate::domain::cluster::transaction::Entry;
 use crate::domain::cluster::view::{ClusterView, NodeView};
 use crate::domain::ids::{EngineKind, InstanceId, NodeName, Token, Uid, WorkloadKey};
 use crate::domain::spec::Condition;
-use crate::domain::time::BootInstant;
+use crate::domain::time::{BootInstant, Now};
 
 mod assignments;
 mod dependencies;
 mod placement;
+mod rollouts;
 mod summaries;
 mod updates;
 
@@ -81,7 +84,7 @@ impl Cluster {
     }
 
     fn plan(&mut self) -> Plan {
-        self.leader.plan(&self.view, self.now, &mut || {
+        self.leader.plan(&self.view, Now { instant: self.now, wall_ms: self.now.0 }, &mut || {
             self.ids += 1;
             (self.ids << 96).to_be_bytes()
         })
@@ -93,11 +96,13 @@ impl Cluster {
         for _ in 0..10 {
             let plan = self.plan();
             if plan.is_empty() {
-                let fresh = Leader::new(&self.view).plan(&self.view, self.now, &mut || [0; 16]);
+                let now = Now { instant: self.now, wall_ms: self.now.0 };
+                let fresh = Leader::new(&self.view).plan(&self.view, now, &mut || [0; 16]);
                 assert!(fresh.is_empty(), "the leader overlooked {fresh:?}");
                 return;
             }
-            self.write(plan.nodes.into_iter().flat_map(|node| node.writes).chain(plan.objects));
+            let nodes = plan.nodes.into_iter().flat_map(|node| node.writes);
+            self.write(plan.rollouts.into_iter().chain(nodes).chain(plan.objects));
         }
         panic!("the leader keeps writing");
     }
@@ -150,6 +155,7 @@ impl Cluster {
             manifest,
             placement,
             policy: Default::default(),
+            rollout: Default::default(),
             controls: Default::default(),
             node_controls: BTreeMap::new(),
             one_off: None,
@@ -188,6 +194,10 @@ impl Cluster {
                     state: if active { "Running(Ok)" } else { "Stopped(Ok)" }.to_owned(),
                     met: active.then_some(Condition::Running).into_iter().collect(),
                     active,
+                    update: match assignment.controls.stopped {
+                        true => UpdateState::Stopped,
+                        false => UpdateState::Verified,
+                    },
                     ..InstanceStatus::default()
                 }
             });

@@ -113,8 +113,9 @@ fn filters_do_not_apply_to_existing_instances() {
     cluster.deploy("web", everywhere(), "");
     cluster.sync("a");
     cluster.edit_settings("a", |node| node.bypass = true);
-    cluster.disconnect("a");
     cluster.deploy("web", everywhere(), "resources: {memoryReservation: 2Gi}");
+    cluster.settle();
+    cluster.disconnect("a");
     cluster.settle();
     assert_eq!(cluster.assignment("a", "web").generation, 2);
 }

@@ -18,6 +18,7 @@ mod controls;
 mod dependencies;
 mod membership;
 mod reports;
+mod update_state;
 
 /// A fake of one node's assignments in the cluster store. Each change to the instances gets a new
 /// ID.

@@ -1,0 +1,76 @@
+//! Tests what a node reports about whether its latest generation works.
+
+use super::*;
+use crate::domain::cluster::report::UpdateState;
+
+fn update(world: &World) -> UpdateState {
+    world.reported("web").update
+}
+
+fn has_failed(world: &World) -> bool {
+    matches!(update(world), UpdateState::Failed(_))
+}
+
+fn verified(manifest: &Arc<WorkloadManifest>) -> (World, Cluster) {
+    let (mut world, cluster) = node_with(&[manifest]);
+    assert_eq!(update(&world), UpdateState::Progressing);
+    world.advance(30_000);
+    assert_eq!(update(&world), UpdateState::Verified);
+    (world, cluster)
+}
+
+#[test]
+fn rollback_is_a_failure_until_the_old_manifest_is_assigned_again() {
+    let (mut world, mut cluster) = verified(&plain("web"));
+    cluster.assign(&with_image("web", "image:2")).send(&mut world);
+    assert_eq!(update(&world), UpdateState::Progressing);
+    world.exit("web", 1);
+    assert!(has_failed(&world));
+    let restored = world.status_of("web").container.clone();
+    cluster.assign(&plain("web")).send(&mut world);
+    assert_eq!(update(&world), UpdateState::Verified);
+    world.advance(3_600_000);
+    let container = &world.status_of("web").container;
+    assert_eq!((&container.id, container.started_at_ms), (&restored.id, restored.started_at_ms));
+}
+
+#[test]
+fn crash_without_a_rollback_target_is_a_failure() {
+    let (mut world, _) = node_with(&[&plain("web")]);
+    world.exit("web", 1);
+    assert!(has_failed(&world));
+    world.advance(20_000);
+    assert!(has_failed(&world));
+}
+
+#[test]
+fn new_limits_are_verified_like_a_new_container() {
+    let limited = |mib: u64| workload("web", |spec| spec.resources.memory_bytes = Some(mib << 20));
+    let (mut world, mut cluster) = verified(&limited(64));
+    cluster.assign(&limited(32)).send(&mut world);
+    assert_eq!(update(&world), UpdateState::Progressing);
+    world.advance(30_000);
+    assert_eq!(update(&world), UpdateState::Verified);
+    cluster.assign(&limited(8)).send(&mut world);
+    world.exit("web", 137);
+    assert!(has_failed(&world));
+}
+
+#[test]
+fn job_is_verified_by_its_success() {
+    let (mut world, _) = node_with(&[&workload_with_policy("web", RestartPolicy::Never)]);
+    world.exit("web", 0);
+    assert_eq!(update(&world), UpdateState::Verified);
+}
+
+#[test]
+fn generation_that_waits_for_a_dependency_or_is_stopped_is_not_verified() {
+    let (mut world, mut cluster) = verified(&plain("web"));
+    let mut waiting = (*dependent("web", "missing")).clone();
+    waiting.spec.image = "image:2".to_owned();
+    cluster.assign(&Arc::new(waiting)).send(&mut world);
+    world.advance(60_000);
+    assert_eq!(update(&world), UpdateState::Progressing);
+    cluster.control("web", |controls| controls.stopped = true).send(&mut world);
+    assert_eq!(update(&world), UpdateState::Stopped);
+}

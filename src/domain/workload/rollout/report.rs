@@ -1,0 +1,60 @@
+//! Tells the cluster whether a workload's latest manifest works on this node. A staged rollout
+//! relies on that before it releases the manifest to more nodes.
+
+use crate::domain::cluster::report::UpdateState;
+use crate::domain::record::{Desired, Exit};
+use crate::domain::runtime::Health;
+use crate::domain::status::{State, WorkloadStatus};
+use crate::domain::time::BootInstant;
+use crate::domain::timing::Context;
+use crate::domain::workload::Workload;
+use crate::limits;
+use crate::util::text::truncate;
+
+impl Workload {
+    /// Starts the period for which a cluster workload must keep running with new resource limits.
+    /// They need no new container, but a memory limit that is too low still kills the workload.
+    pub(in crate::domain::workload) fn watch_new_limits(&mut self, context: Context) {
+        let is_new = self.record.observed_generation < self.record.generation;
+        if is_new && self.is_from_cluster() && self.needs_resize() {
+            self.rollout.limits_verified_at = Some(context.now.instant + context.timing.stable);
+        }
+    }
+
+    /// Returns when the workload's new resource limits count as verified.
+    pub(in crate::domain::workload) fn limits_verified_at(&self) -> Option<BootInstant> {
+        self.rollout.limits_verified_at
+    }
+
+    /// Returns whether the workload's latest manifest works. `status` is its new published status.
+    pub fn update_state(&self, status: &WorkloadStatus, now: BootInstant) -> UpdateState {
+        let record = &self.record;
+        let failed = |text: String| {
+            UpdateState::Failed(truncate(&text, limits::ROLLOUT_MESSAGE_BYTES).to_owned())
+        };
+        if let Some(update) = self.failed_update() {
+            return failed(update.reason.redacted());
+        }
+        if record.desired != Desired::Running {
+            return UpdateState::Stopped;
+        }
+        // A container with nothing to roll back to fails without a failed update. The error is
+        // cleared by a new manifest, and once the container is stable again.
+        let is_failure =
+            |exit: &Exit| exit.unhealthy || !exit.succeeded() && !exit.forces_restart();
+        let has_crashed =
+            record.runs.crash_looping || record.runs.last_exit.as_ref().is_some_and(is_failure);
+        let has_error = !record.errors.current.is_empty();
+        let is_invalid = status.state == State::PendingStartingFailed;
+        if has_error && (is_invalid || has_crashed && self.current_has_desired_spec()) {
+            return failed(record.errors.current.redacted());
+        }
+        let is_stable = record.current.as_ref().is_some_and(|current| current.stable)
+            && self.limits_verified_at().is_none_or(|at| at <= now)
+            && status.health != Some(Health::Unhealthy);
+        let works =
+            status.state == State::SucceededOk || status.state == State::RunningOk && is_stable;
+        let is_latest = record.observed_generation == record.generation && !self.needs_update();
+        if works && is_latest { UpdateState::Verified } else { UpdateState::Progressing }
+    }
+}
