@@ -183,7 +183,7 @@ fn removal_from_one_node_is_only_for_unassigned_instances() {
 fn set_needs_the_current_generation_and_run_is_idempotent() {
     let (_, a) = start();
     accept(&a, apply(&fleet(0..1, 8)));
-    let manifest = Box::new(documents(&fleet(0..1, 16)).workloads.remove(0).0);
+    let manifest = Box::new(documents(&fleet(0..1, 16)).workloads.remove(0).manifest);
     let set = ClusterRequest::SetResources { generation: 1, manifest };
     assert_eq!(accept(&a, set.clone()), ["w0 2 UpdatedInPlace"]);
     assert!(matches!(reject(&a, set), Rejection::Conflict(_)));

@@ -282,7 +282,8 @@ pub fn apply(manifests: &[String]) -> ClusterRequest {
 
 /// Returns the request to run `shop/job` on node `n0`.
 pub fn run_job(uid: &str) -> ClusterRequest {
-    let manifest = documents(&[workload("job", "restart: {policy: never}")]).workloads.remove(0).0;
+    let manifest =
+        documents(&[workload("job", "restart: {policy: never}")]).workloads.remove(0).manifest;
     let (placement, one_off) = (Placement::Node(node("n0")), OneOff::default());
     ClusterRequest::Run(Box::new(RunRequest { manifest, placement, uid: Uid::new(uid), one_off }))
 }

@@ -42,7 +42,7 @@ impl Scenario {
     }
 
     fn set() -> Self {
-        let manifest = Box::new(documents(&fleet(0..1, 16)).workloads.remove(0).0);
+        let manifest = Box::new(documents(&fleet(0..1, 16)).workloads.remove(0).manifest);
         let (mut generations, mib) = unchanged();
         generations.insert(key("w0"), 2);
         let request = ClusterRequest::SetResources { generation: 1, manifest };
