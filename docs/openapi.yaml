@@ -1780,7 +1780,8 @@ paths:
     get:
       description: >-
         Lists the instances of cluster workloads. A workload without an instance has one item with
-        an empty `node`. All instances of a workload share its `uid` and `generation`.
+        an empty `node`. All instances of a workload share its `uid`. An instance's `generation`
+        is the workload's, unless a rollout keeps the instance on an earlier one.
       parameters:
         - name: source
           in: query
@@ -2068,6 +2069,165 @@ paths:
         "413": {$ref: "#/components/responses/413"}
         "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/history:
+    get:
+      description: Lists the recent generations of a cluster workload's manifest, oldest first.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The workload's history.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/HistoryEntry"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/rollout:
+    get:
+      description: Returns the progress of a cluster workload's latest generation across its nodes.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: instances
+          in: query
+          example: 5
+          description: >-
+            Also return up to this many instances, those furthest from being ready first. Instances
+            that wait for a later batch are left out, as are those on unreachable nodes unless there
+            are no others.
+          schema: {type: integer, minimum: 0, maximum: 100}
+      responses:
+        "200":
+          description: The workload's rollout.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterRollout"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/rollout:pause:
+    post:
+      description: Releases no further batches of a rollout. Returns 409 if none is in progress.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/rollout:resume:
+    post:
+      description: Continues a paused rollout.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ms/{id}/rollout:undo:
+    post:
+      description: >-
+        Applies an earlier manifest of a cluster workload as a new generation. Returns 404 if the
+        history lacks the generation `to`, and 409 if it has no earlier completed generation.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: web
+          description: A workload's name, `application.name`, UID or UID prefix.
+          schema: {type: string, minLength: 1}
+        - name: to
+          in: query
+          example: 1
+          description: >-
+            The generation to restore. The default is the last one that was rolled out completely
+            and whose manifest differs from the current one.
+          schema: {type: integer, minimum: 0}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/rollouts:
+    get:
+      description: Lists the rollout of each cluster workload.
+      responses:
+        "200":
+          description: The rollouts, sorted by workload.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/ClusterRollout"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
@@ -3447,7 +3607,7 @@ components:
           type: string
           description: What caused the transition.
           enum: [agentStart, agentStop, specChanged, request, dependency, exit, health, timer,
-            engine, report, heartbeat]
+            engine, report, heartbeat, rollout]
         uid: {type: string, description: "The workload's UID or, in a cluster, the instance's ID."}
         key:
           type: string
@@ -3456,7 +3616,9 @@ components:
         from:
           type: string
           description: The previous `State(Substate)`. Omitted for a new workload.
-        to: {type: string, description: "The new `State(Substate)`, or `Removed`."}
+        to:
+          type: string
+          description: The new `State(Substate)`, or `Removed`. For a rollout, its new phase.
         health:
           type: string
           description: >-
@@ -4128,6 +4290,72 @@ components:
         rejection:
           type: string
           description: Why the node rejected the workload's latest generation.
+    ClusterRollout:
+      description: >-
+        The progress of a cluster workload's latest generation across its nodes. Each node counts in
+        exactly one of `updated`, `updating`, `failed`, `waiting` and `unreachable`.
+      type: object
+      additionalProperties: false
+      required: [key, uid, generation, phase, total, updated, updating, failed, waiting, unreachable]
+      properties:
+        key: {type: string, description: "The workload's `application/name`."}
+        uid: {type: string, description: "The workload's UID."}
+        generation: {type: integer, description: "The workload's latest generation."}
+        stableGeneration:
+          type: integer
+          description: The last generation whose rollout completed. Omitted if there is none.
+        failedGeneration:
+          type: integer
+          description: >-
+            In an automatic rollback, the generation that failed. `generation` then has the earlier
+            manifest.
+        phase:
+          type: string
+          description: "`RollingBack` and `RolledBack` occur only with `onFailure: rollback`."
+          enum: [Progressing, Paused, RollingBack, RolledBack, Complete]
+        reason:
+          type: string
+          description: Why the rollout was paused or rolled back, or cannot advance.
+          enum: [PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
+            WaitingForNodes, WaitingForStart]
+        message: {type: string, description: "Describes the phase and the reason in a sentence."}
+        batch:
+          type: integer
+          description: The number of the current batch, starting at 1. Omitted if there is none.
+        progressDeadlineMs:
+          type: integer
+          description: How long a batch may take before the rollout fails, in milliseconds.
+        total: {type: integer, description: "Nodes that have an instance of the workload."}
+        updated: {type: integer, description: "Nodes that have completed the update."}
+        updating: {type: integer, description: "Nodes that are updating."}
+        failed: {type: integer, description: "Nodes on which the update failed."}
+        waiting: {type: integer, description: "Nodes that wait for a later batch."}
+        unreachable: {type: integer, description: "Nodes that cannot be updated now."}
+        ready:
+          type: integer
+          description: >-
+            Nodes whose instance has `generation` and is running and healthy, has succeeded or is
+            stopped. A node is ready before it has completed the update.
+        failures:
+          type: array
+          description: The first few nodes on which the update failed.
+          items: {$ref: "#/components/schemas/RolloutFailure"}
+        unreachableNodes:
+          type: array
+          description: The names of the first few unreachable nodes.
+          items: {type: string}
+        instances:
+          type: array
+          description: The instances that `instances=N` asked for, without their manifests.
+          items: {$ref: "#/components/schemas/Workload"}
+    RolloutFailure:
+      description: A node on which the update of a cluster workload failed.
+      type: object
+      additionalProperties: false
+      required: [node, message]
+      properties:
+        node: {type: string, description: "The node's name."}
+        message: {type: string, description: "Why the update failed on the node."}
     ClusterAccepted:
       description: >-
         The response when an action on a cluster workload has been stored. The nodes carry it out

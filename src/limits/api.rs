@@ -141,6 +141,9 @@ pub const TRANSITION_INFO_BYTES: usize = 512;
 /// The unused ones are skipped after a crash.
 pub const TRANSITION_BLOCK: u64 = 100_000;
 
+/// Maximum number of instances that a client can request with the status of a cluster rollout.
+pub const MAX_ROLLOUT_INSTANCES: usize = 100;
+
 /// Maximum number of unfinished tasks, which are asynchronous API operations such as stopping a
 /// workload. Further requests get HTTP 429.
 pub const TASK_QUEUE: usize = 100;

@@ -5,6 +5,7 @@ use super::family::{Family, NodeSample, Values};
 use crate::api::convert::cluster::node::resources;
 use crate::api::wire::ClusterResources;
 use crate::cluster::coordinator::Coordinator;
+use crate::domain::cluster::rollout::{self, Counts, Phase, RolloutStatus};
 use crate::domain::ids::{DnsLabel, NodeName};
 
 /// The values of one node that the metrics are derived from.
@@ -14,6 +15,13 @@ struct NodeValues {
     is_schedulable: bool,
     is_unexpectedly_down: bool,
     resources: ClusterResources,
+}
+
+/// The values of one workload's rollout that the metrics are derived from.
+struct RolloutValues {
+    phase: Phase,
+    failed_generation: Option<u64>,
+    counts: Counts,
 }
 
 /// Collects the metrics of a coordinator. Those about nodes have no series while it is not serving,
@@ -32,7 +40,7 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
         Family { name, help, values: Values::ClusterNodes(samples.collect()) }
     };
     let (entries, in_flight) = (status.journal_entries as u64, status.objects_in_flight as u64);
-    vec![
+    let mut families = vec![
         integer("cluster_up", "1 if serving requests.", status.not_serving.is_none().into()),
         integer("cluster_leader", "1 if the coordinator is the leader.", status.is_leader.into()),
         integer("cluster_deploys_total", "Workload generations applied.", counters.deploys),
@@ -63,6 +71,39 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
         }),
         per_node("cluster_node_cpu_allocated_cores", "CPUs bound to cluster workloads.", |node| {
             node.resources.allocated_cpus
+        }),
+    ];
+    families.extend(rollout_metrics(coordinator));
+    families
+}
+
+fn rollout_metrics(coordinator: &Coordinator) -> [Family; 5] {
+    let rollouts = coordinator.read(|view| {
+        let values = view.workloads().keys().filter_map(|key| {
+            let RolloutStatus { phase, failed_generation, counts, .. } =
+                rollout::status(view, key)?;
+            Some((key.clone(), RolloutValues { phase, failed_generation, counts }))
+        });
+        values.collect::<Vec<_>>()
+    });
+    let rollouts = rollouts.unwrap_or_default();
+    let per_workload = |name, help, value_of: fn(&RolloutValues) -> usize| {
+        let samples = rollouts.iter().map(|(key, one)| (key.clone(), value_of(one) as f64));
+        Family { name, help, values: Values::Workloads(samples.collect()) }
+    };
+    [
+        per_workload("cluster_rollout_in_progress", "1 while rolling out or back.", |one| {
+            matches!(one.phase, Phase::Progressing | Phase::RollingBack).into()
+        }),
+        per_workload("cluster_rollout_paused", "1 while the rollout is paused.", |one| {
+            (one.phase == Phase::Paused).into()
+        }),
+        per_workload("cluster_rollout_failed", "1 if the latest rollout has failed.", |one| {
+            one.failed_generation.is_some().into()
+        }),
+        per_workload("cluster_rollout_nodes", "Nodes with the workload.", |one| one.counts.total),
+        per_workload("cluster_rollout_updated_nodes", "Nodes that are up to date.", |one| {
+            one.counts.updated
         }),
     ]
 }

@@ -11,6 +11,7 @@ use crate::domain::cluster::admission::ClusterAction;
 use crate::domain::cluster::desired::{Deletion, Placement, check_label};
 use crate::domain::ids::{DnsLabel, NodeName};
 use crate::domain::protocol::Request;
+use crate::limits;
 
 /// The states that only the instances of cluster workloads have.
 const CLUSTER_STATE_NAMES: [&str; 3] = ["AgentDisconnected", "NotScheduled", "Unassigned"];
@@ -53,6 +54,15 @@ pub(super) fn route(
             ("DELETE", stream(EndSession(target(name, query)?, number("session", id)?)))
         }
         ["ms", name, "set"] => ("POST", unary(SetResources(name.into()))),
+        ["ms", name, "history"] => ("GET", unary(ShowHistory(name.into()))),
+        ["ms", name, "rollout"] => {
+            ("GET", unary(ShowRollout { name: name.into(), instances: instance_count(query)? }))
+        }
+        ["ms", name, "rollout:pause"] => ("POST", unary(PauseRollout(name.into()))),
+        ["ms", name, "rollout:resume"] => ("POST", unary(ResumeRollout(name.into()))),
+        ["ms", name, "rollout:undo"] => {
+            ("POST", unary(UndoRollout { name: name.into(), to: query.number("to")? }))
+        }
         ["ms", name, action] => {
             let action = parse_action(action)?;
             let cascade = action == ClusterAction::Stop && query.flag("cascade")?;
@@ -66,6 +76,7 @@ pub(super) fn route(
             ("POST", unary(Run { one_off, id, placement: placement(query)? }))
         }
         ["events"] => ("GET", stream(Events(parameters::events(query)?, node(query)?))),
+        ["rollouts"] => ("GET", unary(ListRollouts)),
         ["registries"] => ("GET", unary(ListRegistries)),
         ["registries", name] => ("DELETE", unary(RemoveRegistry(name.into()))),
         ["nodes"] => ("GET", unary(ListNodes)),
@@ -97,6 +108,12 @@ fn parse_action(action: &str) -> ApiResult<ClusterAction> {
         "rebuild" => Ok(ClusterAction::Rebuild),
         _ => Err(ApiError::not_found(format!("unknown cluster workload action '{action}'"))),
     }
+}
+
+fn instance_count(query: &mut Query) -> ApiResult<usize> {
+    let rule = format!("a number up to {}", limits::MAX_ROLLOUT_INSTANCES);
+    let parse = |text: &str| text.parse().ok().filter(|it| *it <= limits::MAX_ROLLOUT_INSTANCES);
+    Ok(query.parse("instances", &rule, parse)?.unwrap_or(0))
 }
 
 fn node_name(text: &str) -> ApiResult<NodeName> {

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::domain::cluster::rollout;
 use crate::domain::protocol::response;
 use crate::domain::record::Desired;
 use crate::domain::runtime::health;
@@ -139,7 +140,7 @@ api_enum! {
     #[serde(rename_all = "camelCase")]
     TransitionReason from transition::TransitionReason {
         AgentStart, AgentStop, SpecChanged, Request, Dependency, Exit, Health, Timer, Engine,
-    } and { Report, Heartbeat, }
+    } and { Report, Heartbeat, Rollout, }
 }
 
 api_enum! {
@@ -168,12 +169,17 @@ api_enum! {
 
 api_enum! {
     /// The phase of a cluster workload's staged rollout.
-    ClusterRolloutPhase { Progressing, Paused, RollingBack, RolledBack, Complete, }
+    ClusterRolloutPhase from rollout::Phase {
+        Progressing, Paused, RollingBack, RolledBack, Complete,
+    }
 }
 
 api_enum! {
-    /// Why a cluster workload's rollout was paused or rolled back.
-    RolloutReason { Requested, UpdateFailed, ProgressDeadlineExceeded, }
+    /// Why a cluster workload's rollout was paused or rolled back, or cannot advance.
+    RolloutReason from rollout::Reason {
+        PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
+        WaitingForNodes, WaitingForStart,
+    }
 }
 
 api_enum! {

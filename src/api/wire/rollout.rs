@@ -20,17 +20,22 @@ pub struct ClusterRollout {
     /// The last generation whose rollout completed. Omitted if there is none.
     #[serde(skip_serializing_if = "is_zero")]
     pub stable_generation: u64,
+    /// In an automatic rollback, the generation that failed. `generation` then has the earlier
+    /// manifest.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub failed_generation: u64,
     /// The phase of the rollout.
     pub phase: ClusterRolloutPhase,
-    /// Why the rollout was paused or rolled back.
+    /// Why the rollout was paused or rolled back, or cannot advance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<RolloutReason>,
-    /// Human-readable form of `reason`.
-    #[serde(skip_serializing_if = "String::is_empty")]
+    /// Human-readable description of the phase and the reason.
     pub message: String,
     /// The number of the current batch, starting at 1. Omitted if no batch is in progress.
     #[serde(skip_serializing_if = "is_zero")]
     pub batch: u32,
+    /// How long a batch may take before the rollout fails, in milliseconds.
+    pub progress_deadline_ms: u64,
     /// Number of nodes that have an instance of the workload.
     pub total: usize,
     /// Number of nodes that have completed the update to `generation`.
@@ -43,6 +48,9 @@ pub struct ClusterRollout {
     pub waiting: usize,
     /// Number of nodes that cannot be updated now, for example because they are down.
     pub unreachable: usize,
+    /// Number of nodes whose instance has `generation` and is running and healthy, has succeeded or
+    /// is stopped. A node is ready before it has completed the update.
+    pub ready: usize,
     /// The first few nodes on which the update failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<RolloutFailure>,
@@ -53,6 +61,13 @@ pub struct ClusterRollout {
     /// request has `instances=N`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub instances: Vec<Workload>,
+}
+
+impl ClusterRollout {
+    /// Returns true if the leader is releasing a generation, or waits to do so.
+    pub fn is_in_progress(&self) -> bool {
+        matches!(self.phase, ClusterRolloutPhase::Progressing | ClusterRolloutPhase::RollingBack)
+    }
 }
 
 /// A node on which the update of a cluster workload failed.

@@ -182,7 +182,7 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure LastExit Problem
         ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
         ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport CatalogItem
-        FieldChange HistoryEntry
+        FieldChange HistoryEntry ClusterRollout RolloutFailure
     }
     assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
 }
@@ -211,5 +211,7 @@ fn documented_enum_values_are_known_to_the_wire_types() {
     check::<wire::ControllerState>("ControllerStatus", "state");
     check::<wire::ControllerErrorReason>("ControllerStatus", "reason");
     check::<wire::ItemState>("CatalogItem", "state");
+    check::<wire::ClusterRolloutPhase>("ClusterRollout", "phase");
+    check::<wire::RolloutReason>("ClusterRollout", "reason");
     check::<wire::NodeState>("ClusterNode", "state");
 }

@@ -20,7 +20,7 @@ pub fn transition(event: ClusterEvent) -> Transition {
         ClusterEventKind::NodeUp => heartbeat(base, "Up"),
         ClusterEventKind::NodeDown => heartbeat(base, "Down"),
         ClusterEventKind::Rollout { workload, generation, phase, message, .. } => Transition {
-            reason: TransitionReason::Report,
+            reason: TransitionReason::Rollout,
             key: workload.to_string(),
             generation,
             to: phase.as_str().to_owned(),

@@ -87,7 +87,8 @@ fn set_desired_state(
 ) {
     let ParsedWorkload { stored, manifest } = record;
     item.uid = stored.uid.to_string();
-    item.generation = stored.generation;
+    let generation = summary.kept_generation.unwrap_or(stored.generation);
+    item.generation = generation;
     item.created_at = stored.created_at_ms;
     item.has_health_check = manifest.spec.check().is_some();
     item.one_off = stored.one_off.is_some();
@@ -106,11 +107,10 @@ fn set_desired_state(
         });
         item.dependencies = dependencies.collect();
     }
-    item.rollout.generation = stored.generation;
-    if summary.status.is_none_or(|status| status.generation != stored.generation) {
+    item.rollout.generation = generation;
+    if summary.status.is_none_or(|status| status.generation != generation) {
         item.rollout.phase = RolloutPhase::Progressing;
-        item.observed_generation =
-            item.observed_generation.min(stored.generation.saturating_sub(1));
+        item.observed_generation = item.observed_generation.min(generation.saturating_sub(1));
     }
 }
 

@@ -7,4 +7,5 @@ pub mod details;
 pub mod event;
 pub mod instance;
 pub mod node;
+pub mod rollout;
 pub mod untrusted;

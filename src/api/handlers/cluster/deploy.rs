@@ -139,7 +139,8 @@ fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply
     Ok(Reply::ok(&execute(coordinator, request)?))
 }
 
-fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<wire::Applied> {
+/// Commits a request that changes manifests, and returns the changes.
+pub fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<wire::Applied> {
     let ClusterResponse { workloads, registries, nodes, warnings, .. } =
         coordinator.execute(request)?;
     let revision = coordinator.read(revision).unwrap_or_default();

@@ -7,6 +7,7 @@ mod nodes;
 mod output;
 mod proxy;
 mod resources;
+mod rollouts;
 mod select;
 mod workloads;
 
@@ -14,7 +15,7 @@ use super::{events, registries};
 use crate::api::backend::role::Role;
 use crate::api::cluster::ClusterOptions;
 use crate::api::context::{POLL_INTERVAL, RequestContext};
-use crate::api::convert::cluster::{event, node};
+use crate::api::convert::cluster::{event, node, rollout};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::decode;
@@ -22,7 +23,7 @@ use crate::api::http::response::Reply;
 use crate::api::route::coordinator::{ClusterRoute, ClusterStream};
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::admission::{ClusterRequest, NodeEdit};
+use crate::domain::cluster::admission::{ClusterRequest, NodeEdit, RolloutAction};
 use crate::manifest;
 
 /// Handles a request to a coordinator that has a single, buffered response.
@@ -53,12 +54,12 @@ pub fn unary(
             workloads::change(coordinator, target, action, cascade)
         }
         SetResources(name) => deploy::set_resources(coordinator, &name, &body),
-        ListRollouts
-        | ShowRollout { .. }
-        | ShowHistory(_)
-        | PauseRollout(_)
-        | ResumeRollout(_)
-        | UndoRollout { .. } => Err(ApiError::not_found("no URL maps to this route")),
+        ListRollouts => Ok(Reply::list(coordinator.read(|view| rollout::rollouts(view, role))?)),
+        ShowRollout { name, instances } => rollouts::show(coordinator, &name, instances, role),
+        ShowHistory(name) => rollouts::show_history(coordinator, &name, role),
+        PauseRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Pause),
+        ResumeRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Resume),
+        UndoRollout { name, to } => rollouts::undo(coordinator, &name, to),
         Apply(apply, placement) => deploy::apply(coordinator, files(body)?, apply, placement),
         Run { one_off, id, placement } => {
             deploy::run(coordinator, files(body)?, one_off, id, placement)

@@ -3,6 +3,7 @@
 
 mod nodes;
 mod proxy;
+mod rollouts;
 mod workloads;
 
 use std::sync::{Arc, OnceLock, Weak};
@@ -13,7 +14,7 @@ use bargee::cluster::coordinator::CoordinatorLoop;
 use bargee::domain::cluster::assignment::{Head, Instance};
 use bargee::domain::cluster::keys::{Key, assignments_prefix};
 use bargee::domain::cluster::report::{
-    Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport,
+    Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport, UpdateState,
 };
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::cluster::transaction::Entry;
@@ -232,6 +233,7 @@ fn running(generation: u64) -> InstanceStatus {
     InstanceStatus {
         generation,
         state: "Running(Ok)".into(),
+        update: UpdateState::Verified,
         details: details.into(),
         ..Default::default()
     }

@@ -1,0 +1,58 @@
+//! Handlers that show and control the rollouts of cluster workloads.
+
+use super::deploy::execute;
+use super::select::find_workload;
+use crate::api::backend::role::Role;
+use crate::api::convert::cluster::rollout::{history, rollout_with_instances};
+use crate::api::error::ApiResult;
+use crate::api::http::response::Reply;
+use crate::api::wire;
+use crate::cluster::coordinator::Coordinator;
+use crate::domain::cluster::admission::{ClusterRequest, RolloutAction};
+use crate::domain::cluster::rollout::{self, Outcome};
+use crate::domain::cluster::view::ClusterView;
+use crate::domain::ids::WorkloadKey;
+
+fn find_key(view: &ClusterView, name: &str) -> ApiResult<WorkloadKey> {
+    Ok(find_workload(view, name)?.manifest.key.clone())
+}
+
+pub fn show(coordinator: &Coordinator, name: &str, count: usize, role: Role) -> ApiResult<Reply> {
+    let rollout = coordinator.read(|view| {
+        find_key(view, name).map(|key| rollout_with_instances(view, &key, role, count))
+    })??;
+    Ok(Reply::ok(&rollout))
+}
+
+pub fn show_history(coordinator: &Coordinator, name: &str, role: Role) -> ApiResult<Reply> {
+    let entries =
+        coordinator.read(|view| find_key(view, name).map(|key| history(view, &key, role)));
+    Ok(Reply::list(entries??))
+}
+
+/// Pauses or resumes the rollout of the workload `name`.
+pub fn control(coordinator: &Coordinator, name: &str, action: RolloutAction) -> ApiResult<Reply> {
+    let key = coordinator.read(|view| find_key(view, name))??;
+    let message = coordinator.execute(ClusterRequest::Rollout(key, action))?.message;
+    Ok(Reply::ok(&wire::MessageResponse { message }))
+}
+
+/// Applies an earlier manifest of the workload `name` as a new generation.
+pub fn undo(coordinator: &Coordinator, name: &str, to: Option<u64>) -> ApiResult<Reply> {
+    let key = coordinator.read(|view| find_key(view, name))??;
+    let request = ClusterRequest::Rollout(key.clone(), RolloutAction::Undo(to));
+    let mut applied = execute(coordinator, request)?;
+    for item in &mut applied.items {
+        let restored = || coordinator.read(|view| restored(view, &key, item.generation)).ok()?;
+        item.restored_generation = to.or_else(restored);
+    }
+    Ok(Reply::ok(&applied))
+}
+
+/// Returns the last completed generation before `generation` that has the same manifest.
+fn restored(view: &ClusterView, key: &WorkloadKey, generation: u64) -> Option<u64> {
+    let history = rollout::history(view, key)?;
+    let (own, earlier) = history.split_last().filter(|(own, _)| own.generation == generation)?;
+    let mut completed = earlier.iter().filter(|entry| entry.outcome == Outcome::Complete);
+    Some(completed.rfind(|entry| entry.manifest == own.manifest)?.generation)
+}

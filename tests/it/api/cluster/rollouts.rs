@@ -1,0 +1,68 @@
+//! Tests of the routes and metrics of staged rollouts.
+
+use bargee::domain::cluster::report::UpdateState;
+use serde_json::json;
+
+use super::{Cluster, manifest};
+use crate::api::http::Connection;
+
+const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
+
+/// Returns a cluster in which the rollout of `shop/web` is paused, because it failed on `n2`.
+fn failed_rollout() -> Cluster {
+    let cluster = Cluster::with_nodes(&NODES);
+    cluster.deploy("web", "selector=site%3Doslo");
+    NODES.iter().for_each(|node| cluster.report(node, |_| {}));
+    let update = manifest("web", "env: {KEY: hunter2}, rollout: {batch: 2}");
+    cluster.change("POST", "/deploy/microservices:apply", &update);
+    cluster.report("n1", |_| {});
+    cluster.report("n2", |report| {
+        report.status.as_mut().unwrap().update = UpdateState::Failed("a\n\u{1b}[2J".into());
+    });
+    cluster
+}
+
+#[test]
+fn rollout_has_a_bounded_number_of_instances_and_no_control_characters() {
+    let cluster = failed_rollout();
+    let instances = |count: usize| {
+        let rollout = cluster.get(&format!("/ms/web/rollout?instances={count}"));
+        assert_eq!(rollout["failures"], json!([{"node": "n2", "message": "a ?[2J"}]));
+        let all = rollout["instances"].as_array().unwrap();
+        assert!(all.iter().all(|instance| instance.get("manifest").is_none()), "{rollout}");
+        json!(all.iter().map(|instance| &instance["node"]).collect::<Vec<_>>())
+    };
+    assert_eq!(instances(1), json!(["n2"]));
+    assert_eq!(instances(9), json!(["n2", "n1"]));
+}
+
+#[test]
+fn read_only_token_sees_the_history_without_secrets() {
+    let cluster = failed_rollout();
+    assert!(cluster.get("/ms/web/history").to_string().contains("hunter2"));
+    for path in ["/ms/web/history", "/ms/web/rollout?instances=9", "/rollouts"] {
+        let response = cluster.get_read_only(path);
+        assert!(response.contains(r#""generation":2"#), "{response}");
+        assert!(!response.contains("hunter2"), "{response}");
+    }
+}
+
+#[test]
+fn metrics_show_a_failed_rollout() {
+    let cluster = failed_rollout();
+    let mut connection = Connection::open(&cluster.server.socket);
+    connection.request("GET", "/metrics", "Connection: close\r\n", b"");
+    let text = connection.read_to_end();
+    let series = text.lines().filter_map(|line| line.strip_prefix("bargee_cluster_rollout_"));
+    let values: Vec<_> = series
+        .map(|line| (line.split('{').next().unwrap(), line.rsplit(' ').next().unwrap()))
+        .collect();
+    let expected = [
+        ("in_progress", "0"),
+        ("paused", "1"),
+        ("failed", "1"),
+        ("nodes", "4"),
+        ("updated_nodes", "1"),
+    ];
+    assert_eq!(values, expected);
+}
