@@ -9,8 +9,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use super::commands::{
     adopt, agent, alerts, catalog, cluster, completion, config, confirm, controlplane, debug,
     deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
-    lifecycle, logs, node, pool, provision, ps, quiesce, registry, run, set, stats, status, token,
-    ui, validate, version, volume,
+    lifecycle, logs, node, pool, provision, ps, quiesce, registry, rollout, run, set, stats,
+    status, token, ui, validate, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -84,6 +84,7 @@ pub(crate) enum ClientCommand {
     Delete(lifecycle::delete::Args),
     #[command(flatten)]
     History(history::Command),
+    Rollout(rollout::Args),
     #[command(visible_alias = "ls")]
     Ps(ps::Args),
     Describe(describe::Args),
@@ -143,6 +144,7 @@ impl ClientCommand {
             Self::Diff(args) => args.run(cx),
             Self::Delete(args) => args.run(cx),
             Self::History(command) => command.run(cx),
+            Self::Rollout(args) => args.run(cx),
             Self::Ps(args) => args.run(cx),
             Self::Describe(args) => args.run(cx),
             Self::Stats(args) => args.run(cx),

@@ -44,6 +44,11 @@ pub const DESCRIBE_EVENTS: usize = 10;
 pub const STATUS_WORKLOADS_LISTED: usize = 10;
 /// Interval at which `deploy --wait` polls the workload's status.
 pub const DEPLOY_POLL_MS: u64 = 400;
+/// Longest interval at which `deploy --cluster --wait` polls a rollout. The interval grows to this
+/// from [`DEPLOY_POLL_MS`].
+pub const ROLLOUT_POLL_MS: u64 = 2_000;
+/// Number of instances per workload that `deploy --cluster --wait` downloads with each poll.
+pub const WATCHED_INSTANCES: usize = 5;
 /// How long `deploy --wait` waits for the container output of a failed update before it reports the
 /// failure without it.
 pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;

@@ -31,6 +31,11 @@ pub(crate) fn workload_path(name: &str) -> String {
     format!("/v1/ms/{}", encode(name))
 }
 
+/// Returns the API path of the rollout of the cluster workload with this name or UID.
+pub(crate) fn rollout_path(name: &str) -> String {
+    format!("/v1/cluster/ms/{}/rollout", encode(name))
+}
+
 /// An HTTP request to the agent: a method with its path and, for `Post`, a JSON body.
 #[derive(Clone, Copy)]
 pub(crate) enum Request<'a> {

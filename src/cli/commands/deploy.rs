@@ -9,6 +9,7 @@ use crate::cli::input::InputArgs;
 use crate::cli::output::changes;
 use crate::cli::scope::PlacementArgs;
 use crate::cli::wait::catalog::wait_for_items;
+use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
 use crate::domain::time::Millis;
@@ -28,8 +29,9 @@ rollout is complete, which takes 30s; if it is rolled back, the command exits wi
 The wait fails early if a dependency cannot be met. Models and knowledge bases in the manifests \
 are awaited first, and their download counts toward TIME.
 
-With --cluster, --node or --selector is the placement of manifests that have none, and --wait \
-waits for every instance, except for those on nodes that are down.
+With --cluster, --node or --selector is the placement of manifests that have none, and an update \
+is released in batches of nodes. --wait follows that rollout, by default for as long as it \
+advances, and skips nodes that are down.
 
 Examples:
   bargee deploy -f web.yaml
@@ -94,11 +96,14 @@ impl Args {
         if self.wait.is_none() && self.wait_for.is_none() {
             return Ok(());
         }
-        let timeout = self.wait.flatten().unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
-        let wait_for = self.wait_for.unwrap_or_default();
-        let start_ms = cx.io.clock.now_ms();
+        let (wait_for, start_ms) = (self.wait_for.unwrap_or_default(), cx.io.clock.now_ms());
+        let timeout = self.wait.flatten();
+        if scope.is_cluster() {
+            return wait_for_staged_rollouts(cx, &applied.items, wait_for, start_ms, timeout);
+        }
+        let timeout = timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
         wait_for_items(cx, &applied, start_ms, timeout)?;
-        wait_for_rollouts(cx, &scope, &applied.items, wait_for, start_ms, timeout)
+        wait_for_rollouts(cx, &applied.items, wait_for, start_ms, timeout)
     }
 
     fn path(&self, dry_run: bool) -> String {

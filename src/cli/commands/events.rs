@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader};
 
 use super::logs::{Since, parse_since};
-use crate::api::wire::{Transition, Workload, plain_state};
+use crate::api::wire::{Transition, TransitionReason, Workload, plain_state};
 use crate::cli::application::ApplicationArg;
 use crate::cli::client::{ApiError, Request, stream_error};
 use crate::cli::context::Context;
@@ -20,7 +20,7 @@ use crate::util::rfc3339;
 #[command(after_help = format!(
     "Prints one event per line, oldest first, with its sequence number and reason. The agent \
      keeps the last {} events across restarts. With --cluster, the events are those that the \
-     coordinator has seen since it started, and include nodes going up and down.",
+     coordinator has seen since it started, and include rollouts and nodes going up and down.",
     limits::TRANSITIONS_KEPT
 ))]
 pub(crate) struct Args {
@@ -137,8 +137,9 @@ fn describe(event: &Transition) -> String {
     let Transition { seq, key, node, reason, to, .. } = event;
     let time = rfc3339::utc(event.at);
     // The event of a node that went up or down has no workload.
-    if key.is_empty() {
-        return format!("{seq}  {time}  {}  [{reason}]", event.message);
+    if key.is_empty() || *reason == TransitionReason::Rollout {
+        let text = join_nonempty(&[key, &event.message], "  ");
+        return format!("{seq}  {time}  {text}  [{reason}]");
     }
     let subject = on_node(key, node);
     let from = plain_state(if event.from.is_empty() { "new" } else { &event.from }, None);

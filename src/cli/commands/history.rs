@@ -1,14 +1,17 @@
 //! Implements `bargee history` and `bargee rollback`, which list a workload's earlier manifests and
-//! apply one of them again.
+//! apply one of them again. With `--cluster`, they are `rollout history` and `rollout undo`.
+
+use serde::de::IgnoredAny;
 
 use crate::api::wire::{Applied, Change, HistoryEntry, List};
-use crate::cli::client::{ApiError, workload_path};
+use crate::cli::client::{ApiError, rollout_path, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::global::parse_duration;
 use crate::cli::output::changes;
 use crate::cli::scope::Scope;
 use crate::cli::text::join_nonempty;
+use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
 use crate::domain::time::Millis;
@@ -26,23 +29,41 @@ rolled back. With '-o yaml', the old and new values of the changed fields are sh
 
 const ROLLBACK_HELP: &str = "\
 The earlier manifest becomes a new generation, and is rolled out like any other update. Volumes \
-are not restored, and image tags and secret files have their present content. Only workloads from \
-'bargee deploy' on this device can be rolled back.";
+are not restored, and image tags and secret files have their present content. Without --cluster, \
+only workloads from 'bargee deploy' on this device can be rolled back.";
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// List the recent generations of a workload's manifest
     #[command(after_help = HISTORY_HELP)]
     History {
-        /// Workload name or UID
-        name: String,
-        /// Print the manifest of this generation
-        #[arg(long, value_name = "N")]
-        generation: Option<u64>,
+        #[command(flatten)]
+        args: HistoryArgs,
+        /// Use the workloads of the cluster instead of this device's
+        #[arg(long)]
+        cluster: bool,
     },
     /// Apply an earlier manifest of a workload again
     #[command(after_help = ROLLBACK_HELP)]
-    Rollback(RollbackArgs),
+    Rollback {
+        #[command(flatten)]
+        args: RollbackArgs,
+        /// Allow memory reservations to exceed the node's capacity
+        #[arg(long, conflicts_with = "cluster")]
+        overcommit: bool,
+        /// Use the workloads of the cluster instead of this device's
+        #[arg(long)]
+        cluster: bool,
+    },
+}
+
+#[derive(clap::Args)]
+pub(crate) struct HistoryArgs {
+    /// Workload name or UID
+    name: String,
+    /// Print the manifest of this generation
+    #[arg(long, alias = "revision", value_name = "N")]
+    generation: Option<u64>,
 }
 
 #[derive(clap::Args)]
@@ -50,12 +71,9 @@ pub(crate) struct RollbackArgs {
     /// Workload name or UID
     name: String,
     /// Generation to restore [default: the newest different one that did not fail]
-    #[arg(long, value_name = "N")]
+    #[arg(long, alias = "to-revision", value_name = "N")]
     to: Option<u64>,
-    /// Allow memory reservations to exceed the node's capacity
-    #[arg(long)]
-    overcommit: bool,
-    /// Wait up to TIME for the workload to be ready [default: 2m]
+    /// Wait up to TIME for the workload to be ready [default: as for deploy]
     #[arg(long, value_name = "TIME", require_equals = true, value_parser = parse_duration)]
     wait: Option<Option<Millis>>,
 }
@@ -63,14 +81,21 @@ pub(crate) struct RollbackArgs {
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
-            Self::History { name, generation } => {
-                let history = cx.get(&format!("{}/history", workload_path(&name)))?;
-                match generation {
-                    Some(generation) => print_manifest(cx, &name, &history, generation),
-                    None => print_history(cx, &history),
-                }
+            Self::History { args, cluster } => args.run(cx, &Scope::without_node(cluster)),
+            Self::Rollback { args, overcommit, cluster } => {
+                args.run(cx, &Scope::without_node(cluster), overcommit)
             }
-            Self::Rollback(args) => args.run(cx),
+        }
+    }
+}
+
+impl HistoryArgs {
+    pub(super) fn run(self, cx: &mut Context, scope: &Scope) -> Result {
+        let path = scope.path(&format!("{}/history", workload_path(&self.name)));
+        let history = cx.get(&path).map_err(|error| scope.error(error))?;
+        match self.generation {
+            Some(generation) => print_manifest(cx, scope, &self.name, &history, generation),
+            None => print_history(cx, &history),
         }
     }
 }
@@ -96,39 +121,46 @@ fn print_history(cx: &mut Context, history: &List<HistoryEntry>) -> Result {
 
 fn print_manifest(
     cx: &mut Context,
+    scope: &Scope,
     name: &str,
     history: &List<HistoryEntry>,
     generation: u64,
 ) -> Result {
     let Some(entry) = history.items.iter().find(|entry| entry.generation == generation) else {
         let message = format!("generation {generation} is not in the history of {name}");
-        return Err(CliError::new(Exit::NotFound, message).with_hint(history_hint(name)));
+        return Err(CliError::new(Exit::NotFound, message).with_hint(history_hint(scope, name)));
     };
     let denied = || CliError::new(Exit::PermissionDenied, "a read-only token cannot see manifests");
     cx.print_data(entry.manifest.as_ref().ok_or_else(denied)?)
 }
 
-fn history_hint(name: &str) -> String {
-    format!("run `bargee history {name}` to list the generations")
+fn history_hint(scope: &Scope, name: &str) -> String {
+    format!("run `bargee history{} {name}` to list the generations", scope.flag())
 }
 
 impl RollbackArgs {
-    fn run(self, cx: &mut Context) -> Result {
-        let Self { name, to, overcommit, wait } = self;
+    pub(super) fn run(self, cx: &mut Context, scope: &Scope, overcommit: bool) -> Result {
+        let Self { name, to, wait } = self;
         let hint = match to {
-            Some(_) => history_hint(&name),
+            Some(_) => history_hint(scope, &name),
             None => "deploy the earlier manifest with `bargee deploy -f FILE`".to_owned(),
         };
-        let to = to.map(|to| format!("&to={to}")).unwrap_or_default();
-        let path = format!("{}/rollback?overcommit={overcommit}{to}", workload_path(&name));
+        let to = to.map(|to| format!("to={to}")).unwrap_or_default();
+        let path = match scope.is_cluster() {
+            true => format!("{}:undo?{to}", rollout_path(&name)),
+            false => format!("{}/rollback?overcommit={overcommit}&{to}", workload_path(&name)),
+        };
+        let history_path = scope.path(&format!("{}/history", workload_path(&name)));
         let applied: Applied = match cx.post(&path, b"") {
             // A 404 for a workload that exists means that the requested generation was not found.
             Err(error @ ApiError::Rejected(404, _))
-                if Scope::default().instances(cx, &name).is_ok() =>
+                if cx.get::<IgnoredAny>(&history_path).is_ok() =>
             {
-                return Err(error.with_not_found_hint(&hint));
+                // A coordinator's message already has the hint.
+                let hint = Some(hint).filter(|_| !scope.is_cluster());
+                return Err(CliError { hint, ..error.into() });
             }
-            result => result?,
+            result => result.map_err(|error| scope.error(error))?,
         };
         for item in &applied.items {
             let (line, restored) =
@@ -138,10 +170,13 @@ impl RollbackArgs {
             let summary = format!("{line} and {verb} the manifest of generation {restored}");
             cx.print_data_or(&applied, &summary)?;
         }
-        changes::print_warnings(cx.io, &applied, "");
+        changes::print_warnings(cx.io, &applied, scope.flag());
         let Some(timeout) = wait else { return Ok(()) };
+        let (wait_for, start_ms) = (WaitFor::Complete, cx.io.clock.now_ms());
+        if scope.is_cluster() {
+            return wait_for_staged_rollouts(cx, &applied.items, wait_for, start_ms, timeout);
+        }
         let timeout = timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
-        let (scope, start_ms) = (Scope::default(), cx.io.clock.now_ms());
-        wait_for_rollouts(cx, &scope, &applied.items, WaitFor::Complete, start_ms, timeout)
+        wait_for_rollouts(cx, &applied.items, wait_for, start_ms, timeout)
     }
 }

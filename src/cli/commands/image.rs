@@ -170,7 +170,7 @@ impl Read for ProgressReader<'_> {
         let length = self.source.read(buffer)?;
         self.bytes_read += length as u64;
         let text = format!("{} sent", text::bytes(self.bytes_read));
-        self.progress.update(Row { text, pull: None }, self.stderr);
+        self.progress.update(Row { text, bar: None }, self.stderr);
         Ok(length)
     }
 }

@@ -30,6 +30,7 @@ pub(crate) mod provision;
 pub(crate) mod ps;
 pub(crate) mod quiesce;
 pub(crate) mod registry;
+pub(crate) mod rollout;
 pub(crate) mod run;
 pub(crate) mod set;
 pub(crate) mod stats;

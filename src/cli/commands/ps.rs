@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, BufReader};
 
-use crate::api::wire::{List, Reason, Severity, State, Workload};
+use crate::api::wire::{List, Reason, RolloutPhase, Severity, State, Workload};
 use crate::cli::application::ApplicationArg;
 use crate::cli::client::{Request, stream_error};
 use crate::cli::context::Context;
@@ -20,7 +20,7 @@ use crate::limits;
 const HELP: &str = "\
 On a terminal, columns are left out or shortened to fit. If that cuts the message of a failing \
 workload, the whole message follows the table. With --cluster, each instance of a workload has \
-its own row, which shows the node instead of CPU and memory usage.
+its own row, which shows its node and generation instead of CPU and memory usage.
 
 Examples:
   bargee ps --application shop --watch
@@ -128,7 +128,7 @@ impl Args {
         let mut table = full_table(cx, items);
         // Nodes do not report CPU and memory usage to a cluster.
         let unknown: &[_] =
-            if self.scope.is_cluster() { &["CPU", "MEMORY", "SOURCE"] } else { &["NODE"] };
+            if self.scope.is_cluster() { &["CPU", "MEMORY", "SOURCE"] } else { &["NODE", "GEN"] };
         let volatile: &[_] = if self.watch { &["UP", "CPU", "MEMORY"] } else { &[] };
         unknown.iter().chain(volatile).for_each(|header| table.remove(header));
         if let Some(width) = cx.io.stdout_width.filter(|_| !self.wide) {
@@ -168,6 +168,7 @@ fn full_table(cx: &Context, items: &[Workload]) -> Table {
         column("NAME", &Workload::key),
         column("NODE", &|item| item.node.clone()),
         Column::colored("STATUS", summaries.map(|one| (one.text, severity_color(one.severity)))),
+        column("GEN", &generation),
         column("UP", &|item| match is_up(item) {
             true => cx.age(item.started_at),
             false => String::new(),
@@ -181,6 +182,18 @@ fn full_table(cx: &Context, items: &[Workload]) -> Table {
         column("PORTS", &|item| item.ports.join(", ")),
         column("MESSAGE", &message),
     ])
+}
+
+/// Returns the generation that an instance should run, and says so if it runs an earlier one. That
+/// one is not named, because a node does not know which of the cluster's generations it skipped.
+fn generation(instance: &Workload) -> String {
+    let Workload { generation, observed_generation, .. } = *instance;
+    match instance.rollout.phase {
+        _ if instance.node.is_empty() || instance.state == State::Unassigned => String::new(),
+        RolloutPhase::RolledBack => format!("{generation} (failed)"),
+        _ if observed_generation < generation => format!("{generation} (pending)"),
+        _ => generation.to_string(),
+    }
 }
 
 fn is_up(workload: &Workload) -> bool {

@@ -3,17 +3,15 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::api::wire::{
-    Applied, AppliedWorkload, DesiredState, ErrorDetail, ManifestError, State, Workload,
-};
+use crate::api::wire::{Applied, AppliedWorkload, ErrorDetail, ManifestError, State, Workload};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
-use crate::cli::error::{CliError, ErrorCollector, Result};
+use crate::cli::error::{CliError, Result};
 use crate::cli::scope::Scope;
 use crate::cli::wait::Blocker;
-use crate::cli::wait::instance::{
-    Delivery, Progress, StoredChange, name_of, quiesced_error, unavailable_error,
-};
+use crate::cli::wait::cluster::wait_for_staged_rollouts;
+use crate::cli::wait::instance::Progress;
+use crate::cli::wait::rollout::WaitFor;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -24,7 +22,7 @@ deploy' restores the limits in the manifest.
 
 The value 'none' removes a limit.
 
-With --cluster, the limits change for all instances. If a node rejects them, the others keep them.
+With --cluster, the limits are rolled out in batches of nodes, like any other update.
 
 Examples:
   bargee set web --cpus 0.5 --memory 64Mi
@@ -101,7 +99,10 @@ impl Args {
         }
         for item in &applied.items {
             match self.cluster {
-                true => wait_for_instances(cx, &scope, item)?,
+                true => {
+                    let (items, start_ms) = (std::slice::from_ref(item), cx.io.clock.now_ms());
+                    wait_for_staged_rollouts(cx, items, WaitFor::Resized, start_ms, None)?
+                }
                 false => wait_for_resize(cx, item)?,
             }
             let AppliedWorkload { key, change, generation, .. } = item;
@@ -145,44 +146,18 @@ fn wait_for_resize(cx: &mut Context, item: &AppliedWorkload) -> Result {
     }
 }
 
-/// Waits until every instance of a cluster workload has the new resource limits.
-fn wait_for_instances(cx: &mut Context, scope: &Scope, item: &AppliedWorkload) -> Result {
-    let accepted_ms = cx.io.clock.now_ms();
-    let change = StoredChange { scope, uid: &item.uid, action: "set", accepted_ms };
-    let results = change.wait(cx, |cx, instance| match Delivery::of(instance) {
-        _ if instance.desired_state == DesiredState::Deleted => Ok(Progress::Unaffected),
-        Delivery::NodeUnavailable => Err(unavailable_error(instance, "set")),
-        Delivery::Refused(reason) if instance.state != State::NotScheduled => {
-            Err(limits_error(instance, &reason))
-        }
-        Delivery::Pending => Ok(Progress::Waiting),
-        _ if instance.quiesced => Err(quiesced_error(instance, "set")),
-        _ => check_resize(cx, item, instance),
-    })?;
-    let mut errors = ErrorCollector::new(cx.io.stderr_style());
-    for error in results.into_values().filter_map(Result::err) {
-        errors.report(&error, cx.io.stderr);
-    }
-    errors.finish()
-}
-
-/// Returns whether a workload or instance has the resource limits of the generation in `item`.
+/// Returns whether a workload has the resource limits of the generation in `item`.
 fn check_resize(cx: &mut Context, item: &AppliedWorkload, workload: &Workload) -> Result<Progress> {
-    let name = name_of(workload);
-    // If the engine rejects new limits, the agent restores the old ones as a newer generation. The
-    // generation of a cluster workload stays as it is.
-    let is_superseded = workload.generation > item.generation;
-    if let Some(rejected) = &workload.rejected_resize
-        && rejected.generation == item.generation
-        && (is_superseded || workload.cluster.is_some())
-    {
-        return Err(limits_error(workload, &rejected.message));
-    }
-    if is_superseded {
-        let command =
-            if workload.cluster.is_some() { "inspect --cluster" } else { "node resources" };
-        return Err(CliError::failed(format!("{name}: the workload was changed concurrently"))
-            .with_hint(format!("run `bargee {command}` to see the current limits")));
+    let name = &item.key;
+    // If the engine rejects new limits, the agent restores the old ones as a newer generation.
+    if workload.generation > item.generation {
+        return Err(match &workload.rejected_resize {
+            Some(rejected) if rejected.generation == item.generation => {
+                CliError::failed(format!("{name}: failed to set limits: {}", rejected.message))
+            }
+            _ => CliError::failed(format!("{name}: the workload was changed concurrently"))
+                .with_hint("run `bargee node resources` to see the current limits"),
+        });
     }
     if workload.observed_generation >= item.generation {
         return Ok(Progress::Done);
@@ -195,8 +170,4 @@ fn check_resize(cx: &mut Context, item: &AppliedWorkload, workload: &Workload) -
         return Ok(Progress::Done);
     }
     Ok(Progress::Waiting)
-}
-
-fn limits_error(workload: &Workload, cause: &str) -> CliError {
-    CliError::failed(format!("{}: failed to set limits: {cause}", name_of(workload)))
 }

@@ -68,12 +68,9 @@ pub(crate) fn print_warnings(io: &mut Io, applied: &Applied, flag: &str) {
             "{key}: the update to this manifest (generation {generation}) has failed, and \
              {retry}: {message}"
         ));
-        let undo = match flag {
-            "" => format!("run `bargee rollback {key}`"),
-            _ => "deploy the previous one".to_owned(),
-        };
         io.note(&format!(
-            "hint: fix the manifest, {undo}, or run `bargee rebuild{flag} {key}` to retry now"
+            "hint: fix the manifest, run `bargee rollback{flag} {key}`, or run `bargee \
+             rebuild{flag} {key}` to retry now"
         ));
     }
 }

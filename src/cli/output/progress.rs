@@ -34,10 +34,24 @@ pub(crate) fn describe_item(item: &CatalogItem, now_ms: u64) -> (String, String)
     (text::join_nonempty(&[&item.reason, &item.message], ": "), detail)
 }
 
-/// One line of the progress display on a terminal. An image pull of known size gets a progress bar.
+/// One line of the progress display on a terminal.
 pub(crate) struct Row {
     pub(crate) text: String,
-    pub(crate) pull: Option<PullProgress>,
+    /// The line's progress bar, which is drawn only if the total is known.
+    pub(crate) bar: Option<Fraction>,
+}
+
+/// How much of some work is done, in any unit. A `total` of 0 means unknown.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Fraction {
+    pub(crate) done: u64,
+    pub(crate) total: u64,
+}
+
+impl From<PullProgress> for Fraction {
+    fn from(pull: PullProgress) -> Self {
+        Self { done: pull.done_bytes, total: pull.total_bytes }
+    }
 }
 
 /// Progress lines that are redrawn in place on the process's real stderr, and erased on drop.
@@ -59,16 +73,15 @@ impl LiveDisplay {
         // terminal.
         self.bars.resize_with(rows.len(), || self.target.add(ProgressBar::no_length()));
         for (bar, row) in self.bars.iter().zip(rows) {
-            let pull = row.pull.unwrap_or_default();
-            let template =
-                if pull.total_bytes > 0 { "[{bar:20}] {wide_msg}" } else { "{wide_msg}" };
+            let Fraction { done, total } = row.bar.unwrap_or_default();
+            let template = if total > 0 { "[{bar:20}] {wide_msg}" } else { "{wide_msg}" };
             if let Ok(style) = ProgressStyle::with_template(template) {
                 bar.set_style(style.progress_chars("=> "));
             }
             bar.set_message(sanitize(&row.text));
             bar.update(|state| {
-                state.set_len(pull.total_bytes);
-                state.set_pos(pull.done_bytes);
+                state.set_len(total);
+                state.set_pos(done);
             });
         }
     }

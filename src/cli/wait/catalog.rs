@@ -55,7 +55,7 @@ pub(crate) fn wait_for_items(
             if display.is_none() && printed.insert(key, stage.clone()).as_ref() != Some(&stage) {
                 cx.io.note(&stage);
             }
-            rows.push(Row { text, pull: item.pull_progress });
+            rows.push(Row { text, bar: item.pull_progress.map(Into::into) });
         }
         if is_done {
             return Ok(());

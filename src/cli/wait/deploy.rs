@@ -1,11 +1,12 @@
-//! The polling loop and progress output of `deploy --wait`.
+//! The polling loop of `deploy --wait` on one device, and the progress output that it shares with
+//! the loop for a cluster.
 
 use std::collections::BTreeMap;
 
 use super::instance::{Delivery, node_of};
 use super::rollout::{RolloutWatch, WaitFor, WaitState, blocked_by};
 use super::{Blocker, queued_error};
-use crate::api::wire::{AppliedWorkload, Change, DesiredState, Workload};
+use crate::api::wire::{AppliedWorkload, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::io::Io;
@@ -15,29 +16,26 @@ use crate::cli::text::join_nonempty;
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// Waits until every applied workload, or in a cluster each of its instances, is ready or has
-/// failed, or until `timeout` has passed since `start_ms`.
+/// Waits until every applied workload is ready or has failed, or until `timeout` has passed since
+/// `start_ms`.
 pub(crate) fn wait_for_rollouts(
     cx: &mut Context,
-    scope: &Scope,
     applied: &[AppliedWorkload],
     wait_for: WaitFor,
     start_ms: u64,
     timeout: Millis,
 ) -> Result {
+    let scope = &Scope::default();
     let mut watches: Vec<_> =
         applied.iter().map(|item| RolloutWatch::new(item, wait_for)).collect();
     let mut display = LiveDisplay::new(cx.io);
     let mut printed = BTreeMap::new();
     loop {
-        let mut workloads = fetch(cx, scope, &watches)?;
-        if scope.is_cluster() {
-            follow_placement(&mut watches, &mut workloads, applied, wait_for);
-        }
+        let workloads = fetch(cx, scope, &watches)?;
         let now_ms = cx.io.clock.now_ms();
         for watch in watches.iter_mut().filter(|watch| !watch.is_finished()) {
             let workload = workloads.iter().find(|workload| watch.is_for(workload));
-            if let Some(workload) = workload.filter(|it| it.quiesced && !scope.is_cluster()) {
+            if let Some(workload) = workload.filter(|it| it.quiesced) {
                 let error = queued_error(&watch.key, "deploy", &workload.state_info);
                 return Err(error.with_hint(Blocker::Quiesced.hint()));
             }
@@ -74,52 +72,11 @@ fn fetch(cx: &mut Context, scope: &Scope, watches: &[RolloutWatch]) -> Result<Ve
     }
 }
 
-/// Adds a [`RolloutWatch`] for each new instance of the deployed cluster workloads, because the
-/// leader assigns them to nodes while the CLI waits. Drops the instances that the deploy moves away
-/// from their nodes.
-fn follow_placement(
-    watches: &mut Vec<RolloutWatch>,
-    instances: &mut Vec<Workload>,
-    applied: &[AppliedWorkload],
-    wait_for: WaitFor,
-) {
-    let applied: BTreeMap<_, _> = applied.iter().map(|item| (&item.uid, item)).collect();
-    instances.retain(|instance| {
-        applied.get(&instance.uid).is_some_and(|item| {
-            item.change == Change::Removed || instance.desired_state != DesiredState::Deleted
-        })
-    });
-    for instance in instances.iter() {
-        if !watches.iter().any(|watch| watch.is_for(instance)) {
-            let mut watch = RolloutWatch::new(applied[&instance.uid], wait_for);
-            watch.node = node_of(instance).to_owned();
-            watches.push(watch);
-        }
-    }
-    // Keep tracking a workload that has no instances left, so that `deploy --wait` can tell the
-    // user that it was removed.
-    watches.retain(|watch| {
-        watch.is_finished()
-            || instances.iter().any(|instance| watch.is_for(instance))
-            || instances.iter().all(|instance| instance.uid != watch.uid)
-    });
-}
-
 /// Ends the wait with an error for each deployed workload whose dependencies cannot be met without
 /// the user's help.
 fn fail_blocked(watches: &mut [RolloutWatch], workloads: &[Workload]) {
-    for workload in workloads.iter().filter(|it| Delivery::of(it) == Delivery::Applied) {
-        let reason = workload.dependencies.iter().find_map(|dependency| {
-            // If the dependency has an instance on the same node, only that instance counts.
-            // Otherwise any instance can meet the dependency.
-            let instances = watches.iter().filter(|watch| watch.key == dependency.name);
-            let deployed = instances.max_by_key(|watch| {
-                let is_ready = matches!(watch.state(), WaitState::Ready(_));
-                (watch.node == node_of(workload), !watch.is_finished(), is_ready)
-            });
-            blocked_by(workload, dependency, deployed.map(RolloutWatch::state))
-        });
-        if let Some(reason) = reason
+    for workload in workloads {
+        if let Some(reason) = blocked_reason(watches, workload)
             && let Some(watch) = watches.iter_mut().find(|watch| watch.is_for(workload))
         {
             watch.fail(&reason);
@@ -127,23 +84,48 @@ fn fail_blocked(watches: &mut [RolloutWatch], workloads: &[Workload]) {
     }
 }
 
+/// Returns the reason if a dependency of `workload` cannot be met without the user's help.
+/// `watches` track the workloads that were deployed with it.
+pub(super) fn blocked_reason(watches: &[RolloutWatch], workload: &Workload) -> Option<String> {
+    if Delivery::of(workload) != Delivery::Applied {
+        return None;
+    }
+    workload.dependencies.iter().find_map(|dependency| {
+        // If the dependency has an instance on the same node, only that instance counts. Otherwise
+        // any instance can meet the dependency.
+        let instances = watches.iter().filter(|watch| watch.key == dependency.name);
+        let deployed = instances.max_by_key(|watch| {
+            let is_ready = matches!(watch.state(), WaitState::Ready(_));
+            (watch.node == node_of(workload), !watch.is_finished(), is_ready)
+        });
+        blocked_by(workload, dependency, deployed.map(RolloutWatch::state))
+    })
+}
+
 /// Returns the progress lines of `deploy --wait`: a summary, then one line for each workload that
 /// is not ready yet.
 fn rows(watches: &[RolloutWatch]) -> Vec<Row> {
     let finished = watches.iter().filter(|watch| watch.is_finished()).count();
-    let mut rows = vec![Row { text: format!("{finished} of {} done", watches.len()), pull: None }];
-    for watch in watches {
-        if let WaitState::Waiting { stage, detail } = watch.state() {
-            let text = format!("{}: {}", watch.name(), join_nonempty(&[stage, detail], ", "));
-            rows.push(Row { text, pull: watch.pull });
-        }
-    }
-    rows
+    let summary = Row { text: format!("{finished} of {} done", watches.len()), bar: None };
+    std::iter::once(summary).chain(waiting_rows(watches)).collect()
+}
+
+/// Returns one progress line for each workload or instance that is not ready yet.
+pub(super) fn waiting_rows(watches: &[RolloutWatch]) -> impl Iterator<Item = Row> {
+    watches.iter().filter_map(|watch| {
+        let WaitState::Waiting { stage, detail } = watch.state() else { return None };
+        let text = format!("{}: {}", watch.name(), join_nonempty(&[stage, detail], ", "));
+        Some(Row { text, bar: watch.pull.map(Into::into) })
+    })
 }
 
 /// Prints a progress line for each deployed workload whose status differs from the one last printed
 /// for it, as recorded in `printed`.
-fn print_changes(io: &mut Io, watches: &[RolloutWatch], printed: &mut BTreeMap<String, String>) {
+pub(super) fn print_changes(
+    io: &mut Io,
+    watches: &[RolloutWatch],
+    printed: &mut BTreeMap<String, String>,
+) {
     for watch in watches {
         let stage = match watch.state() {
             WaitState::Waiting { stage, .. } => stage.as_str(),
@@ -158,7 +140,8 @@ fn print_changes(io: &mut Io, watches: &[RolloutWatch], printed: &mut BTreeMap<S
     }
 }
 
-fn report_failures(cx: &mut Context, scope: &Scope, watches: &[RolloutWatch]) -> Result {
+/// Prints the error of each wait that did not succeed, and returns the command's result.
+pub(super) fn report_failures(cx: &mut Context, scope: &Scope, watches: &[RolloutWatch]) -> Result {
     let mut queued = ErrorCollector::new(cx.io.stderr_style());
     for watch in watches {
         if let WaitState::Queued(error) = watch.state() {

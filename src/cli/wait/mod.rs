@@ -2,9 +2,11 @@
 
 pub(crate) mod action;
 pub(crate) mod catalog;
+pub(crate) mod cluster;
 pub(crate) mod deploy;
 pub(crate) mod instance;
 pub(crate) mod rollout;
+pub(crate) mod staged;
 pub(crate) mod task;
 
 use std::fmt::Display;

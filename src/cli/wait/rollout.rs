@@ -20,6 +20,9 @@ pub(crate) enum WaitFor {
     // Wait only until the updated workload is running and healthy, as for a first deploy. The
     // update may still be rolled back.
     Running,
+    // Wait only until a running container has the new resource limits. Used by `set --cluster`.
+    #[value(skip)]
+    Resized,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -193,10 +196,20 @@ impl RolloutWatch {
         {
             return self.evaluate_failed_update(update, now_ms);
         }
+        if let Some(rejected) = &workload.rejected_resize
+            && workload.cluster.is_some()
+            && rejected.generation == self.generation
+        {
+            return self.failure(&format!("failed to set limits: {}", rejected.message));
+        }
+        let is_current = workload.observed_generation >= self.generation;
         match workload.desired_state {
             DesiredState::Stopped => return WaitState::Ready("stopped by request"),
             DesiredState::Deleted => return self.failure("the workload is being removed"),
-            _ => {}
+            _ if self.wait_for != WaitFor::Resized => {}
+            _ if is_current => return WaitState::Ready("resized"),
+            _ if workload.state == State::Running => return describe_wait(workload),
+            _ => return WaitState::Ready("not running; the limits apply when it starts"),
         }
         // The first status poll after a deploy may still show the workload's previous failure, so
         // require two failed polls in a row.
@@ -206,7 +219,6 @@ impl RolloutWatch {
         if std::mem::replace(&mut self.failed_in_last_poll, failed) && failed {
             return self.failure(&describe_failure(workload));
         }
-        let is_current = workload.observed_generation >= self.generation;
         match workload.state {
             _ if workload.is_status_unknown() => describe_wait(workload),
             State::Running if is_current => self.evaluate_running(workload, previous_run, now_ms),

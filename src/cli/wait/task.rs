@@ -76,7 +76,7 @@ pub(crate) fn wait_for_pull(cx: &mut Context, key: &str, id: u64, command: &str)
             }
         }
         let state = task.pull_progress.map_or_else(|| "queued".to_owned(), describe_pull);
-        let row = Row { text: format!("{key}: {state}"), pull: task.pull_progress };
+        let row = Row { text: format!("{key}: {state}"), bar: task.pull_progress.map(Into::into) };
         progress.update(row, cx.io.stderr);
         back_off(cx, &mut delay_ms);
     }

@@ -2,12 +2,13 @@
 //! No nodes run: the tests write the nodes' status reports while a command sleeps between polls.
 
 mod nodes;
+mod rollouts;
 mod workloads;
 
-use bargee::domain::cluster::report::InstanceReport;
+use bargee::domain::cluster::report::{InstanceReport, UpdateState};
 use serde_json::{Value, json};
 
-use crate::api::cluster::Cluster;
+use crate::api::cluster::{Cluster, manifest};
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::NOW;
 
@@ -29,6 +30,12 @@ fn terminal<'a>(
     })
 }
 
+/// Deploys `shop/web` with `extra` fields in its spec, and returns the command and its output.
+fn deploy(terminal: Terminal, extra: &str, options: &str) -> String {
+    let (manifest, command) = (manifest("web", extra), format!("deploy --cluster -f - {options}"));
+    Terminal { stdin: manifest.leak(), ..terminal }.transcript(&[&command])
+}
+
 /// Edits an instance's report as if its node had carried out the requested stop, start, restart or
 /// rebuild.
 fn obey(report: &mut InstanceReport) {
@@ -41,6 +48,16 @@ fn obey(report: &mut InstanceReport) {
         "startedAt": NOW.wall_ms - 7_000 + controls.restarts,
     });
     set_status(report, state, details);
+}
+
+/// Edits a report as if its node had rolled back the update to generation 2.
+fn fail_generation_2(report: &mut InstanceReport) {
+    let Some(status) = report.status.as_mut().filter(|it| it.generation == 2) else { return };
+    status.update = UpdateState::Failed("exit code 1".into());
+    let failed = json!({"generation": 2, "message": "exit code 1", "output": ["boom"]});
+    let rollout = json!({"phase": "RolledBack", "generation": 2});
+    let details = json!({"failedUpdate": failed, "rollout": rollout, "observedGeneration": 1});
+    set_status(report, "Running(Ok)", details);
 }
 
 /// Sets the workload state in an instance's report, and overwrites the status fields in `details`.

@@ -7,17 +7,11 @@ use bargee::domain::ids::Token;
 use insta::assert_snapshot;
 use serde_json::json;
 
-use super::{obey, set_status, terminal, web_on_two_nodes};
+use super::{deploy, fail_generation_2, obey, set_status, terminal, web_on_two_nodes};
 use crate::api::cluster::{Cluster, manifest};
 use crate::cli::terminal::{CommandOutput, Terminal};
 
 const BOTH: &[&str] = &["n1", "n2"];
-
-/// Deploys `shop/web` with `extra` fields in its spec, and returns the command and its output.
-fn deploy(terminal: Terminal, extra: &str, options: &str) -> String {
-    let (manifest, command) = (manifest("web", extra), format!("deploy --cluster -f - {options}"));
-    Terminal { stdin: manifest.leak(), ..terminal }.transcript(&[&command])
-}
 
 fn reject(report: &mut InstanceReport) {
     let status = report.status.as_mut().unwrap();
@@ -94,18 +88,13 @@ fn deploy_says_why_it_stops_waiting() {
     let update = |nodes, edit: fn(&mut InstanceReport)| {
         deploy(terminal(&web_on_two_nodes(), nodes, edit), "user: '1'", "--wait=9s")
     };
-    let roll_back = |report: &mut InstanceReport| {
-        let failed = json!({"generation": 2, "message": "exit code 1", "output": ["boom"]});
-        let rollout = json!({"phase": "RolledBack", "generation": 2});
-        set_status(report, "Running(Ok)", json!({"failedUpdate": failed, "rollout": rollout}));
-    };
     let (empty, degraded) = (Cluster::with_nodes(&["n1"]), web_on_two_nodes());
     degraded.expire_heartbeat("n2");
     let transcripts = [
         deploy(terminal(&empty, &[], |_| {}), "", "--selector site=rome,pool=edge --wait"),
         deploy(terminal(&empty, &[], |_| {}), "", "--node unknown --wait"),
         update(BOTH, reject),
-        update(BOTH, roll_back),
+        update(BOTH, fail_generation_2),
         update(&["n1"], |_| {}),
         deploy(terminal(&degraded, &["n1"], |_| {}), "user: '1'", "--wait"),
     ];

@@ -2,18 +2,22 @@
 
 use std::fs;
 
-use bargee::api::wire::{List, NodeState, Workload};
+use bargee::api::wire::{ClusterRollout, List, NodeState, Workload};
+use bargee::domain::timing::Timing;
 
 use super::harness::{RUNNING, STEADY, TestCluster};
 use crate::support::agent::Agent;
 use crate::support::engine::IMAGE;
 use crate::support::manifest::Manifest;
+use crate::support::timing::SHORT;
 use crate::support::{free_port, until};
 
 /// Starts an agent that listens on TCP, and returns it with its URL.
 fn listening(cluster: &TestCluster, role: &str) -> (Agent, String) {
     let (mut agent, address) = (cluster.agent(role), format!("127.0.0.1:{}", free_port()));
     agent.set_env("BARGEE_API_LISTEN", address.clone());
+    // A rollout waits for each batch to be stable.
+    agent.set_timing(Timing { stable: SHORT, ..Timing::DEFAULT });
     agent.start();
     (agent, format!("http://{address}"))
 }
@@ -59,6 +63,8 @@ fn workload_with_a_selector_is_managed_through_a_remote_coordinator() {
         assert!(node.container("web").is_running());
         assert_eq!(node.workload("web").observed_generation, 2);
     }
+    let rollout: ClusterRollout = client.json(&["rollout", "status", "web"]);
+    assert_eq!((rollout.generation, rollout.total, rollout.waiting), (2, 2, 0));
 
     assert_ne!(a.run(&["rm", "web"]).code, 0);
     client.ok(&["node", "label", b.node(), "site-"]);
