@@ -17,13 +17,13 @@ fn is_leader(coordinator: &Agent) -> bool {
 }
 
 /// Starts two coordinators, and returns the leader and the follower.
-fn two_coordinators(cluster: &TestCluster) -> (Agent, Agent) {
+pub fn two_coordinators(cluster: &TestCluster) -> (Agent, Agent) {
     let leader = cluster.coordinator();
     until("the first coordinator to lead", || is_leader(&leader).then_some(()));
     (leader, cluster.coordinator())
 }
 
-fn until_elected(coordinator: &Agent) {
+pub fn until_elected(coordinator: &Agent) {
     within(25, "the election", || until("a new leader", || is_leader(coordinator).then_some(())));
 }
 

@@ -9,4 +9,5 @@ mod coordinators;
 mod dependencies;
 pub mod harness;
 mod nodes;
+mod rollouts;
 mod store_faults;
