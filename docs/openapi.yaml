@@ -2730,6 +2730,58 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/drain:
+    get:
+      description: Lists the instances that are still on a draining node. 409 if it is not draining.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The instances, sorted by workload.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/DrainedInstance"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    post:
+      description: Cordons a node and moves its replicas to other nodes, until it is uncordoned.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/uncordon:
     post:
       description: Allows new placements on a node again.
@@ -4373,6 +4425,18 @@ components:
           description: >-
             The revision of the cluster's desired state that includes the action. Every later read
             from the same coordinator reflects at least this revision.
+    DrainedInstance:
+      description: An instance that is still on a draining node.
+      type: object
+      additionalProperties: false
+      required: [key, phase, message]
+      properties:
+        key: {type: string, description: "The workload's `application/name`."}
+        phase:
+          type: string
+          enum: [Moving, Blocked, Staying]
+          description: Whether the instance is leaving the node.
+        message: {type: string, description: "Why the instance is still on the node."}
     ClusterNode:
       description: >-
         A node of a cluster. The node itself reports its version, engine, capacity and conditions.
@@ -4389,6 +4453,7 @@ components:
           type: boolean
           description: >-
             Whether the node is cordoned: it gets no new instances and keeps those it has.
+        draining: {type: boolean, description: "Whether the node's replicas are moved to other nodes."}
         test: {type: boolean, description: "Whether the node counts as up without a heartbeat."}
         pool: {type: string, description: "The pool that the node is in."}
         labels:

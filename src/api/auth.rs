@@ -236,6 +236,7 @@ impl AccessControl {
                 | ClusterRoute::ListRegistries
                 | ClusterRoute::ListNodes
                 | ClusterRoute::ShowNode(_)
+                | ClusterRoute::ShowDrain(_)
                 | ClusterRoute::ListPools,
             ))
             | Streaming(CoordinatorStream(

@@ -60,3 +60,6 @@ pub const ROLLOUT_BATCH_INSTANCES: usize = 10_000;
 pub const ROLLOUT_FAILURES_LISTED: usize = 10;
 /// Maximum length of the reason why a generation failed on one node.
 pub const ROLLOUT_MESSAGE_BYTES: usize = 512;
+/// How many more nodes than it has replicas may reject one generation of a workload before the
+/// leader stops moving its rejected replicas.
+pub const REPLICA_REJECTIONS: usize = 16;

@@ -87,6 +87,8 @@ pub(super) fn route(
         ["nodes", node, "set"] => ("POST", unary(SetNode(node_name(node)?))),
         ["nodes", node, "cordon"] => ("POST", unary(Cordon(node_name(node)?))),
         ["nodes", node, "uncordon"] => ("POST", unary(Uncordon(node_name(node)?))),
+        ["nodes", node, "drain"] if method == "POST" => ("POST", unary(Drain(node_name(node)?))),
+        ["nodes", node, "drain"] => ("GET, POST", unary(ShowDrain(node_name(node)?))),
         ["nodes", node, "credentials"] => ("POST", unary(CreateCredentials(node_name(node)?))),
         ["nodes", node, "resources"] => ("GET", check_node(node, false)?),
         ["nodes", node, "resources:fix"] => ("POST", check_node(node, true)?),

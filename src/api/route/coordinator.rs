@@ -52,6 +52,8 @@ pub enum ClusterRoute {
     SetNode(NodeName),
     Cordon(NodeName),
     Uncordon(NodeName),
+    Drain(NodeName),
+    ShowDrain(NodeName),
     RemoveNode {
         node: NodeName,
         force: bool,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
-use super::enums::{ClusterRole, NodeState};
+use super::enums::{ClusterRole, DrainPhase, NodeState};
 use super::node::NodeResources;
 
 /// An agent's roles in its cluster, and its connection to the cluster store.
@@ -133,6 +133,18 @@ pub struct ClusterAccepted {
     pub revision: u64,
 }
 
+/// An instance that is still on a draining node.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct DrainedInstance {
+    /// The workload's `application/name`.
+    pub key: String,
+    /// Whether the instance is leaving the node.
+    pub phase: DrainPhase,
+    /// Why the instance is still on the node.
+    pub message: String,
+}
+
 /// A node of a cluster. The node itself reports its version, engine, capacity and conditions.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
@@ -144,6 +156,9 @@ pub struct ClusterNode {
     /// Whether the node is cordoned: it gets no new instances and keeps those it has.
     #[serde(skip_serializing_if = "is_zero")]
     pub bypass: bool,
+    /// Whether the node's replicas are moved to other nodes.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub draining: bool,
     /// Whether the node counts as up without a heartbeat.
     #[serde(skip_serializing_if = "is_zero")]
     pub test: bool,

@@ -168,6 +168,11 @@ api_enum! {
 }
 
 api_enum! {
+    /// Whether an instance leaves a draining node, cannot leave it yet, or is not meant to.
+    DrainPhase { Moving, Blocked, Staying, }
+}
+
+api_enum! {
     /// The phase of a cluster workload's staged rollout.
     ClusterRolloutPhase from rollout::Phase {
         Progressing, Paused, RollingBack, RolledBack, Complete,

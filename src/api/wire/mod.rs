@@ -29,8 +29,8 @@ pub use crate::domain::status::state::RuntimeState;
 pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterExport, ClusterInfo, ClusterInstance,
-    ClusterMembership, ClusterNode, ClusterResources, NodeCredentials, NodePatch, Pool,
-    ResourceCheck,
+    ClusterMembership, ClusterNode, ClusterResources, DrainedInstance, NodeCredentials, NodePatch,
+    Pool, ResourceCheck,
 };
 pub use common::{List, MessageResponse};
 pub use config::Settings;
@@ -39,8 +39,8 @@ pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange};
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,
-    ControllerState, DesiredState, Health, ItemState, NodeState, ProblemType, Reason, RolloutPhase,
-    RolloutReason, State, Substate, TaskState, TransitionReason,
+    ControllerState, DesiredState, DrainPhase, Health, ItemState, NodeState, ProblemType, Reason,
+    RolloutPhase, RolloutReason, State, Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;

@@ -61,7 +61,7 @@ impl Blocker {
 
 /// Sleeps between two polls of an action, then doubles the delay. Polling starts fast, because most
 /// actions take milliseconds.
-fn back_off(cx: &Context, delay_ms: &mut u64) {
+pub(crate) fn back_off(cx: &Context, delay_ms: &mut u64) {
     cx.io.clock.sleep_ms(*delay_ms);
     *delay_ms = (*delay_ms * 2).min(limits::TASK_POLL_MS);
 }

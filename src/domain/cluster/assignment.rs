@@ -88,6 +88,14 @@ impl Instance {
         }
     }
 
+    /// Returns the instance's [`Assignment::stops_within`], which its tombstone inherits.
+    pub fn stops_within(&self) -> Option<Millis> {
+        match self {
+            Self::Assignment(assignment) => assignment.stops_within,
+            Self::Tombstone(tombstone) => tombstone.stops_within,
+        }
+    }
+
     /// Returns the instance's assignment, or `None` if it is a tombstone.
     pub fn assignment(&self) -> Option<&Assignment> {
         match self {
@@ -120,6 +128,11 @@ pub struct Assignment {
     /// keeps running on a disconnected node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_after_disconnect: Option<Millis>,
+    /// The longest time that the instance runs after its node's last heartbeat, under any version
+    /// of the assignment that the node may have. `None` if there is no limit. Nodes ignore this
+    /// field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stops_within: Option<Millis>,
     /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
     /// there are any.
     pub stopped_for: BTreeSet<WorkloadKey>,
@@ -140,6 +153,9 @@ pub struct Tombstone {
     pub deletion: Deletion,
     /// The resources that the instance takes until it is gone.
     pub allocation: Allocation,
+    /// The [`Assignment::stops_within`] of the instance's last assignment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stops_within: Option<Millis>,
 }
 
 /// The resources that one instance takes, or that all instances on a node take together.

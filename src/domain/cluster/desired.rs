@@ -67,6 +67,11 @@ pub struct ClusterWorkload {
 }
 
 impl ClusterWorkload {
+    /// Returns the number of replicas and their settings, if the workload has a fixed number.
+    pub fn replicas(&self) -> Option<Replicas> {
+        self.placement.as_ref()?.replicas()
+    }
+
     /// Returns the start, stop, restart and rebuild requests for the workload's instance on `node`.
     pub fn controls_on(&self, node: &NodeName) -> Controls {
         self.node_controls.get(node).copied().unwrap_or(self.controls)
@@ -137,7 +142,7 @@ pub struct WorkloadPolicy {
 pub struct RolloutPolicy {
     /// How many nodes are updated at a time.
     pub batch: BatchSize,
-    /// What the leader does when a batch fails.
+    /// The leader's response to a failed batch.
     pub on_failure: FailureAction,
     /// How long a batch may take before it counts as failed.
     pub progress_deadline: Millis,
@@ -172,7 +177,7 @@ impl fmt::Display for BatchSize {
     }
 }
 
-/// What the leader does when a batch of a rollout fails.
+/// The leader's response to a failed batch of a rollout.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum FailureAction {
@@ -277,6 +282,9 @@ pub struct NodeSettings {
     pub pool: Option<DnsLabel>,
     /// If true, the node is cordoned: it gets no new instances and keeps those it has.
     pub bypass: bool,
+    /// If true, the node's replicas move to other nodes. Only set together with `bypass`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub drain: bool,
     /// If true, the node counts as up without a heartbeat, unless it is also cordoned.
     pub test: bool,
     /// The last change that the node had applied when an operator ran `bargee cluster confirm`. The

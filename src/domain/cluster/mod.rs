@@ -9,6 +9,7 @@ pub mod assignment;
 pub mod coordination;
 mod dependencies;
 pub mod desired;
+pub mod drain;
 pub mod events;
 pub mod keys;
 pub mod leader;

@@ -33,6 +33,8 @@ pub enum Mismatch {
     Cordoned,
     /// The node has an old version of a dependency, whose update waits for other workloads.
     DependencyUpdate,
+    /// The node already has one of the workload's replicas.
+    HasReplica,
 }
 
 impl Mismatch {
@@ -47,6 +49,7 @@ impl Mismatch {
             Self::Down => ("is", "are", "down"),
             Self::Cordoned => ("is", "are", "cordoned"),
             Self::DependencyUpdate => ("is", "are", "waiting to update a dependency"),
+            Self::HasReplica => ("already has", "already have", "a replica"),
         };
         let verb = if nodes == 1 { singular } else { plural };
         format!("{} {verb} {object}", count_of(nodes, "node", "nodes"))
@@ -116,6 +119,7 @@ pub(super) struct NodeLoad<'a> {
     node: &'a NodeView,
     /// The resources of assignments and of the node's non-cluster workloads.
     used: Allocation,
+    assignments: u64,
     tombstones: Vec<Tombstone>,
     unassigned: BTreeSet<&'a WorkloadKey>,
 }
@@ -130,7 +134,8 @@ impl<'a> NodeLoad<'a> {
         let used = Allocation::sum(node.report.as_ref().map(|report| &report.other_sources));
         let unassigned = node.unassigned().filter(|_| node.is_trusted());
         let unassigned = unassigned.map(|(_, report)| &report.workload).collect();
-        let mut load = Self { name, node, used, tombstones: Vec::new(), unassigned };
+        let mut load =
+            Self { name, node, used, assignments: 0, tombstones: Vec::new(), unassigned };
         for instance in instances {
             match instance {
                 Instance::Assignment(assignment) => load.add(&assignment.allocation),
@@ -143,6 +148,7 @@ impl<'a> NodeLoad<'a> {
     /// Adds the resources of a newly placed instance to the node's load.
     pub fn add(&mut self, allocation: &Allocation) {
         self.used.add(allocation);
+        self.assignments += 1;
     }
 
     /// Checks whether a new instance of the workload may be placed on the node.
@@ -170,11 +176,17 @@ impl<'a> NodeLoad<'a> {
         require(!node.is_cordoned(), Mismatch::Cordoned)
     }
 
-    /// Orders nodes by their share of reserved memory, and then by their number of instances.
-    fn rank(&self) -> (u64, usize) {
+    /// Orders nodes by their share of reserved memory and their number of instances. The number
+    /// comes first for a workload that reserves no memory, or all such workloads would choose the
+    /// same node.
+    pub fn rank(&self, workload: &ParsedWorkload) -> (u64, u64) {
         let total = self.node.report.as_ref().map_or(0, |report| report.memory_bytes);
         let percent = self.used.memory_bytes.saturating_mul(100).checked_div(total);
-        (percent.unwrap_or(u64::MAX), self.node.instances.len())
+        match (percent, workload.manifest.spec.resources.memory_reservation_bytes) {
+            (None, _) => (u64::MAX, self.assignments),
+            (Some(percent), Some(_)) => (percent, self.assignments),
+            (Some(percent), None) => (self.assignments, percent),
+        }
     }
 }
 
@@ -206,7 +218,7 @@ fn require(condition: bool, otherwise: Mismatch) -> Result<(), Mismatch> {
 pub(super) fn choose_node<'a>(view: &'a ClusterView, job: &ParsedWorkload) -> Option<&'a NodeName> {
     let nodes = view.nodes().iter();
     let loads = nodes.map(|(name, node)| NodeLoad::new(name, node, node.instances.values()));
-    let best = loads.filter(|load| load.check(job).is_ok()).min_by_key(NodeLoad::rank)?;
+    let best = loads.filter(|load| load.check(job).is_ok()).min_by_key(|load| load.rank(job))?;
     Some(best.name)
 }
 
@@ -226,6 +238,9 @@ pub(super) fn explain(
         Some(Placement::Selector { .. }) => view.nodes().iter().collect(),
     };
     let mut counts = BTreeMap::new();
+    if workload.stored.replicas().is_some() && !hosts.is_empty() {
+        counts.insert(Mismatch::HasReplica, hosts.len());
+    }
     for (name, node) in nodes.into_iter().filter(|(name, _)| !hosts.contains(name)) {
         // Check the selector first, because adding up a node's load takes much longer.
         let result = require(selects(workload, name, node), Mismatch::Selector)

@@ -43,6 +43,8 @@ pub enum InstanceReason {
     NotScheduled(NotScheduled),
     /// The workload fits on a node, and the leader has not assigned it yet.
     WaitingForLeader,
+    /// The workload has `stopAfterDisconnect`, and its old instance on this node may still run.
+    WaitingForOldInstance(NodeName),
     /// The node has not reported the instance yet.
     WaitingForNode,
     /// The node has never connected to the cluster store.
@@ -70,6 +72,9 @@ impl fmt::Display for InstanceReason {
         match self {
             Self::NotScheduled(reason) => reason.fmt(f),
             Self::WaitingForLeader => f.write_str("waiting to be assigned to a node"),
+            Self::WaitingForOldInstance(node) => {
+                write!(f, "waiting for the old instance on {node} to stop")
+            }
             Self::WaitingForNode => f.write_str("waiting for the node to report"),
             Self::NodeNeverConnected => f.write_str("the node has never connected"),
             Self::AgentDisconnected => f.write_str("the node is down"),
@@ -204,15 +209,28 @@ fn unplaced_reason(
         placed.assignment().is_some() && !scheduler::excludes(record, placed.node_name, placed.node)
     });
     let hosts: BTreeSet<_> = staying.map(|placed| placed.node_name).collect();
+    let count = record.stored.replicas().map(|replicas| replicas.count as usize);
+    if count.is_some_and(|count| hosts.len() >= count) {
+        return None;
+    }
     let is_updating = |node: &NodeName| !holds.held_dependencies(record, node).is_empty();
-    match scheduler::explain(
-        view,
-        view.for_new_instance(record).unwrap_or(record),
-        &hosts,
-        is_updating,
-    ) {
-        None => Some(InstanceReason::WaitingForLeader),
-        Some(cause) => hosts.is_empty().then_some(InstanceReason::NotScheduled(cause)),
+    let next = view.for_new_instance(record).unwrap_or(record);
+    match scheduler::explain(view, next, &hosts, is_updating) {
+        None => Some(waiting_reason(view, record)),
+        Some(cause) => {
+            (hosts.is_empty() || count.is_some()).then_some(InstanceReason::NotScheduled(cause))
+        }
+    }
+}
+
+/// Returns why an instance that fits on a node has not been assigned.
+fn waiting_reason(view: &ClusterView, record: &ParsedWorkload) -> InstanceReason {
+    let has_slots = record.stored.policy.stop_after_disconnect.is_some()
+        && (record.stored.replicas().is_some() || !scheduler::has_selector(record));
+    let old = view.instances_of(&record.manifest.key).find(|old| old.assignment().is_none());
+    match old.filter(|_| has_slots) {
+        Some(old) => InstanceReason::WaitingForOldInstance(old.node_name.clone()),
+        None => InstanceReason::WaitingForLeader,
     }
 }
 
@@ -364,14 +382,11 @@ impl fmt::Display for ClusterCondition {
 
 /// Returns the cluster's active conditions.
 pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
-    let count = |state| view.nodes().values().filter(|node| node.state() == state).count();
-    let down = count(NodeState::Down);
-    let total = down + count(NodeState::Up);
     let unconfirmed = view.nodes().iter().filter(|(_, node)| node.needs_confirm());
     let unconfirmed: Vec<NodeName> = unconfirmed.map(|(name, _)| name.clone()).collect();
     let unreadable = unreadable_objects(view);
     let conditions = [
-        (total >= 3 && down > total / 2).then_some(ClusterCondition::MostNodesDown { down, total }),
+        view.most_nodes_down().map(|(down, total)| ClusterCondition::MostNodesDown { down, total }),
         (!unconfirmed.is_empty()).then_some(ClusterCondition::NodesNeedConfirm(unconfirmed)),
         (!unreadable.is_empty()).then_some(ClusterCondition::UnreadableObjects(unreadable)),
     ];

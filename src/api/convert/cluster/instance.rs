@@ -150,7 +150,9 @@ fn set_state(item: &mut wire::Workload, summary: &InstanceSummary) {
     item.state_info = untrusted::text(&reason.to_string());
     item.reason = match reason {
         InstanceReason::NotScheduled(_) => Reason::NotScheduled,
-        InstanceReason::WaitingForLeader => Reason::Queued,
+        InstanceReason::WaitingForLeader | InstanceReason::WaitingForOldInstance(_) => {
+            Reason::Queued
+        }
         InstanceReason::WaitingForNode
         | InstanceReason::NodeNeverConnected
         | InstanceReason::NeedsConfirm => Reason::WaitingForNode,

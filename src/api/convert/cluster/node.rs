@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::untrusted;
 use crate::api::wire::{self, ClusterCondition, ClusterResources};
+use crate::domain::cluster::drain::{self, DrainState};
 use crate::domain::cluster::status;
 use crate::domain::cluster::view::{ClusterView, NodeState, NodeView};
 use crate::domain::ids::NodeName;
@@ -20,6 +21,7 @@ pub fn node(name: &NodeName, node: &NodeView) -> wire::ClusterNode {
             NodeState::NeverConnected => wire::NodeState::NeverConnected,
         },
         bypass: settings.bypass,
+        draining: settings.drain,
         test: settings.test,
         pool: settings.pool.map(|pool| pool.to_string()).unwrap_or_default(),
         labels: settings.labels,
@@ -31,6 +33,22 @@ pub fn node(name: &NodeName, node: &NodeView) -> wire::ClusterNode {
         instances: node.instances.len(),
         conditions: node_conditions(name, node),
     }
+}
+
+/// Returns the instances that are still on a draining node, and why.
+pub fn drained_instances(view: &ClusterView, node: &NodeView) -> Vec<wire::DrainedInstance> {
+    use DrainState::*;
+    let items =
+        drain::remaining(view, node).into_iter().map(|(key, state)| wire::DrainedInstance {
+            key: key.to_string(),
+            phase: match state {
+                PlacedByName | PlacedOnEveryNode => wire::DrainPhase::Staying,
+                NoOtherNode(_) | WaitingForNode => wire::DrainPhase::Blocked,
+                WaitingForLeader | WaitingForReplacement | Removing => wire::DrainPhase::Moving,
+            },
+            message: state.to_string(),
+        });
+    items.collect()
 }
 
 /// Returns the CPU and memory capacity that a node reports, and how much of it is reserved by

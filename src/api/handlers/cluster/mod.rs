@@ -73,6 +73,10 @@ pub fn unary(
         SetNode(name) => submit(ClusterRequest::EditNode(name, nodes::parse_patch(&body)?)),
         Cordon(name) => set_bypass(name, true),
         Uncordon(name) => set_bypass(name, false),
+        Drain(name) => {
+            submit(ClusterRequest::EditNode(name, NodeEdit { drain: true, ..NodeEdit::default() }))
+        }
+        ShowDrain(name) => nodes::show_drain(coordinator, &name),
         RemoveNode { node, force } => submit(ClusterRequest::RemoveNode { node, force }),
         CreateCredentials(name) => nodes::create_credentials(coordinator, &name),
         ListPools => Ok(Reply::list(coordinator.read(node::pools)?)),

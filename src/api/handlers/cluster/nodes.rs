@@ -2,8 +2,8 @@
 
 use super::workloads::revision;
 use crate::api::cluster::ClusterOptions;
-use crate::api::convert::cluster::node::{conditions, node};
-use crate::api::error::{ApiError, ApiResult};
+use crate::api::convert::cluster::node::{conditions, drained_instances, node};
+use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::response::Reply;
 use crate::api::route::cluster::pool_name;
 use crate::api::wire;
@@ -41,6 +41,15 @@ pub fn show(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {
     Ok(Reply::ok(&found.ok_or_else(|| node_not_found(name))?))
 }
 
+/// Lists the instances that are still on a draining node.
+pub fn show_drain(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {
+    coordinator.read(|view| match view.nodes().get(name) {
+        None => Err(node_not_found(name)),
+        Some(node) if node.is_draining() => Ok(Reply::list(drained_instances(view, node))),
+        Some(_) => Err(ApiError::new(Code::Conflict, format!("node {name} is not draining"))),
+    })?
+}
+
 pub fn node_not_found(name: &NodeName) -> ApiError {
     ApiError::not_found(format!("node {name} not found"))
 }
@@ -56,7 +65,7 @@ pub fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
         Some("") => Some(None),
         Some(name) => Some(Some(pool_name(name)?)),
     };
-    Ok(NodeEdit { labels, pool, bypass: None, test })
+    Ok(NodeEdit { labels, pool, bypass: None, drain: false, test })
 }
 
 pub fn create_credentials(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {

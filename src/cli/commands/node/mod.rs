@@ -1,5 +1,6 @@
 //! Implements `bargee node`, which manages the nodes of a cluster and shows a device's resources.
 
+mod drain;
 mod resources;
 
 use std::io;
@@ -12,7 +13,7 @@ use crate::domain::ids::{DnsLabel, NodeName};
 const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
 const LS_HELP: &str = "\
-STATUS is Up, Down or NeverConnected, followed by Cordoned, Test and the node's conditions.";
+STATUS is Up, Down or NeverConnected, followed by Cordoned, Draining, Test and the node's conditions.";
 
 const LABEL_HELP: &str = "\
 The node need not have connected yet. Instances are added to and removed from the node as its \
@@ -64,6 +65,9 @@ pub(crate) enum Command {
     /// Stop placing new instances on nodes
     #[command(after_help = "The nodes keep their instances, which still get updates.")]
     Cordon(Nodes),
+    /// Cordon a node and move its replicas to other nodes
+    #[command(after_help = drain::HELP)]
+    Drain(drain::Args),
     /// Allow new instances on nodes again
     Uncordon(Nodes),
     /// Remove nodes from the cluster
@@ -135,6 +139,9 @@ impl Command {
                 patch(cx, &node, &NodePatch { pool, test, ..NodePatch::default() })
             }
             Self::Cordon(nodes) => post_each(cx, &nodes, "cordon"),
+            Self::Drain(args) => {
+                args.run(cx).map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))
+            }
             Self::Uncordon(nodes) => post_each(cx, &nodes, "uncordon"),
             Self::Rm { nodes, force } => cx.send_each(&nodes.names, NOT_FOUND_HINT, |cx, node| {
                 cx.delete(&format!("{}?force={force}", node_path(node)))
@@ -176,6 +183,7 @@ fn list(cx: &mut Context) -> Result {
 fn row(node: ClusterNode) -> [String; 7] {
     let mut status = vec![node.state.to_string()];
     status.extend(node.bypass.then(|| "Cordoned".to_owned()));
+    status.extend(node.draining.then(|| "Draining".to_owned()));
     status.extend(node.test.then(|| "Test".to_owned()));
     status.extend(node.conditions.into_iter().map(|condition| condition.kind));
     let labels: Vec<_> = node.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();

@@ -68,7 +68,9 @@ pub(super) fn apply(
     merge_registries(view, &request.documents.registries, &mut proposal)?;
     for (name, settings) in &request.documents.nodes {
         let NodeSettings { labels, pool, bypass, test, .. } = settings.clone();
-        let merged = NodeSettings { labels, pool, bypass, test, ..nodes::settings(view, name) };
+        let stored = nodes::settings(view, name);
+        let drain = stored.drain && bypass;
+        let merged = NodeSettings { labels, pool, bypass, drain, test, ..stored };
         proposal.set_node(view, name, &merged)?;
     }
     if request.dry_run {

@@ -41,9 +41,10 @@ pub(super) fn edit(
     edit: &NodeEdit,
 ) -> Result<Proposal, Rejection> {
     // Other settings can prepare a node before it joins, but cordoning an unknown node is a typo.
-    let cordon =
-        edit.bypass.filter(|_| *edit == NodeEdit { bypass: edit.bypass, ..NodeEdit::default() });
-    if cordon.is_some() {
+    let NodeEdit { bypass, drain, .. } = *edit;
+    let cordon = drain.then_some(true).or(bypass);
+    let is_only_cordon = *edit == NodeEdit { bypass, drain, ..NodeEdit::default() };
+    if cordon.is_some() && is_only_cordon {
         find(view, name)?;
     }
     let mut settings = settings(view, name);
@@ -58,9 +59,11 @@ pub(super) fn edit(
         settings.labels.insert(key.clone(), value.clone());
     }
     settings.pool = edit.pool.clone().unwrap_or(settings.pool);
-    settings.bypass = edit.bypass.unwrap_or(settings.bypass);
+    settings.bypass = cordon.unwrap_or(settings.bypass);
+    settings.drain = settings.bypass && (settings.drain || drain);
     settings.test = edit.test.unwrap_or(settings.test);
-    let mut proposal = Proposal::with_message(match cordon {
+    let mut proposal = Proposal::with_message(match cordon.filter(|_| is_only_cordon) {
+        Some(true) if drain => format!("draining node {name}"),
         Some(true) => format!("cordoned node {name}"),
         Some(false) => format!("uncordoned node {name}"),
         None if view.nodes().contains_key(name) => format!("updated node {name}"),
@@ -103,10 +106,12 @@ pub(super) fn remove(
 }
 
 /// Returns true if a node's removal is complete: the cluster store holds nothing about the node, or
-/// the node has no report and stays listed because a workload's placement names it.
+/// the node has no report and stays listed because a workload's placement names it or an instance
+/// with `stopAfterDisconnect` may still be running on it.
 pub fn is_node_removed(view: &ClusterView, name: &NodeName) -> bool {
     let Some(node) = view.nodes().get(name) else { return true };
-    node.report.is_none() && placed_by_name(view, name).next().is_some()
+    let may_run = node.instances.values().any(|instance| instance.stops_within().is_some());
+    node.report.is_none() && (may_run || placed_by_name(view, name).next().is_some())
 }
 
 fn placed_by_name<'a>(

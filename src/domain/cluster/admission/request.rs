@@ -121,6 +121,8 @@ pub struct NodeEdit {
     pub pool: Option<Option<DnsLabel>>,
     /// Whether the node is cordoned.
     pub bypass: Option<bool>,
+    /// If true, the node is cordoned and its replicas move to other nodes, until it is uncordoned.
+    pub drain: bool,
     /// Whether the node is a test node, which counts as up without a heartbeat.
     pub test: Option<bool>,
 }

@@ -17,9 +17,12 @@ use super::view::{ClusterView, assignee};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::domain::time::{BootInstant, Now};
 
+mod down_timers;
 mod instances;
 mod objects;
+mod placer;
 mod rollouts;
+mod slots;
 #[cfg(test)]
 mod tests;
 mod writes;
@@ -72,6 +75,7 @@ pub struct Leader {
     hosted: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
     holds: Holds,
     rollouts: rollouts::Rollouts,
+    placer: placer::Placer,
     remote: BTreeMap<WorkloadKey, Subscription>,
     /// When each finished one-off job is removed. Not stored, so a new leader restarts the
     /// countdowns.
@@ -105,6 +109,7 @@ impl Leader {
             if let Some(workload) = key.rollout_of() {
                 self.rollouts.observe_workload(workload);
             }
+            self.placer.observe(key);
             match key {
                 Key::Meta | Key::Object(ObjectKey::Registry(_)) => affects_all = true,
                 Key::Batch(key) => {
@@ -162,7 +167,9 @@ impl Leader {
         }
         // A report about an assigned instance matters to nodes only through dependencies, which
         // `refresh_dependencies` handles.
-        if instance.is_none_or(|instance| instance.assignment().is_none()) {
+        // The exception is `stops_within`, which follows the generation that the node has applied.
+        let assignment = instance.and_then(|instance| instance.assignment());
+        if assignment.is_none_or(|assignment| assignment.stop_after_disconnect.is_some()) {
             self.due_nodes.insert(node.clone());
         }
     }
@@ -186,6 +193,7 @@ impl Leader {
         }
         let now = now.instant;
         self.refresh_dependencies(view);
+        self.placer.plan(view, &self.holds, now, &mut self.due_nodes);
         let mut objects = rollouts.objects;
         for name in mem::take(&mut self.due_nodes) {
             let node = self.plan_node(view, &meta.cluster, &name, random);
@@ -208,6 +216,7 @@ impl Leader {
             .values()
             .copied()
             .chain(self.rollouts.deadline())
+            .chain(self.placer.timers.deadline())
             .filter(|at| *at > now)
             .min();
         plan

@@ -95,7 +95,7 @@ fn without_stale_controls(view: &ClusterView, workload: &ParsedWorkload) -> Clus
     let (mut stored, unknown) = (workload.stored.clone(), NodeView::default());
     stored.node_controls.retain(|name, _| {
         let node = view.nodes().get(name).unwrap_or(&unknown);
-        scheduler::selects(workload, name, node)
+        scheduler::selects(workload, name, node) && workload.stored.replicas().is_none()
             || node.instances.values().any(|instance| *instance.workload() == workload.manifest.key)
     });
     stored

@@ -25,7 +25,9 @@ impl Leader {
     ) -> Option<NodePlan> {
         let unknown = NodeView::default();
         let node = view.nodes().get(name).unwrap_or(&unknown);
-        let instances = InstancePlanner { view, holds: &self.holds, name, node }.plan(random);
+        let instances =
+            InstancePlanner { view, holds: &self.holds, placer: &self.placer, name, node }
+                .plan(random);
         let (head_key, prefix) = (Key::Head(name.clone()), assignments_prefix(name));
         let stored_head = view.entry(&head_key);
         let stored = view.entries(&prefix).filter(|(key, _)| **key != stored_head.key);
@@ -39,7 +41,7 @@ impl Leader {
         let changes_instances = instances != node.instances;
         // If the node's keys do not match the digest in its `Head`, an earlier series of writes was
         // interrupted and may have changed instances.
-        let is_committed = node.head.as_ref().is_some_and(|head| head.digest == digest(&stored));
+        let is_committed = view.is_committed(name);
         let confirmed = newly_confirmed(node);
         let is_in_use = !instances.is_empty()
             || confirmed.is_some()
@@ -67,6 +69,12 @@ impl Leader {
         if !node.has_connected() && node.instances.keys().any(|id| !instances.contains_key(id)) {
             let keys = [Key::Heartbeat(name.clone()), Key::NodeReport(name.clone())];
             expected.extend(keys.iter().map(Entry::absent));
+        } else if !node.is_connected()
+            && instances.values().any(|it| it.assignment().is_none() && it.stops_within().is_some())
+        {
+            // The time that the node has been down releases this tombstone's slot. That is only
+            // safe if the node cannot have returned and read its old assignment in the meantime.
+            expected.push(Entry::absent(&Key::Heartbeat(name.clone())));
         }
         let node = name.clone();
         (!writes.is_empty()).then_some(NodePlan { node, expected, writes, changes_instances })

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::assignment::Assignment;
+use super::assignment::{Assignment, digest};
 use super::coordination::{ApplyHead, Holder, Meta, Processing};
 use super::desired::{ClusterRegistry, ClusterWorkload, ParsedWorkload, Placement};
-use super::keys::{Key, ObjectKey, staged_prefix};
+use super::keys::{Key, ObjectKey, assignments_prefix, staged_prefix};
 use super::report::Heartbeat;
 use super::transaction::{Entry, Value};
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, WorkloadKey};
@@ -49,6 +49,8 @@ pub struct ClusterView {
     /// The workloads that are placed on each node by name. Those with a selector are under `None`.
     placements: Index<Option<NodeName>, WorkloadKey>,
     grace_until: Option<BootInstant>,
+    nodes_up: usize,
+    nodes_down: usize,
 }
 
 type Index<K, V> = BTreeMap<K, BTreeSet<V>>;
@@ -70,6 +72,8 @@ impl ClusterView {
             dependents,
             placements,
             grace_until,
+            nodes_up: 0,
+            nodes_down: 0,
         }
     }
 
@@ -256,7 +260,11 @@ impl ClusterView {
 
     fn edit_node(&mut self, name: &NodeName, edit: impl FnOnce(&mut NodeView)) {
         let node = self.nodes.entry(name.clone()).or_default();
+        self.nodes_up -= usize::from(node.is_up());
+        self.nodes_down -= usize::from(node.state() == NodeState::Down);
         edit(node);
+        self.nodes_up += usize::from(node.is_up());
+        self.nodes_down += usize::from(node.state() == NodeState::Down);
         if *node == NodeView::default() {
             self.nodes.remove(name);
         }
@@ -275,6 +283,21 @@ impl ClusterView {
     /// Returns every node that has settings, assignments or reports.
     pub fn nodes(&self) -> &BTreeMap<NodeName, NodeView> {
         &self.nodes
+    }
+
+    /// If more than half of at least three nodes are down, returns how many are down and how many
+    /// there are. Nodes that never connected do not count.
+    pub fn most_nodes_down(&self) -> Option<(usize, usize)> {
+        let (down, total) = (self.nodes_down, self.nodes_down + self.nodes_up);
+        (total >= 3 && down > total / 2).then_some((down, total))
+    }
+
+    /// Returns true if the node's keys match the digest in its `head`, so that it acts on them.
+    pub fn is_committed(&self, name: &NodeName) -> bool {
+        let (prefix, head_key) = (assignments_prefix(name), Key::Head(name.clone()).to_string());
+        let entries = self.entries(&prefix).filter(|(key, _)| **key != head_key);
+        let head = self.nodes.get(name).and_then(|node| node.head.as_ref());
+        head.is_some_and(|head| head.digest == digest(entries))
     }
 
     /// Returns the assignments and tombstones of the workload named `key`, sorted by node.

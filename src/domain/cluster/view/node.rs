@@ -80,6 +80,11 @@ impl NodeView {
         self.settings.as_ref().is_some_and(|settings| settings.bypass)
     }
 
+    /// Returns true if the node's replicas must move to other nodes.
+    pub fn is_draining(&self) -> bool {
+        self.settings.as_ref().is_some_and(|settings| settings.drain)
+    }
+
     /// Returns true if the node has a heartbeat, or lost it during the grace period after a cluster
     /// store outage. A test node can be up without being connected.
     pub fn is_connected(&self) -> bool {

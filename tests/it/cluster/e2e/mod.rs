@@ -9,5 +9,6 @@ mod coordinators;
 mod dependencies;
 pub mod harness;
 mod nodes;
+mod replicas;
 mod rollouts;
 mod store_faults;

@@ -23,6 +23,7 @@ use crate::domain::time::{BootInstant, Now};
 mod assignments;
 mod dependencies;
 mod placement;
+mod replicas;
 mod rollouts;
 mod summaries;
 mod updates;

@@ -30,7 +30,8 @@ fn wiped_restored_or_foreign_store_changes_nothing() {
     foreign.add_change();
     for mut other in [Cluster::default(), restored, foreign] {
         let (deletion, allocation) = (Deletion::default(), Allocation::default());
-        let tombstone = Tombstone { workload: key("old"), deletion, allocation };
+        let tombstone =
+            Tombstone { workload: key("old"), deletion, allocation, stops_within: None };
         other.0.tombstones.insert(id("old"), tombstone);
         other.remote("db", &[Condition::Running]).send(&mut world);
         assert_eq!(conditions(&world), [ConditionType::ClusterStoreChanged]);

@@ -56,6 +56,7 @@ impl Cluster {
             registry: None,
             controls: Controls::default(),
             stop_after_disconnect: None,
+            stops_within: None,
             stopped_for: Default::default(),
             one_off: None,
             allocation: Allocation::default(),
@@ -91,7 +92,10 @@ impl Cluster {
     fn remove(&mut self, name: &str, deletion: Deletion) -> &mut Self {
         self.0.assignments.remove(&id(name));
         let allocation = Allocation::default();
-        self.0.tombstones.insert(id(name), Tombstone { workload: key(name), deletion, allocation });
+        self.0.tombstones.insert(
+            id(name),
+            Tombstone { workload: key(name), deletion, allocation, stops_within: None },
+        );
         self.add_change();
         self
     }

@@ -1,0 +1,75 @@
+//! The progress of a node's drain, derived from a [`ClusterView`].
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use super::desired::{ParsedWorkload, Placement};
+use super::scheduler::{self, NotScheduled};
+use super::view::{ClusterView, NodeView};
+use crate::domain::ids::WorkloadKey;
+
+/// The reason why an instance is still on a draining node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DrainState {
+    /// The instance stays, because its placement names the node.
+    PlacedByName,
+    /// The instance stays, because its workload runs on every matching node.
+    PlacedOnEveryNode,
+    /// The replica stays until another node fits.
+    NoOtherNode(NotScheduled),
+    /// Another node fits, and the leader has not moved the replica yet.
+    WaitingForLeader,
+    /// The replica stays until its replacement and the other replicas are ready.
+    WaitingForReplacement,
+    /// The node is removing the replica.
+    Removing,
+    /// The node cannot remove the replica, because it is down or ignores its assignments.
+    WaitingForNode,
+}
+
+impl fmt::Display for DrainState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::PlacedByName => "its placement names this node",
+            Self::PlacedOnEveryNode => "it runs on every matching node",
+            Self::NoOtherNode(reason) => return write!(f, "no other node fits: {reason}"),
+            Self::WaitingForLeader => "waiting to be assigned to another node",
+            Self::WaitingForReplacement => "waiting for the replicas on other nodes to be ready",
+            Self::Removing => "being removed",
+            Self::WaitingForNode => "will be removed when the node is reachable",
+        })
+    }
+}
+
+/// Returns the workloads that are still on a draining node, sorted by name, and why.
+pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a WorkloadKey, DrainState)> {
+    let states = node.instances.values().filter_map(|instance| {
+        let workload = view.workloads().get(instance.workload())?;
+        let is_leaving = instance.assignment().is_none() || workload.stored.deletion.is_some();
+        let state = match workload.stored.placement.as_ref()? {
+            _ if is_leaving && node.is_reachable() => DrainState::Removing,
+            _ if is_leaving => DrainState::WaitingForNode,
+            Placement::Node(_) => DrainState::PlacedByName,
+            Placement::Selector { replicas: None, .. } => DrainState::PlacedOnEveryNode,
+            Placement::Selector { replicas: Some(replicas), .. } => {
+                replica_state(view, workload, replicas.count as usize)
+            }
+        };
+        Some((&workload.manifest.key, state))
+    });
+    let mut states: Vec<_> = states.collect();
+    states.sort_by_key(|(key, _)| *key);
+    states
+}
+
+fn replica_state(view: &ClusterView, workload: &ParsedWorkload, count: usize) -> DrainState {
+    let assigned =
+        || view.instances_of(&workload.manifest.key).filter(|it| it.assignment().is_some());
+    if assigned().filter(|placed| !placed.node.is_draining()).count() >= count {
+        return DrainState::WaitingForReplacement;
+    }
+    let hosts: BTreeSet<_> = assigned().map(|placed| placed.node_name).collect();
+    let next = view.for_new_instance(workload).unwrap_or(workload);
+    let reason = scheduler::explain(view, next, &hosts, |_| false);
+    reason.map_or(DrainState::WaitingForLeader, DrainState::NoOtherNode)
+}
