@@ -1,5 +1,7 @@
 //! Formats values for people, and makes untrusted text safe to print.
 
+pub(crate) use crate::util::human::{bytes, duration, percent};
+
 /// Puts `text` on one line and replaces control characters. Image names and engine messages are
 /// untrusted and could contain terminal escape sequences.
 pub(crate) fn sanitize(text: &str) -> String {
@@ -9,37 +11,6 @@ pub(crate) fn sanitize(text: &str) -> String {
         c => c,
     };
     text.chars().map(replace).collect()
-}
-
-/// Formats a duration in its largest whole unit: `42s`, `7m`, `3h`, `12d`.
-pub(crate) fn duration(ms: u64) -> String {
-    let seconds = ms / 1_000;
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3_600 => format!("{}m", seconds / 60),
-        3_600..86_400 => format!("{}h", seconds / 3_600),
-        _ => format!("{}d", seconds / 86_400),
-    }
-}
-
-/// Formats a size with one decimal, rounded down: `812 B`, `12.3 MiB`.
-pub(crate) fn bytes(count: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    if count < 1_024 {
-        return format!("{count} B");
-    }
-    let mut tenths = count.saturating_mul(10) / 1_024;
-    let mut unit = 0;
-    while tenths >= 10_240 && unit + 1 < UNITS.len() {
-        tenths /= 1_024;
-        unit += 1;
-    }
-    format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit])
-}
-
-/// Formats a percentage with one decimal: `12.3%`.
-pub(crate) fn percent(value: f64) -> String {
-    format!("{value:.1}%")
 }
 
 /// Formats a count with its noun: `1 entry`, `2 entries`.
@@ -56,22 +27,4 @@ pub(crate) fn join_nonempty(parts: &[&str], separator: &str) -> String {
 /// Formats `subject` with its node, as in `shop/web on gateway-7`, or alone if `node` is empty.
 pub(crate) fn on_node(subject: &str, node: &str) -> String {
     join_nonempty(&[subject, node], " on ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_use_binary_units() {
-        let sizes = [0, 1_023, 1_024, 1_536, 96 << 20, 5 << 30].map(bytes);
-        assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "1.5 KiB", "96.0 MiB", "5.0 GiB"]);
-        assert!(bytes(u64::MAX).ends_with(" TiB"));
-    }
-
-    #[test]
-    fn durations_use_the_largest_whole_unit() {
-        let durations = [0, 59_999, 60_000, 3_599_999, 3_600_000, 86_400_000].map(duration);
-        assert_eq!(durations, ["0s", "59s", "1m", "59m", "1h", "1d"]);
-    }
 }

@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+pub(crate) use self::write::from_json;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_INDICATORS, MANIFEST_NODES};
 use crate::util::text::quoted;
 
@@ -14,6 +15,7 @@ pub(crate) mod field;
 mod json;
 pub(crate) mod nearest;
 mod read;
+mod write;
 
 #[cfg(test)]
 mod tests;

@@ -2,8 +2,9 @@
 //! is derived from typed fields only, so every client can show the same words.
 
 use super::enums::{Health, Reason, State};
-use super::workload::Workload;
+use super::workload::{PullProgress, Workload};
 use crate::domain::status::{self, RuntimeState};
+use crate::util::human;
 
 /// How a workload is doing, which decides the color of its status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,6 +51,44 @@ impl Workload {
         match self.is_status_unknown() {
             true => format!("{}; last known status: {}", self.state_info, self.last_known_status()),
             false => self.state_info.clone(),
+        }
+    }
+
+    /// Says what the agent does next with the workload, or what the user has to do. Empty if the
+    /// workload is running as desired or the status message already says what it waits for.
+    /// `scope_flag`, such as ` --cluster`, follows the name of a suggested command.
+    pub fn next_step(&self, now_ms: u64, scope_flag: &str) -> String {
+        let command = |name: &str| format!("`bargee {name}{scope_flag} {}`", self.key());
+        let when = match self.next_attempt_at {
+            0 => "after a delay".to_owned(),
+            at => format!("in {}", human::duration(at.saturating_sub(now_ms))),
+        };
+        let will_retry = self.failed_update.as_ref().is_some_and(|update| update.will_retry);
+        let has_ended = matches!(self.state, State::Stopped | State::Succeeded)
+            || self.state == State::Failed && self.runtime_state == RuntimeState::Failed;
+        match self.reason {
+            _ if self.quiesced => "nothing until reconciliation resumes".to_owned(),
+            Reason::RolledBack if will_retry => format!("the update is tried again {when}"),
+            Reason::RolledBack | Reason::SpecRejected => {
+                format!("nothing until you deploy a change or run {}", command("rebuild"))
+            }
+            reason if has_ended || reason == Reason::BackoffLimitExceeded => {
+                format!("nothing until you run {}", command("start"))
+            }
+            Reason::ImagePullBackOff => format!("the image is pulled again {when}"),
+            Reason::StartBackOff => format!("the start is tried again {when}"),
+            Reason::CrashLoopBackOff
+            | Reason::OomKilled
+            | Reason::ContainerLost
+            | Reason::Unhealthy
+                if self.pid == 0 =>
+            {
+                format!("the container is restarted {when}")
+            }
+            Reason::VerifyingRollout => {
+                "the update is rolled back if the container fails".to_owned()
+            }
+            _ => String::new(),
         }
     }
 
@@ -133,6 +172,22 @@ impl Workload {
             self.last_error_text()
         } else {
             &self.error_message
+        }
+    }
+}
+
+impl PullProgress {
+    /// Describes an image pull, such as `1.5 MiB of 4.0 MiB pulled`.
+    pub fn describe(self) -> String {
+        let done = human::bytes(self.done_bytes);
+        let amount = match (self.done_bytes, self.total_bytes) {
+            (0, 0) => "no data received yet".to_owned(),
+            (_, 0) => format!("{done} pulled"),
+            (_, total) => format!("{done} of {} pulled", human::bytes(total)),
+        };
+        match self.stalled_ms {
+            0 => amount,
+            stalled_ms => format!("{amount}, stalled for {}", human::duration(stalled_ms)),
         }
     }
 }

@@ -4,13 +4,10 @@ use std::io::{self, BufRead, BufReader};
 
 use serde_json::Value;
 
-use crate::api::wire::{
-    Dependency, Health, Reason, RuntimeState, State, Transition, Workload, plain_state,
-};
+use crate::api::wire::{Dependency, Health, PullProgress, Transition, Workload, plain_state};
 use crate::cli::client::{Request, stream_error};
 use crate::cli::context::Context;
 use crate::cli::error::{ErrorCollector, Result};
-use crate::cli::output::progress::describe_pull;
 use crate::cli::output::table::severity_color;
 use crate::cli::scope::Scope;
 use crate::cli::style::Color;
@@ -92,7 +89,7 @@ impl Args {
 
 fn status_fields(cx: &Context, workload: &Workload, scope_flag: &str) -> Vec<Field> {
     let ago = |at| if at == 0 { String::new() } else { format!("{} ago", cx.age(at)) };
-    let pull = workload.pull_progress.map(describe_pull).unwrap_or_default();
+    let pull = workload.pull_progress.map(PullProgress::describe).unwrap_or_default();
     let last_exit = workload.last_exit.as_ref().map(|exit| match exit.interrupted {
         true => format!("{}, on request or in a shutdown", exit.message),
         false if exit.is_last_error => {
@@ -112,47 +109,12 @@ fn status_fields(cx: &Context, workload: &Workload, scope_flag: &str) -> Vec<Fie
         line("Created", ago(workload.created_at)),
         line("Status", workload.status_text()),
         ("Message", vec![workload.status_message(), pull]),
-        line("Next", next_step(workload, cx.io.clock.wall_ms(), scope_flag)),
+        line("Next", workload.next_step(cx.io.clock.wall_ms(), scope_flag)),
         line("Started", ago(workload.started_at)),
         line("Restarts", workload.restart_count.to_string()),
         line("Last exit", last_exit.unwrap_or_default()),
         line("Last error", last_error),
     ]
-}
-
-/// Says what the agent does next with a workload, or what the user has to do. Empty if the workload
-/// is running as desired or the status message already says what it waits for.
-fn next_step(workload: &Workload, now_ms: u64, scope_flag: &str) -> String {
-    let command = |name: &str| format!("`bargee {name}{scope_flag} {}`", workload.key());
-    let when = match workload.next_attempt_at {
-        0 => "after a delay".to_owned(),
-        at => format!("in {}", text::duration(at.saturating_sub(now_ms))),
-    };
-    let will_retry = workload.failed_update.as_ref().is_some_and(|update| update.will_retry);
-    let has_ended = matches!(workload.state, State::Stopped | State::Succeeded)
-        || workload.state == State::Failed && workload.runtime_state == RuntimeState::Failed;
-    match workload.reason {
-        _ if workload.quiesced => "nothing until reconciliation resumes".to_owned(),
-        Reason::RolledBack if will_retry => format!("the update is tried again {when}"),
-        Reason::RolledBack | Reason::SpecRejected => {
-            format!("nothing until you deploy a change or run {}", command("rebuild"))
-        }
-        reason if has_ended || reason == Reason::BackoffLimitExceeded => {
-            format!("nothing until you run {}", command("start"))
-        }
-        Reason::ImagePullBackOff => format!("the image is pulled again {when}"),
-        Reason::StartBackOff => format!("the start is tried again {when}"),
-        Reason::CrashLoopBackOff
-        | Reason::OomKilled
-        | Reason::ContainerLost
-        | Reason::Unhealthy
-            if workload.pid == 0 =>
-        {
-            format!("the container is restarted {when}")
-        }
-        Reason::VerifyingRollout => "the update is rolled back if the container fails".to_owned(),
-        _ => String::new(),
-    }
 }
 
 fn rollout_fields(workload: &Workload, spec: &Value) -> Vec<Field> {

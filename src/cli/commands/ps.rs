@@ -2,12 +2,11 @@
 
 use std::io::{self, BufRead, BufReader};
 
-use crate::api::wire::{List, Reason, RolloutPhase, Severity, State, Workload};
+use crate::api::wire::{List, PullProgress, Reason, RolloutPhase, Severity, State, Workload};
 use crate::cli::application::ApplicationArg;
 use crate::cli::client::{Request, stream_error};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
-use crate::cli::output::progress::describe_pull;
 use crate::cli::output::screen::Screen;
 use crate::cli::output::table::{Column, Ellipsis, Table, severity_color};
 use crate::cli::scope::Scope;
@@ -212,7 +211,7 @@ fn fit_to_width(table: &mut Table, width: usize) {
 }
 
 fn message(workload: &Workload) -> String {
-    let pull = workload.pull_progress.map(describe_pull).unwrap_or_default();
+    let pull = workload.pull_progress.map(PullProgress::describe).unwrap_or_default();
     let failure = match &workload.failed_update {
         // The status message (`state_info`) mentions a failed update only if nothing else is wrong.
         Some(update) if workload.reason != Reason::RolledBack || workload.state_info.is_empty() => {

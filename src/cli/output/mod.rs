@@ -17,6 +17,7 @@ use serde_transcode::Transcoder;
 use super::error::Result;
 use super::io::Io;
 use super::text::sanitize;
+use crate::yaml;
 
 const COLUMN_GAP: u16 = 2;
 
@@ -56,14 +57,11 @@ pub(crate) fn print_data(io: &mut Io, format: Format, data: &impl Serialize) -> 
 
 /// Converts `json` to indented JSON or to YAML, keeping the order of keys.
 pub(crate) fn reformat_json(json: &str, format: Format) -> io::Result<String> {
-    let mut deserializer = serde_json::Deserializer::from_str(json);
-    let data = Transcoder::new(&mut deserializer);
-    if format == Format::Json {
-        return Ok(escape_controls(&serde_json::to_string_pretty(&data)?) + "\n");
+    if format != Format::Json {
+        return yaml::from_json(json);
     }
-    // Keep each YAML value on one line, so that the output can be searched with grep.
-    let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
-    serde_saphyr::to_string_with_options(&data, options).map_err(io::Error::other)
+    let mut deserializer = serde_json::Deserializer::from_str(json);
+    Ok(escape_controls(&serde_json::to_string_pretty(&Transcoder::new(&mut deserializer))?) + "\n")
 }
 
 /// Escapes DEL and the C1 control characters. JSON allows them in strings, but terminals act on

@@ -9,26 +9,12 @@ use crate::cli::io::{Clock, Io};
 use crate::cli::text::{self, sanitize};
 use crate::limits;
 
-/// Describes an image pull, such as `1.5 MiB of 4.0 MiB pulled`.
-pub(crate) fn describe_pull(pull: PullProgress) -> String {
-    let done = text::bytes(pull.done_bytes);
-    let amount = match (pull.done_bytes, pull.total_bytes) {
-        (0, 0) => "no data received yet".to_owned(),
-        (_, 0) => format!("{done} pulled"),
-        (_, total) => format!("{done} of {} pulled", text::bytes(total)),
-    };
-    match pull.stalled_ms {
-        0 => amount,
-        stalled_ms => format!("{amount}, stalled for {}", text::duration(stalled_ms)),
-    }
-}
-
 /// Describes the download of a model or knowledge base in two strings, each of which may be empty.
 /// The first says why the download failed. The second shows its progress, or the time from `now_ms`
 /// (Unix milliseconds) until it is retried.
 pub(crate) fn describe_item(item: &CatalogItem, now_ms: u64) -> (String, String) {
     let detail = match item.next_attempt_at {
-        0 => item.pull_progress.map(describe_pull).unwrap_or_default(),
+        0 => item.pull_progress.map(PullProgress::describe).unwrap_or_default(),
         retry_at => format!("retrying in {}", text::duration(retry_at.saturating_sub(now_ms))),
     };
     (text::join_nonempty(&[&item.reason, &item.message], ": "), detail)
@@ -125,7 +111,7 @@ mod tests {
     #[test]
     fn pull_description_shows_amount_and_stall() {
         let describe = |done_bytes, total_bytes, stalled_ms| {
-            describe_pull(PullProgress { done_bytes, total_bytes, stalled_ms })
+            PullProgress { done_bytes, total_bytes, stalled_ms }.describe()
         };
         assert_eq!(describe(0, 0, 0), "no data received yet");
         assert_eq!(describe(0, 0, 25_000), "no data received yet, stalled for 25s");

@@ -6,7 +6,6 @@ use crate::api::wire::{
     RolloutPhase, RuntimeState, State, Substate, Workload, plain_state,
 };
 use crate::cli::error::CliError;
-use crate::cli::output::progress::describe_pull;
 use crate::cli::text::{self, join_nonempty};
 use crate::domain::time::Millis;
 use crate::limits;
@@ -324,8 +323,9 @@ fn describe_wait(workload: &Workload) -> WaitState {
         // Each retry changes the workload's status, and its `state_info` message counts down to the
         // next retry, so neither must trigger a new progress line.
         let stage = workload.error_text().to_owned();
-        let detail =
-            workload.pull_progress.map_or_else(|| workload.state_info.clone(), describe_pull);
+        let detail = workload
+            .pull_progress
+            .map_or_else(|| workload.state_info.clone(), PullProgress::describe);
         return WaitState::Waiting { stage, detail };
     }
     let dependencies = awaited_dependencies(workload);
@@ -338,7 +338,7 @@ fn describe_wait(workload: &Workload) -> WaitState {
         // detail, so that the CLI does not print a new progress line on every poll.
         return WaitState::Waiting { stage: state, detail: message.to_owned() };
     }
-    let detail = workload.pull_progress.map(describe_pull).unwrap_or_default();
+    let detail = workload.pull_progress.map(PullProgress::describe).unwrap_or_default();
     WaitState::Waiting { stage: join_nonempty(&[&state, message], ": "), detail }
 }
 

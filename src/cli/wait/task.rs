@@ -2,11 +2,11 @@
 
 use super::instance::describe_state;
 use super::{Blocker, DEPENDENTS_HINT, back_off, queued_error};
-use crate::api::wire::{Action, Task, TaskState, Workload};
+use crate::api::wire::{Action, PullProgress, Task, TaskState, Workload};
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
-use crate::cli::output::progress::{Row, TransferProgress, describe_pull};
+use crate::cli::output::progress::{Row, TransferProgress};
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -75,7 +75,7 @@ pub(crate) fn wait_for_pull(cx: &mut Context, key: &str, id: u64, command: &str)
                 return Err(CliError::failed(format!("{reason}: {}", task.message)));
             }
         }
-        let state = task.pull_progress.map_or_else(|| "queued".to_owned(), describe_pull);
+        let state = task.pull_progress.map_or_else(|| "queued".to_owned(), PullProgress::describe);
         let row = Row { text: format!("{key}: {state}"), bar: task.pull_progress.map(Into::into) };
         progress.update(row, cx.io.stderr);
         back_off(cx, &mut delay_ms);
