@@ -13,6 +13,7 @@ mod api;
 mod catalog;
 mod cli;
 mod cluster;
+mod dashboard;
 mod download;
 mod engine;
 mod iofog;
@@ -23,8 +24,8 @@ mod store;
 mod telemetry;
 
 pub use self::{
-    agent::*, alerts::*, api::*, catalog::*, cli::*, cluster::*, download::*, engine::*, iofog::*,
-    iofog_client::*, manifest::*, reconciler::*, store::*, telemetry::*,
+    agent::*, alerts::*, api::*, catalog::*, cli::*, cluster::*, dashboard::*, download::*,
+    engine::*, iofog::*, iofog_client::*, manifest::*, reconciler::*, store::*, telemetry::*,
 };
 
 // Compile-time checks between limits that are defined in different modules.

@@ -216,7 +216,7 @@ impl SyncThread<'_> {
         // Read the node's status first, so that the workload statuses are at least as new.
         let node = context.status_cache.status();
         let workloads = context.status_cache.workloads().into_iter().map(|status| {
-            let usage = usage_samples.read().get(&status.uid).copied();
+            let usage = usage_samples.read().latest.get(&status.uid).copied();
             let usage = usage.filter(|_| status.container.pid != 0);
             WorkloadSample {
                 status,

@@ -16,6 +16,7 @@ use crate::agent::stats::usage::UsageSamples;
 use crate::agent::{AgentContext, now};
 use crate::api::backend::counters::Counters;
 use crate::api::backend::role::Role;
+use crate::api::backend::usage_history::UsageHistory;
 use crate::api::backend::{
     ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
     LogRequest, ManifestFile, NumberedTransition, PendingAttach, ProvisionRequest, StatusReader,
@@ -166,7 +167,11 @@ impl StatusReader for AgentBackend {
     }
 
     fn usage(&self, uid: &Uid) -> Option<Usage> {
-        self.usage_samples.read().get(uid).copied()
+        self.usage_samples.read().latest.get(uid).copied()
+    }
+
+    fn usage_history(&self, uid: &Uid) -> Option<UsageHistory> {
+        self.usage_samples.read().history.get(uid).map(|history| (**history).clone())
     }
 
     fn revision(&self) -> u64 {

@@ -1,7 +1,7 @@
 //! The stats sampler thread. Reads the CPU and memory usage of running workloads from their cgroups
 //! every 10 s, and checks that their processes still exist.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,15 +13,43 @@ use parking_lot::RwLock;
 
 use crate::agent::AgentContext;
 use crate::api::backend::Usage;
+use crate::api::backend::usage_history::UsageHistory;
 use crate::domain::engine::pid_check::PidChecker;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::Event;
 use crate::domain::status::WorkloadStatus;
+use crate::domain::time::BootInstant;
 use crate::os::cgroup::{self, Sampler};
 use crate::os::clock;
 
-/// The latest CPU and memory sample of each workload.
-pub type UsageSamples = Arc<RwLock<HashMap<Uid, Usage>>>;
+/// The CPU and memory samples, shared between the stats sampler and their readers.
+pub type UsageSamples = Arc<RwLock<UsageTable>>;
+
+/// The CPU and memory usage of the workloads.
+#[derive(Default)]
+pub struct UsageTable {
+    /// The latest sample of each running workload.
+    pub latest: HashMap<Uid, Usage>,
+    /// The last hour of each workload that has run. Boxed, so that the map's spare capacity is
+    /// small.
+    pub history: HashMap<Uid, Box<UsageHistory>>,
+}
+
+impl UsageTable {
+    /// Stores the samples taken at `now`, and drops the history of workloads that no longer exist.
+    fn record(&mut self, latest: HashMap<Uid, Usage>, existing: &HashSet<&Uid>, now: BootInstant) {
+        self.history.retain(|uid, _| existing.contains(uid));
+        for uid in latest.keys() {
+            self.history.entry(uid.clone()).or_default();
+        }
+        for (uid, history) in &mut self.history {
+            let usage = latest.get(uid);
+            let cpu_percent = usage.and_then(|usage| usage.cpu_percent);
+            history.record(now, cpu_percent, usage.and_then(|usage| usage.memory_bytes));
+        }
+        self.latest = latest;
+    }
+}
 
 /// Starts the stats sampler thread, which exits when `stopped` disconnects.
 pub fn start(
@@ -35,7 +63,9 @@ pub fn start(
         let mut pid_checker = PidChecker::default();
         while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
             let statuses = context.status_cache.workloads();
-            *usage_samples.write() = sample(&mut sampler, &statuses);
+            let latest = sample(&mut sampler, &statuses);
+            let existing = statuses.iter().map(|status| &status.uid).collect();
+            usage_samples.write().record(latest, &existing, BootInstant(clock::boot_ms()));
             let running = statuses.iter().flat_map(|status| status.processes());
             for (id, pid) in pid_checker.check(running, is_process_alive) {
                 // Drop the report of a vanished container process if the reconciler's inbox is

@@ -3,6 +3,7 @@
 
 pub mod counters;
 pub mod role;
+pub mod usage_history;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use self::counters::Counters;
 use self::role::Role;
+use self::usage_history::UsageHistory;
 use super::wire::{Accepted, MessageResponse, Settings};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
 use crate::domain::protocol::{Applied, AppliedItem, AppliedRegistry, Rejection, Request};
@@ -42,6 +44,9 @@ pub trait StatusReader {
     fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>>;
     /// Returns a workload's CPU and memory usage, if the stats sampler has measured it.
     fn usage(&self, uid: &Uid) -> Option<Usage>;
+    /// Returns a workload's CPU and memory usage in the last hour, or `None` if the workload has not
+    /// run since the agent started.
+    fn usage_history(&self, uid: &Uid) -> Option<UsageHistory>;
     /// Returns the number of changes to the desired state that the agent has published (the
     /// revision). The number is never lower than one that an earlier API request returned.
     fn revision(&self) -> u64;

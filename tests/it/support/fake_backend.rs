@@ -14,6 +14,7 @@ use std::time::Duration;
 use bargee::api::auth::AccessControl;
 use bargee::api::backend::counters::Counters;
 use bargee::api::backend::role::Role;
+use bargee::api::backend::usage_history::UsageHistory;
 use bargee::api::backend::{
     ApplyOptions, Attached, Backend, BackendError, BackendResult, Changes, Commands, Exec,
     Identity, Inventory, LogEntries, LogRequest, ManifestFile, NumberedTransition, PendingAttach,
@@ -242,6 +243,10 @@ impl StatusReader for FakeBackend {
 
     fn workload(&self, uid: &Uid) -> Option<Arc<WorkloadStatus>> {
         self.workloads().into_iter().find(|view| view.uid == *uid)
+    }
+
+    fn usage_history(&self, _: &Uid) -> Option<UsageHistory> {
+        None
     }
 
     fn usage(&self, uid: &Uid) -> Option<Usage> {
