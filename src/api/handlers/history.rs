@@ -16,10 +16,18 @@ use crate::domain::status::WorkloadStatus;
 /// Lists the stored generations of a workload, oldest first. Only administrators see the manifests
 /// and the changed fields.
 pub fn list(backend: &dyn Backend, name: &str, role: Role) -> ApiResult<Reply> {
-    let status = find(backend, name)?;
+    Ok(Reply::list(entries(backend, &*find(backend, name)?, role)?))
+}
+
+/// Returns the items of [`list`] for the workload `status`.
+pub fn entries(
+    backend: &dyn Backend,
+    status: &WorkloadStatus,
+    role: Role,
+) -> ApiResult<Vec<wire::HistoryEntry>> {
     let history = backend.history(&status.uid)?;
     let failed_now = status.rollout.failed_update.as_ref().map(|(generation, _)| *generation);
-    Ok(Reply::list(history.iter().enumerate().map(|(index, entry)| {
+    let entries = history.iter().enumerate().map(|(index, entry)| {
         let HistoryEntry { generation, manifest, .. } = entry;
         let previous = history[..index].last().filter(|_| role == Role::Admin);
         wire::HistoryEntry {
@@ -32,7 +40,8 @@ pub fn list(backend: &dyn Backend, name: &str, role: Role) -> ApiResult<Reply> {
             fields: previous.map_or_else(Vec::new, |old| changed_fields(&old.manifest, manifest)),
             manifest: visible_manifest(manifest, status.source, role),
         }
-    })))
+    });
+    Ok(entries.collect())
 }
 
 /// Applies the manifest of the generation `to` as a new generation of the workload, like `kubectl
@@ -69,7 +78,7 @@ pub fn roll_back(
 }
 
 /// Returns why the workload cannot be rolled back through the API, and what to do instead.
-fn refusal(status: &WorkloadStatus) -> Option<&'static str> {
+pub fn refusal(status: &WorkloadStatus) -> Option<&'static str> {
     Some(match status.source {
         Source::Local if status.desired == Desired::Deleted => "the workload is being removed",
         Source::Local if status.is_one_off => "the workload is a job of `bargee run`",

@@ -28,7 +28,7 @@ pub fn show(backend: &dyn StatusReader, name: &str, role: Role) -> ApiResult<Rep
 }
 
 /// Converts the `shown` workloads to their JSON form. Their dependencies are looked up in `all`.
-fn to_wire(
+pub fn to_wire(
     backend: &dyn StatusReader,
     all: &[Arc<WorkloadStatus>],
     shown: &[&Arc<WorkloadStatus>],

@@ -2,6 +2,7 @@
 
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
+use crate::api::wire::Severity;
 
 /// A page of the dashboard. A workload is given as `application/name`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,10 +26,12 @@ pub enum Page {
 pub struct ListQuery {
     /// Words that an item must all contain, ignoring case.
     pub search: String,
-    /// The group that an item must be in, such as `failing` for workloads or `down` for nodes.
-    pub status: String,
+    /// The severity that an item must have.
+    pub status: Option<Severity>,
     /// A label that a node must have, as `key=value`.
     pub label: String,
+    /// The node whose log the page of a cluster workload shows.
+    pub logs: String,
     /// The number of the page of results, starting at 1. A number out of range selects the nearest
     /// page, because a list can shrink while the user looks at it.
     pub page: usize,
@@ -39,7 +42,10 @@ impl Page {
     pub fn parse(segments: &[&str], query: &mut Query) -> ApiResult<Self> {
         let list = ListQuery {
             search: query.text("search").unwrap_or_default(),
-            status: query.text("status").unwrap_or_default(),
+            status: query.parse("status", "failing, progressing, ok or inactive", |text| {
+                Severity::ALL.into_iter().find(|severity| severity.as_str() == text)
+            })?,
+            logs: query.text("logs").unwrap_or_default(),
             label: query.text("label").unwrap_or_default(),
             page: query.parse("page", "a page number", |text| text.parse().ok())?.unwrap_or(1),
         };

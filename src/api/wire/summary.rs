@@ -19,6 +19,21 @@ pub enum Severity {
     Failing,
 }
 
+impl Severity {
+    /// All severities, with those that need attention first.
+    pub const ALL: [Self; 4] = [Self::Failing, Self::Progressing, Self::Ok, Self::Inactive];
+
+    /// Returns the severity's name in lower case.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Inactive => "inactive",
+            Self::Progressing => "progressing",
+            Self::Failing => "failing",
+        }
+    }
+}
+
 /// A workload's status in the words of `kubectl get pods`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StatusSummary {

@@ -117,7 +117,7 @@ pub fn streaming(
     Ok(())
 }
 
-fn require_coordinator(
+pub(super) fn require_coordinator(
     cluster: Option<&ClusterOptions>,
 ) -> ApiResult<(&ClusterOptions, &Coordinator)> {
     let problem = match cluster {

@@ -1,0 +1,95 @@
+//! Tests escaping, pagination and the size of the dashboard's pages.
+
+use serde_json::json;
+
+use super::frame::Viewer;
+use super::listing::{Entry, Listing};
+use super::workload::WorkloadPage;
+use super::{graph, nodes, workload};
+use crate::api::backend::role::Role;
+use crate::api::route::dashboard::ListQuery;
+use crate::api::wire::{ClusterCondition, ClusterNode, Dependency, Severity, Transition, Workload};
+use crate::limits::DASHBOARD_PAGE_ROWS;
+
+const MARKUP: &str = "\"><script>`<script>`";
+const ADMIN: Viewer = Viewer { role: Role::Admin, now_ms: 3_600_000 };
+
+fn workload_page() -> WorkloadPage {
+    let fields = json!({
+        "application": "shop", "name": "web", "image": MARKUP, "stateInfo": MARKUP,
+        "desiredState": "running", "createdAt": 1, "startedAt": 3_590_000, "lastError": MARKUP,
+        "labels": {MARKUP: MARKUP}, "manifest": {"spec": MARKUP},
+        "failedUpdate": {"generation": 2, "message": MARKUP, "output": [MARKUP]},
+        "dependencies": [{"name": format!("a/{MARKUP}"), "condition": MARKUP, "state": MARKUP}],
+    });
+    let event = Transition { to: MARKUP.into(), message: MARKUP.into(), ..Default::default() };
+    let workload = serde_json::from_str(&fields.to_string()).unwrap();
+    WorkloadPage { workload, events: vec![event], ..Default::default() }
+}
+
+#[test]
+fn markup_in_data_and_in_the_search_is_escaped() {
+    let condition =
+        ClusterCondition { kind: MARKUP.into(), message: MARKUP.into(), node: "a".into() };
+    let node = ClusterNode {
+        version: MARKUP.into(),
+        labels: [(MARKUP.into(), MARKUP.into())].into(),
+        conditions: vec![condition.clone()],
+        ..Default::default()
+    };
+    let query = ListQuery { search: MARKUP.into(), ..Default::default() };
+    for page in [
+        workload::render(&workload_page(), ADMIN),
+        graph::render([workload_page().workload].into_iter(), &query),
+        nodes::list([node].into_iter(), &[condition], &query),
+    ] {
+        assert!(page.0.contains("&lt;script&gt;") && !page.0.contains("<script"), "{}", page.0);
+    }
+}
+
+#[test]
+fn read_only_page_has_no_actions_and_no_log_view() {
+    for (role, is_shown) in [(Role::Admin, true), (Role::ReadOnly, false)] {
+        let html = workload::render(&workload_page(), Viewer { role, ..ADMIN }).0;
+        assert_eq!([html.contains("data-action"), html.contains("/logs")], [is_shown; 2]);
+    }
+}
+
+#[test]
+fn page_does_not_change_with_every_second() {
+    let at = |now_ms| workload::render(&workload_page(), Viewer { now_ms, ..ADMIN }).0;
+    assert_eq!(at(ADMIN.now_ms), at(ADMIN.now_ms + 20_000));
+}
+
+#[test]
+fn list_is_filtered_and_paginated_with_problems_first() {
+    let last = 2 * DASHBOARD_PAGE_ROWS;
+    let items = |search: &str, status, page| {
+        let entries = (0..=last).map(|item| {
+            let severity = if item == 70 { Severity::Failing } else { Severity::Ok };
+            Entry { severity, text: format!("Shop/web-{item}"), item }
+        });
+        let query = ListQuery { search: search.into(), status, page, ..Default::default() };
+        Listing::new(entries, &query).items
+    };
+    let first_page: Vec<_> = [70].into_iter().chain(0..DASHBOARD_PAGE_ROWS - 1).collect();
+    assert_eq!(items("", None, 0), first_page);
+    assert_eq!(items("", None, usize::MAX), [last]);
+    assert_eq!(items("", Some(Severity::Failing), 2), [70]);
+    assert_eq!(items("-33 sHOP", None, 1), [33]);
+    assert!(items("db", None, 1).is_empty());
+}
+
+#[test]
+fn graph_of_many_workloads_is_split_into_small_pages() {
+    let workloads = (0..1_001).map(|index| {
+        let application = format!("app-{}", index / 2);
+        let name = format!("{application}/0");
+        let dependency = (index % 2 == 1).then(|| Dependency { name, ..Default::default() });
+        let dependencies = dependency.into_iter().collect();
+        Workload { application, name: (index % 2).to_string(), dependencies, ..Default::default() }
+    });
+    let html = graph::render(workloads, &ListQuery::default()).0;
+    assert!(html.contains("Page 1 of 5") && html.contains("Not shown: 1 workload "));
+    assert!(html.len() < 150 << 10, "{}", html.len());
+}
