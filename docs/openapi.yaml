@@ -3130,6 +3130,7 @@ components:
           enum: [NotInspected, Queued, WaitingForDependency, WaitingForDependents,
             WaitingForRemoval, WaitingForHostPort, HostPathUnavailable, VolumeNotFound,
             ForeignContainer, EngineReplaced, WaitingForCatalogItem, CatalogItemFailed,
+            WaitingForCluster,
             ImagePullQueued, PullingImage, ImagePullBackOff, ContainerCreating, ContainerStarting,
             StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
             Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
@@ -3144,6 +3145,7 @@ components:
             - `WaitingForDependency`: A dependency is not met; see `dependencies`.
             - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
             - `WaitingForRemoval`: A previous workload with this name is still being removed.
+            - `WaitingForCluster`: The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still assigned.
             - `WaitingForHostPort`: Another workload has not released a host port yet.
             - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
             - `VolumeNotFound`: An external volume does not exist.

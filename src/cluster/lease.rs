@@ -1,6 +1,8 @@
 //! Keeps a leased key alive: a node's heartbeat, or a coordinator's registration, leadership or
 //! lock for replaying a journal.
 
+use std::ops::Range;
+
 use super::Platform;
 use super::store::{ClusterStore, Lease, StoreResult};
 use crate::domain::cluster::transaction::{Entry, Transaction, Value};
@@ -10,6 +12,7 @@ use crate::domain::time::{BootInstant, Millis};
 #[derive(Debug)]
 pub struct HeldLease {
     lease: Lease,
+    renewed_at: BootInstant,
     renew_at: BootInstant,
     /// When the lease expires. Counted from when the last acknowledged renewal was sent, so it is
     /// never later than the expiry in the cluster store.
@@ -31,7 +34,8 @@ impl HeldLease {
     }
 
     fn renewed(lease: Lease, sent_at: BootInstant) -> Self {
-        Self { renew_at: sent_at + Millis(lease.ttl.0 / 3), expires_at: sent_at + lease.ttl, lease }
+        let (renew_at, expires_at) = (sent_at + Millis(lease.ttl.0 / 3), sent_at + lease.ttl);
+        Self { lease, renewed_at: sent_at, renew_at, expires_at }
     }
 
     /// Renews the lease if that is due. Returns false if the store says that the lease is gone.
@@ -56,6 +60,11 @@ impl HeldLease {
     /// Returns when [`Self::renew`] must next be called.
     pub fn renew_at(&self) -> BootInstant {
         self.renew_at
+    }
+
+    /// Returns when the last acknowledged renewal was sent, and when the lease expires.
+    pub fn validity(&self) -> Range<BootInstant> {
+        self.renewed_at..self.expires_at
     }
 
     /// Returns true if the TTL has run out since the last acknowledged renewal.

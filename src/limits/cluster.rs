@@ -30,6 +30,10 @@ pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
 /// checking their dependencies on other nodes. Also how long it waits for the container engine
 /// before it reports their status.
 pub const CLUSTER_STARTUP_WAIT_MS: u64 = 10_000;
+/// How long a starting agent lets the containers of workloads with `stopAfterDisconnect` run while
+/// it regains its heartbeat lease. Must be well below the heartbeat's TTL, which the leader waits
+/// in addition to `rescheduleAfter`.
+pub const CLUSTER_LEASE_GRACE_MS: u64 = 10_000;
 /// Maximum length of the message of a condition or rejection that a node reports.
 pub const CLUSTER_REPORT_MESSAGE_BYTES: usize = 2 << 10;
 /// Minimum time between two reports of status changes, which merges a burst into one write.

@@ -8,7 +8,7 @@ use crossbeam_channel::{Receiver, Select};
 use crate::agent::{AgentContext, now};
 use crate::api;
 use crate::cluster::node::{LocalNode, NodeLink, Reports};
-use crate::domain::cluster::assignment::AssignmentSnapshot;
+use crate::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use crate::domain::cluster::local::{instance_reports, node_report};
 use crate::domain::cluster::report::NodeApi;
 use crate::domain::protocol::Event;
@@ -92,6 +92,10 @@ impl LocalNode for LocalAgent<'_> {
             }
         }
         self.context.send(Event::Assignments(Box::new(snapshot)));
+    }
+
+    fn renew_lease(&mut self, lease: HeartbeatLease) {
+        self.context.send(Event::HeartbeatRenewed(lease));
     }
 
     fn set_connection(&mut self, connection: ClusterConnection) {

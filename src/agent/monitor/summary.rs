@@ -81,7 +81,9 @@ pub fn trigger(event: &Event) -> &'static str {
         | Event::PullDone(..) => "pull",
         Event::Catalog(_) => "catalog",
         Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
-        Event::Assignments(_) | Event::ClusterConnection(_) => "cluster",
+        Event::Assignments(_) | Event::HeartbeatRenewed(_) | Event::ClusterConnection(_) => {
+            "cluster"
+        }
         Event::Managed(_) | Event::ControllerConnection(_) => "iofog",
         Event::Identity(_) | Event::Migration(_) | Event::EngineRecoveryDone(_) => "engine",
         Event::ProcessGone(..) => "lost-process",

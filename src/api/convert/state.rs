@@ -53,6 +53,9 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
                 Reason::WaitingForCatalogItem
             }
         }
+        Detail::WaitingForCluster(_) | Detail::Updating(_, UpdateStep::WaitingForCluster(_)) => {
+            Reason::WaitingForCluster
+        }
         Detail::HostPathUnavailable(_) => Reason::HostPathUnavailable,
         Detail::VolumeNotFound(_) => Reason::VolumeNotFound,
         Detail::ForeignContainer(_) => Reason::ForeignContainer,

@@ -70,7 +70,7 @@ api_enum! {
     Reason {
         NotInspected, Queued, WaitingForDependency, WaitingForDependents, WaitingForRemoval,
         WaitingForHostPort, HostPathUnavailable, VolumeNotFound, ForeignContainer, EngineReplaced,
-        WaitingForCatalogItem, CatalogItemFailed,
+        WaitingForCatalogItem, CatalogItemFailed, WaitingForCluster,
         ImagePullQueued, PullingImage, ImagePullBackOff,
         ContainerCreating, ContainerStarting, StartBackOff, SpecRejected,
         Running, Unhealthy, Updating, VerifyingRollout, RolledBack,

@@ -132,6 +132,7 @@ impl Workload {
             | Reason::WaitingForRemoval
             | Reason::WaitingForHostPort
             | Reason::WaitingForCatalogItem
+            | Reason::WaitingForCluster
             | Reason::WaitingForNode
             | Reason::ImagePullQueued => "Waiting",
             _ => return reason.to_string(),
@@ -247,6 +248,7 @@ fn is_failure(reason: Reason) -> bool {
         | WaitingForRemoval
         | WaitingForHostPort
         | WaitingForCatalogItem
+        | WaitingForCluster
         | WaitingForNode
         | ImagePullQueued
         | PullingImage

@@ -19,7 +19,7 @@ use self::reports::StoredReports;
 use super::Platform;
 use super::lease::HeldLease;
 use super::store::{ClusterStore, ClusterStoreError};
-use crate::domain::cluster::assignment::AssignmentSnapshot;
+use crate::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::report::Heartbeat;
 use crate::domain::cluster::timing::ClusterTiming;
@@ -43,6 +43,9 @@ pub trait LocalNode {
     fn reports(&mut self) -> Option<Reports>;
     /// Receives the node's assignments after each change and each reconnect.
     fn assign(&mut self, snapshot: AssignmentSnapshot);
+    /// Receives each renewal of the heartbeat lease under which the last assignments were read, as
+    /// long as one of them has `stopAfterDisconnect`.
+    fn renew_lease(&mut self, lease: HeartbeatLease);
     /// Receives each change in the state of the connection to the cluster store.
     fn set_connection(&mut self, connection: ClusterConnection);
 }
@@ -83,6 +86,26 @@ struct Session {
     resync_at: BootInstant,
     /// True if the cluster store rejected the last attempt to write or verify the node's reports.
     is_rejected: bool,
+    /// The lease as the local node last received it, if the node needs its renewals. `None` until
+    /// this session has read the assignments, because older ones may lack a tombstone that the
+    /// leader wrote while the node had no heartbeat.
+    announced_lease: Option<HeartbeatLease>,
+}
+
+impl Session {
+    fn lease(&self) -> HeartbeatLease {
+        let validity = self.heartbeat.validity();
+        HeartbeatLease { renewed_at: validity.start, expires_at: validity.end }
+    }
+
+    /// Tells the local node if the heartbeat lease was renewed, unless the node has no use for it.
+    fn announce_renewal(&mut self, local: &mut dyn LocalNode) {
+        let lease = self.lease();
+        if self.announced_lease.is_some_and(|announced| announced != lease) {
+            self.announced_lease = Some(lease);
+            local.renew_lease(lease);
+        }
+    }
 }
 
 /// Why a node's connection to the cluster store ended or could not be established.
@@ -182,7 +205,15 @@ impl NodeLink {
         let assignments = Mirror::open(&*self.store, &self.identity.name)?;
         let started_at = self.platform.now().instant;
         let resync_at = started_at + self.timing.resync;
-        Ok(Session { heartbeat, reports, assignments, started_at, resync_at, is_rejected: false })
+        Ok(Session {
+            heartbeat,
+            reports,
+            assignments,
+            started_at,
+            resync_at,
+            is_rejected: false,
+            announced_lease: None,
+        })
     }
 
     fn acquire_heartbeat(&self) -> Result<HeldLease, LinkError> {
@@ -204,12 +235,18 @@ impl NodeLink {
     fn sync(&mut self, session: &mut Session, local: &mut dyn LocalNode) -> Result<(), LinkError> {
         self.renew(&mut session.heartbeat)?;
         if let Some(snapshot) = session.assignments.next_snapshot()? {
-            local.assign(snapshot);
+            let mut assignments = snapshot.assignments.values();
+            let needs_lease = assignments.any(|it| it.stored.stop_after_disconnect.is_some());
+            session.announced_lease = needs_lease.then(|| session.lease());
+            local.assign(AssignmentSnapshot { lease: session.lease(), ..snapshot });
         }
+        session.announce_renewal(local);
         if session.is_rejected && self.platform.now().instant < self.retry_at {
             return Ok(());
         }
-        match self.report(session, local) {
+        let reported = self.report(session, local);
+        session.announce_renewal(local);
+        match reported {
             Ok(()) if session.is_rejected => {
                 (session.is_rejected, self.retry_delay) = (false, Millis(0));
                 self.set_connection(local, ClusterConnection::Connected);

@@ -18,6 +18,7 @@ const TIMING: ClusterTiming = ClusterTiming::DEFAULT;
 struct Local {
     reports: Option<Reports>,
     snapshots: Vec<AssignmentSnapshot>,
+    renewals: Vec<HeartbeatLease>,
     connections: Vec<ClusterConnection>,
 }
 
@@ -28,6 +29,10 @@ impl LocalNode for Local {
 
     fn assign(&mut self, snapshot: AssignmentSnapshot) {
         self.snapshots.push(snapshot);
+    }
+
+    fn renew_lease(&mut self, lease: HeartbeatLease) {
+        self.renewals.push(lease);
     }
 
     fn set_connection(&mut self, connection: ClusterConnection) {
@@ -176,7 +181,43 @@ fn connects_once_reports_are_known_and_stores_them_before_reading_assignments() 
     fixture.tick();
     assert_eq!(fixture.take_calls(), ["get", "acquire", "list", "commit node", "watch"]);
     assert_eq!(fixture.local.connections, [ClusterConnection::Connected]);
-    assert_eq!(fixture.local.snapshots, [AssignmentSnapshot::default()]);
+    let now = fixture.platform.now().instant;
+    let lease = HeartbeatLease { renewed_at: now, expires_at: now + TIMING.heartbeat_ttl };
+    assert_eq!(fixture.local.snapshots, [AssignmentSnapshot { lease, ..Default::default() }]);
+}
+
+#[test]
+fn renewals_are_passed_on_only_if_needed_and_after_reading_assignments_under_the_same_lease() {
+    let mut fixture = Fixture::connected();
+    fixture.put_instance("a", assignment());
+    fixture.put_head();
+    fixture.run_for(Millis::seconds(20));
+    assert_eq!(fixture.local.renewals, []);
+
+    let mut limited = assignment();
+    limited["stopAfterDisconnect"] = json!(60_000);
+    fixture.put_instance("a", limited);
+    fixture.put_head();
+    fixture.tick();
+    // The lease counts from sending the keep-alive, not from its slow response.
+    let (clock, sent_at) = (fixture.platform.clone(), fixture.tick());
+    fixture.store.set_hook(move |call: &Call, phase: Phase| {
+        if matches!((call, phase), (Call::KeepAlive(_), Phase::Before)) {
+            clock.advance(Millis::seconds(2));
+        }
+        Ok(())
+    });
+    fixture.platform.advance_to(sent_at);
+    fixture.tick();
+    let lease = HeartbeatLease { renewed_at: sent_at, expires_at: sent_at + TIMING.heartbeat_ttl };
+    assert_eq!(take(&mut fixture.local.renewals), [lease]);
+
+    // The heartbeat expires, and the leader writes a tombstone but no `head` yet.
+    fixture.platform.advance(TIMING.heartbeat_ttl + Millis::seconds(1));
+    fixture.put_instance("a", tombstone());
+    fixture.run_for(Millis::seconds(25));
+    assert!(fixture.heartbeat().is_some());
+    assert_eq!(fixture.local.renewals, []);
 }
 
 #[test]

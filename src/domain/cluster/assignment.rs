@@ -10,7 +10,7 @@ use super::desired::{ClusterRegistry, Controls, Deletion, OneOff, Placement};
 use super::transaction::{Value, encode};
 use crate::domain::ids::{InstanceId, Token, Uid, WorkloadKey};
 use crate::domain::spec::{Condition, Port, WorkloadManifest};
-use crate::domain::time::Millis;
+use crate::domain::time::{BootInstant, Millis};
 
 /// The commit point of a node's assignments. The leader writes it after all other keys of a change.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -220,6 +220,18 @@ pub struct AssignmentSnapshot {
     pub tombstones: BTreeMap<InstanceId, Tombstone>,
     /// The workloads on other nodes that this node's instances depend on.
     pub remote: BTreeMap<WorkloadKey, RemoteDependency>,
+    /// The heartbeat lease that the node has held since before it read the keys.
+    pub lease: HeartbeatLease,
+}
+
+/// A node's heartbeat lease as of its last acknowledged renewal, on the node's boot clock. The
+/// default value has already expired.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct HeartbeatLease {
+    /// When the node sent the request that acquired or last renewed the lease.
+    pub renewed_at: BootInstant,
+    /// The earliest time at which the cluster store may let the lease expire.
+    pub expires_at: BootInstant,
 }
 
 /// An assignment together with its parsed manifest.

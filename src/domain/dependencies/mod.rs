@@ -173,7 +173,7 @@ impl DependencyGraph {
         let is_updating = waits_for.is_empty()
             && (is_waiting && should_run
                 || workload.is_deferred(Deferral::StartSlot)
-                || workload.is_being_replaced());
+                || workload.is_being_replaced(cx.now()));
         cx.update(uid, |workload, _| workload.wait_for(waits_for, blockers));
         if is_state_known && !is_updating {
             release_affected_dependents(cx, uid);

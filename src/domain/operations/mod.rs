@@ -65,14 +65,16 @@ impl Operations {
     ) -> Option<OperationId> {
         let id = cx.out.next_operation_id();
         let activity_seq = cx.workloads.advance_activity_seq();
+        let (now, latest) = (cx.now(), cx.deadline_in(limits::START_COMMIT_WAIT_MS));
+        let workload = cx.workloads.get_mut(uid)?;
         let dispatch = match (write_ahead, kind) {
             (WriteAhead::Nothing, _) => Dispatch::Sent,
-            (_, InFlightKind::Start(_)) => {
-                Dispatch::AfterCommitOr(cx.deadline_in(limits::START_COMMIT_WAIT_MS))
+            (_, InFlightKind::Start(_)) => Dispatch::AfterCommitOr(latest),
+            (_, InFlightKind::Signal(_)) if workload.must_stop_for_disconnect(now) => {
+                Dispatch::AfterCommitOr(latest)
             }
             _ => Dispatch::AfterCommit,
         };
-        let workload = cx.workloads.get_mut(uid)?;
         let resource_update = op.resource_update().cloned();
         workload.begin_operation(InFlight { id, kind, dispatch, resource_update }, activity_seq);
         if workload.calls_time_out() {
@@ -125,14 +127,14 @@ impl Operations {
         cx.workloads.mark(uid);
     }
 
-    /// Handles two timeouts of a workload's engine operation. A container start that has waited too
-    /// long for its store commit is sent anyway. A slow read of a failed update's logs is
-    /// abandoned, and its result is ignored.
+    /// Handles two timeouts of a workload's engine operation. A start or urgent stop that has
+    /// waited too long for its store commit is sent anyway. A slow read of a failed update's logs
+    /// is abandoned, and its result is ignored.
     pub fn end_overdue_waits(&mut self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
-        if let Some(start) = workload.take_overdue_start(now) {
-            cx.out.emit(Effect::Release(start));
+        if let Some(operation) = workload.take_overdue_operation(now) {
+            cx.out.emit(Effect::Release(operation));
         }
         if let Some(read) = workload.take_overdue_output_read(now) {
             self.release(cx, read);

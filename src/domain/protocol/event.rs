@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::domain::cluster::assignment::AssignmentSnapshot;
+use crate::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use crate::domain::ids::{
     CommitId, ContainerId, EngineId, EngineKind, ImageId, ListId, OperationId, PullId, RequestId,
     Source, StoreId, Uid,
@@ -91,6 +91,9 @@ pub enum Event {
     DirectoryMoved(ManifestDirPath),
     /// The node has read a consistent snapshot of its assignments from the cluster store.
     Assignments(Box<AssignmentSnapshot>),
+    /// The node has renewed the heartbeat lease under which it read its latest assignments. Sent
+    /// only while one of them has `stopAfterDisconnect`.
+    HeartbeatRenewed(HeartbeatLease),
     /// The state of the node's connection to the cluster store has changed.
     ClusterConnection(ClusterConnection),
     /// The node has read everything that its ioFog Controller defines for it.

@@ -84,11 +84,21 @@ pub fn plan(workload: &Workload, inputs: &PlanContext) -> Decision {
         let has_signal = workload.stop_state().pending_kill.is_some();
         return if has_signal { Decision::OperatorKill } else { Decision::Nothing };
     }
+    if is_stopping_for_disconnect(workload, now) {
+        return drain::plan(workload, true, now);
+    }
     match inputs.mode {
         Mode::Reconciling => decide(workload, inputs),
         Mode::Quiesced => apply_quiesce(workload, decide(workload, inputs)),
         Mode::Draining { may_stop } => drain::plan(workload, may_stop, now),
     }
+}
+
+/// Returns true if `stopAfterDisconnect` has run out and a container of the workload may still be
+/// running. Nothing may delay that stop: no pause of reconciliation, no update and no other
+/// workload.
+pub fn is_stopping_for_disconnect(workload: &Workload, now: BootInstant) -> bool {
+    workload.must_stop_for_disconnect(now) && !drain::is_stopped(workload)
 }
 
 /// Suppresses a workload's next step if it would change anything while reconciliation is paused. No
@@ -142,11 +152,15 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
         (Desired::Running, gate) => {
             let must_stop = gate == DependencyGate::StopForDependencyUpdate;
             let stop = plan_stop_any(workload, now).filter(|_| must_stop);
-            stop.unwrap_or_else(|| defer_start(workload, plan_running(workload, inputs)))
+            let wait = Decision::WaitForDependencies;
+            stop.unwrap_or_else(|| defer_start(workload, plan_running(workload, inputs), wait))
         }
     };
     let decision = unless_waiting_for_catalog(workload, unless_in_backoff(workload, decision, now));
-    let decision = network_owner::adjust(workload, decision, now);
+    let mut decision = network_owner::adjust(workload, decision, now);
+    if workload.lease_problem(now).is_some() {
+        decision = defer_start(workload, decision, Decision::Nothing);
+    }
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
     if is_idle && removal != Decision::Nothing { removal } else { decision }
 }
@@ -178,15 +192,15 @@ fn unless_waiting_for_catalog(workload: &Workload, decision: Decision) -> Decisi
     }
 }
 
-/// Returns the planned step `next`, unless it would start a container while the workload must wait
-/// for other workloads.
-fn defer_start(workload: &Workload, next: Decision) -> Decision {
-    // The workload may wait indefinitely for its dependencies, so give up the container name that
-    // was reserved for its next create call.
+/// Returns the planned step `next` of a workload that may not start yet, or `wait` if that step
+/// would start a container.
+fn defer_start(workload: &Workload, next: Decision, wait: Decision) -> Decision {
+    // The workload may wait indefinitely, so give up the container name that was reserved for its
+    // next create call.
     let is_reserved = workload.record().next.is_some() && workload.is_absent(Slot::Next);
     match begins_new_run(workload, &next) {
         true if is_reserved => RELEASE_RESERVED_NAME,
-        true => Decision::WaitForDependencies,
+        true => wait,
         false => next,
     }
 }

@@ -309,6 +309,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     if workload.is_being_stopped() {
         let cause = match unhealthy.filter(|_| workload.stop_is_for_health()) {
             Some(error) => StopCause::Unhealthy { error, rollback: workload.can_roll_back() },
+            None if workload.must_stop_for_disconnect(context.now.instant) => StopCause::Disconnect,
             None if workload.must_stop_for_timeout() => StopCause::Timeout,
             None if workload.restart_state().shutting_down => StopCause::Shutdown,
             None => StopCause::RestartOrUpdate,
@@ -326,7 +327,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         return running(reason).until(workload.update_retry_at());
     }
     if workload.needs_update() || workload.update_catalog_wait().is_some() {
-        return summary(State::RunningOk, RuntimeState::Updating, updating(workload));
+        return summary(State::RunningOk, RuntimeState::Updating, updating(workload, context));
     }
     if workload.is_verifying_rollout() {
         let replacement = match workload.is_verifying_rebuild() {
@@ -343,6 +344,12 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
 fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
     let idle = idle_runtime_state(workload);
     let pulling_or_idle = if is_downloading(workload) { RuntimeState::Pulling } else { idle };
+    if let Some(problem) = workload.lease_problem(context.now.instant)
+        && (workload.needs_update() || !stays_down(workload, context))
+    {
+        let reason = StatusReason::WaitingForCluster(problem);
+        return summary(State::PendingWaitingToStart, pulling_or_idle, reason);
+    }
     // If the engine rejected the container, show that error instead of the wait for dependencies.
     if !workload.dependencies().unmet.is_empty() && workload.record().backoff.rejections == 0 {
         let reason = StatusReason::WaitingForDependencies(workload.dependencies().unmet.clone());
@@ -374,7 +381,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
         Some(InFlightKind::Start(_)) => (RuntimeState::Starting, StatusReason::Starting),
         _ if workload.is_deferred(Deferral::StartSlot) => (idle, StatusReason::StartQueued),
         _ if workload.is_pulling() => (pulling_or_idle, StatusReason::Pulling(pull(workload))),
-        _ if workload.needs_update() => (RuntimeState::Updating, updating(workload)),
+        _ if workload.needs_update() => (RuntimeState::Updating, updating(workload, context)),
         _ => return summarize_idle(workload, context),
     };
     summary(State::PendingStarting, runtime, reason)
@@ -383,12 +390,16 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
 /// Returns why a workload that is not running cannot start, if it is waiting for a model or
 /// knowledge base.
 fn reported_catalog_wait<'a>(workload: &'a Workload, context: Context) -> Option<&'a CatalogWait> {
-    let has_ended = workload.record().current.is_some() || workload.is_finished_one_off();
-    if has_ended && workload.will_not_restart(context) {
-        // Only an update can make the workload run again.
+    if stays_down(workload, context) {
         return workload.update_catalog_wait().filter(|_| !workload.update_in_backoff());
     }
     workload.catalog_wait()
+}
+
+/// Returns true if only an update can make a workload that is not running start again.
+fn stays_down(workload: &Workload, context: Context) -> bool {
+    let has_ended = workload.record().current.is_some() || workload.is_finished_one_off();
+    has_ended && workload.will_not_restart(context)
 }
 
 /// Returns the runtime state of a container that is not running and has no operation in progress.
@@ -486,7 +497,7 @@ fn pull(workload: &Workload) -> Pull {
     Pull { image: record.manifest.spec.image.clone(), stage }
 }
 
-fn updating(workload: &Workload) -> StatusReason {
+fn updating(workload: &Workload, context: Context) -> StatusReason {
     let (record, dependencies) = (workload.record(), workload.dependencies());
     let replacement = match &record.current {
         Some(current) if current.spec_hash == *workload.desired_hash() => Replacement::Rebuild,
@@ -494,6 +505,9 @@ fn updating(workload: &Workload) -> StatusReason {
     };
     if let Some(wait) = workload.awaited_port() {
         return StatusReason::Updating(replacement, UpdateStep::WaitingForHostPort(wait.clone()));
+    }
+    if let Some(problem) = workload.lease_problem(context.now.instant) {
+        return StatusReason::Updating(replacement, UpdateStep::WaitingForCluster(problem));
     }
     if let Some(wait) = workload.update_catalog_wait() {
         return StatusReason::Updating(replacement, UpdateStep::WaitingForCatalog(wait.clone()));

@@ -119,8 +119,12 @@ impl Reconciler {
                     OperationKind::Signal(workload.prepare_stop(slot, grace, context)?, signal);
                 // Persist the stop before signaling the container, so that its exit is never
                 // mistaken for a crash. This is unnecessary for containers queued for removal or
-                // kept for rollback, because the agent ignores their exits.
-                Call::new(InFlightKind::Signal(slot), op, WriteAhead::record_if(slot.may_run()))
+                // kept for rollback, because the agent ignores their exits. A full disk must not
+                // keep a container running while its replacement starts on another node.
+                let skips_write =
+                    cx.store.is_failing() && workload.must_stop_for_disconnect(context.now.instant);
+                let write_ahead = WriteAhead::record_if(slot.may_run() && !skips_write);
+                Call::new(InFlightKind::Signal(slot), op, write_ahead)
             }
             Decision::Kill(slot) => {
                 let id = workload.prepare_kill(slot, context.now.instant)?;

@@ -268,6 +268,7 @@ impl Reconciler {
                 self.sources.directory = DirectorySource::new(location)
             }
             Event::Assignments(snapshot) => self.on_assignments(*snapshot),
+            Event::HeartbeatRenewed(lease) => self.sources.cluster.on_renewal(cx, lease),
             Event::ClusterConnection(state) => self.sources.cluster.on_connection(cx, state),
             Event::Managed(snapshot) => self.sources.managed.on_snapshot(snapshot),
             Event::ControllerConnection(state) => self.sources.managed.on_connection(cx, state),
@@ -307,7 +308,7 @@ impl Reconciler {
     }
 
     fn on_assignments(&mut self, snapshot: AssignmentSnapshot) {
-        if let Some(states) = self.sources.cluster.on_snapshot(snapshot) {
+        if let Some(states) = self.sources.cluster.on_snapshot(&mut self.cx, snapshot) {
             self.dependencies.remote.update(&mut self.cx, states);
         }
         // Begin the commit before the reconcile pass. The pass then skips a workload that the

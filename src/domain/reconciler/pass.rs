@@ -91,6 +91,7 @@ impl Reconciler {
     /// its next timer and publishes its status.
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
         self.catalog.update_workload(&mut self.cx, uid);
+        self.sources.cluster.update_lease_of(&mut self.cx, uid);
         self.ports.begin_pass(&mut self.cx, uid);
         let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
         self.engine_recovery.track(&mut self.cx, uid);
@@ -140,7 +141,8 @@ impl Reconciler {
                 break;
             }
             let starts = decision::leads_to_start(workload, &decision);
-            if !self.mode.is_draining() {
+            let is_urgent = plan::is_stopping_for_disconnect(workload, self.cx.now());
+            if !self.mode.is_draining() && !is_urgent {
                 is_waiting = match self.ports.check(&mut self.cx, uid, &decision) {
                     PortGate::Open => !self.dependencies.allows(&mut self.cx, uid, &decision),
                     PortGate::Closed => true,

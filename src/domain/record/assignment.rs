@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::domain::cluster::desired::Controls;
 use crate::domain::ids::{InstanceId, Token, WorkloadKey};
+use crate::domain::time::Millis;
 
 /// The assignment that the node last applied to a cluster workload.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,6 +24,9 @@ pub struct AppliedAssignment {
     /// True if a user started the workload on the node despite `stopped_for`. The workload then
     /// keeps running during the updates of those dependencies.
     pub started_locally: bool,
+    /// How long the workload may keep running after the node last renewed its heartbeat lease, or
+    /// `None` for no limit.
+    pub stop_after_disconnect: Option<Millis>,
 }
 
 /// Identifies the last change to its assignments that the node applied. A cluster store that does

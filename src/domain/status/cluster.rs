@@ -2,6 +2,7 @@
 //! built from it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use crate::domain::cluster::assignment::RemoteDependency;
 use crate::domain::cluster::report::{AssignmentRejection, UpdateState};
@@ -22,6 +23,39 @@ pub enum ClusterConnection {
     Rejected(String),
     /// Another agent keeps renewing the heartbeat of this node's name.
     NameInUse,
+}
+
+/// Why a workload with `stopAfterDisconnect` may not run on its node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum LeaseProblem {
+    /// The node has no live heartbeat lease, or has not read its assignments since acquiring it.
+    #[default]
+    Disconnected,
+    /// The node ignores its assignments, because the cluster store has lost data.
+    StoreChanged,
+    /// The node's assignments do not include the workload.
+    Unassigned,
+    /// The agent has no cluster store configured.
+    NotConfigured,
+}
+
+impl fmt::Display for LeaseProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Disconnected => {
+                "waiting for a connection to the cluster store (stopAfterDisconnect)"
+            }
+            Self::StoreChanged => {
+                "waiting for `bargee cluster confirm`, because the cluster store has lost data \
+                 (stopAfterDisconnect)"
+            }
+            Self::Unassigned => "no longer assigned to this node (stopAfterDisconnect)",
+            Self::NotConfigured => {
+                "cluster.store is not set (stopAfterDisconnect); set it, or run `bargee cluster \
+                 leave` to run the workload without the cluster"
+            }
+        })
+    }
 }
 
 /// A node's progress in applying its cluster assignments, and its CPU and memory capacity.

@@ -14,7 +14,7 @@ pub mod transition;
 pub mod workload;
 
 pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
-pub use cluster::{ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus};
+pub use cluster::{ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, LeaseProblem};
 pub use condition::{ConditionType, Conditions};
 pub use managed::{
     ControllerConnection, ControllerError, ControllerErrorReason, ControllerState,

@@ -9,6 +9,7 @@ use crate::domain::record::Exit;
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::UnmetDependency;
 use crate::domain::status::catalog::CatalogWait;
+use crate::domain::status::cluster::LeaseProblem;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::join_limited;
@@ -36,6 +37,9 @@ pub enum StatusReason {
     WaitingForHostPort(PortWait),
     /// The workload cannot start until its models and knowledge bases are downloaded and mounted.
     WaitingForCatalog(CatalogWait),
+    /// The workload has `stopAfterDisconnect`, and cannot start until the cluster confirms that it
+    /// is still assigned to this node.
+    WaitingForCluster(LeaseProblem),
     /// The container with this name belongs to the workload, but was created by an agent with a
     /// different state store.
     ForeignContainer(String),
@@ -190,6 +194,8 @@ pub enum StopCause {
     Timeout,
     /// The agent is shutting down.
     Shutdown,
+    /// The workload's `stopAfterDisconnect` has run out.
+    Disconnect,
     /// The container is being stopped for a restart, or to be replaced by an update.
     RestartOrUpdate,
 }
@@ -217,6 +223,8 @@ pub enum UpdateStep {
     WaitingForHostPort(PortWait),
     /// The old container keeps running until the new one's models and knowledge bases are mounted.
     WaitingForCatalog(CatalogWait),
+    /// The new container cannot start, because of the workload's `stopAfterDisconnect`.
+    WaitingForCluster(LeaseProblem),
     /// The update waits for its turn, because the number of concurrent starts is limited.
     StartQueued,
     /// The update waits because the user has paused reconciliation.
@@ -288,6 +296,7 @@ impl StatusReason {
             }
             Self::WaitingForHostPort(wait) => wait.to_string().into(),
             Self::WaitingForCatalog(wait) => wait.to_string().into(),
+            Self::WaitingForCluster(problem) => problem.to_string().into(),
             Self::ForeignContainer(name) => Message::from(format!(
                 "container {name} was created by an agent with a different database; restore \
                  that database, or adopt the container with `bargee adopt`"
@@ -374,6 +383,7 @@ impl fmt::Display for UpdateStep {
             Self::WaitingForDependents(keys) => f.write_str(&after_dependents("replaced", keys)),
             Self::WaitingForHostPort(wait) => wait.fmt(f),
             Self::WaitingForCatalog(wait) => wait.fmt(f),
+            Self::WaitingForCluster(problem) => problem.fmt(f),
             Self::StartQueued => {
                 let limit = limits::MAX_CONCURRENT_STARTS;
                 write!(f, "waiting for other containers to start ({limit} at a time)")
@@ -474,6 +484,7 @@ fn stopping(cause: &StopCause, killed: bool) -> Message {
         }
         StopCause::Timeout => "timed out: ".into(),
         StopCause::Shutdown => "the agent is shutting down: ".into(),
+        StopCause::Disconnect => "stopAfterDisconnect has run out: ".into(),
         StopCause::RestartOrUpdate => "stopping for a restart or update: ".into(),
     };
     // A process that is blocked on a missing disk or network server survives even SIGKILL.

@@ -234,12 +234,15 @@ impl Workload {
 
     /// Returns true if the workload's container is being replaced, and no failure, image pull or
     /// other wait is delaying the replacement.
-    pub fn is_being_replaced(&self) -> bool {
+    pub fn is_being_replaced(&self, now: BootInstant) -> bool {
         let is_due = self.needs_update() || self.record.current.is_none();
         let is_failing = self.record.backoff.failures > 0
             || self.operation.unknown_results > 0
             || self.was_killed();
-        let is_waiting = self.is_pulling() || self.blocked_on.is_some() || self.is_engine_lost();
+        let is_waiting = self.is_pulling()
+            || self.blocked_on.is_some()
+            || self.is_engine_lost()
+            || self.lease_problem(now).is_some();
         self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
     }
 

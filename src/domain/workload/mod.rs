@@ -11,6 +11,7 @@ mod adopt;
 mod anonymous_volumes;
 mod call_failure;
 mod catalog;
+mod cluster_lease;
 mod compare;
 pub mod dependency_state;
 mod engine_lost;
@@ -111,6 +112,7 @@ pub struct Workload {
     operation: operation::OperationState,
     schedule: schedule::ScheduleState,
     dependencies: dependency_state::DependencyState,
+    lease: cluster_lease::LeaseState,
     pull: pull::PullState,
     names: names::NameTracking,
     restart: restart::RestartState,
@@ -139,6 +141,7 @@ impl Workload {
             operation: Default::default(),
             schedule: Default::default(),
             dependencies: Default::default(),
+            lease: Default::default(),
             pull: Default::default(),
             names: Default::default(),
             restart: restart::RestartState { logged, ..Default::default() },

@@ -58,7 +58,7 @@ pub enum Dispatch {
     AfterCommit,
     /// The engine operation is sent once the store commit that records it is durable, or at this
     /// time at the latest. Used for container starts, so that a stalled store does not keep a
-    /// workload down.
+    /// workload down, and for stops that `stopAfterDisconnect` requires.
     AfterCommitOr(BootInstant),
 }
 
@@ -221,14 +221,14 @@ impl Workload {
         true
     }
 
-    /// Returns the container start that has waited too long for its store commit, and must be sent
-    /// without it.
-    pub fn take_overdue_start(&mut self, now: BootInstant) -> Option<OperationId> {
+    /// Returns the container start or urgent stop that has waited too long for its store commit,
+    /// and must be sent without it.
+    pub fn take_overdue_operation(&mut self, now: BootInstant) -> Option<OperationId> {
         let is_overdue =
             |op: &&mut InFlight| matches!(op.dispatch, Dispatch::AfterCommitOr(at) if at <= now);
-        let start = self.operation.in_flight.as_mut().filter(is_overdue)?;
-        start.dispatch = Dispatch::Sent;
-        Some(start.id)
+        let overdue = self.operation.in_flight.as_mut().filter(is_overdue)?;
+        overdue.dispatch = Dispatch::Sent;
+        Some(overdue.id)
     }
 
     /// Stops waiting for the output of a failed update's container once the deadline for reading it

@@ -99,7 +99,8 @@ impl Workload {
             self.timeout_at(context),
             self.auto_remove_at(),
         ];
-        deadlines.into_iter().flatten().filter(|&at| at > context.now.instant).min()
+        let deadlines = deadlines.into_iter().flatten().chain(self.lease_deadlines());
+        deadlines.filter(|&at| at > context.now.instant).min()
     }
 
     /// Returns the workload's position in the stop order when all workloads are stopped (a drain).

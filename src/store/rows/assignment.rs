@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::domain::cluster::desired::Controls;
 use crate::domain::ids::{InstanceId, WorkloadKey};
 use crate::domain::record::AppliedAssignment;
+use crate::domain::time::Millis;
 
 /// The stored JSON form of an applied assignment.
 #[derive(Serialize, Deserialize, PartialEq)]
@@ -25,6 +26,8 @@ pub struct AssignmentRow {
     stopped_locally: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     started_locally: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stop_after_disconnect_ms: Option<u64>,
 }
 
 impl AssignmentRow {
@@ -36,6 +39,7 @@ impl AssignmentRow {
             stopped_for,
             stopped_locally,
             started_locally,
+            stop_after_disconnect,
         } = assignment.clone();
         let Controls { stopped, starts, restarts, rebuilds } = controls;
         Self {
@@ -48,6 +52,7 @@ impl AssignmentRow {
             stopped_for,
             stopped_locally,
             started_locally,
+            stop_after_disconnect_ms: stop_after_disconnect.map(|limit| limit.0),
         }
     }
 
@@ -60,6 +65,7 @@ impl AssignmentRow {
             stopped_for: self.stopped_for,
             stopped_locally: self.stopped_locally,
             started_locally: self.started_locally,
+            stop_after_disconnect: self.stop_after_disconnect_ms.map(Millis),
         })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bargee::cluster::coordinator::{Coordinator, CoordinatorLoop};
 use bargee::cluster::node::{LocalNode, NodeIdentity, NodeLink, Reports};
-use bargee::domain::cluster::assignment::AssignmentSnapshot;
+use bargee::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use bargee::domain::cluster::local::{instance_reports, node_report};
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::ids::NodeName;
@@ -169,6 +169,17 @@ impl LocalAgent<'_> {
             self.world.lock().step_reconciler(event);
         }
     }
+
+    /// Converts a lease from the cluster's clock, which the `NodeLink` reads, to the device's boot
+    /// clock, which its reconciler reads.
+    fn on_boot_clock(&self, lease: HeartbeatLease) -> HeartbeatLease {
+        let booted_at = self.world.lock().clock.booted_at;
+        let convert = |at: BootInstant| BootInstant(at.0.saturating_add_signed(-booted_at));
+        HeartbeatLease {
+            renewed_at: convert(lease.renewed_at),
+            expires_at: convert(lease.expires_at),
+        }
+    }
 }
 
 impl LocalNode for LocalAgent<'_> {
@@ -183,9 +194,14 @@ impl LocalNode for LocalAgent<'_> {
         })
     }
 
-    fn assign(&mut self, snapshot: AssignmentSnapshot) {
+    fn assign(&mut self, mut snapshot: AssignmentSnapshot) {
+        snapshot.lease = self.on_boot_clock(snapshot.lease);
         self.world.lock().checkers.order.on_assignments(&snapshot);
         self.send(Event::Assignments(Box::new(snapshot)));
+    }
+
+    fn renew_lease(&mut self, lease: HeartbeatLease) {
+        self.send(Event::HeartbeatRenewed(self.on_boot_clock(lease)));
     }
 
     fn set_connection(&mut self, connection: ClusterConnection) {

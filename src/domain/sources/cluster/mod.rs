@@ -12,14 +12,16 @@ use super::update_condition;
 use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Requester, Verdict, summarize_changes,
 };
-use crate::domain::cluster::assignment::{AssignmentSnapshot, Head, RemoteDependency};
-use crate::domain::ids::{Source, WorkloadKey};
+use crate::domain::cluster::assignment::{
+    AssignmentSnapshot, Head, HeartbeatLease, RemoteDependency,
+};
+use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
 use crate::domain::protocol::{Rejection, Response};
 use crate::domain::record::AppliedChange;
 use crate::domain::resources::{Capacity, ResourceManager};
 use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
-use crate::domain::status::{ClusterConnection, ClusterNodeStatus, ConditionType};
+use crate::domain::status::{ClusterConnection, ClusterNodeStatus, ConditionType, LeaseProblem};
 use crate::domain::time::BootInstant;
 use crate::util::text::count_of;
 
@@ -53,13 +55,48 @@ impl ClusterSource {
     /// data.
     pub fn on_snapshot(
         &mut self,
+        cx: &mut Cx,
         mut snapshot: AssignmentSnapshot,
     ) -> Option<BTreeMap<WorkloadKey, RemoteDependency>> {
         let remote = mem::take(&mut snapshot.remote);
         let is_trusted = matches!(self.check_head(snapshot.head.as_ref()), Ok(Some(_)));
         self.snapshot = Some(snapshot);
         self.schedule.request();
+        mark_lease_users(cx);
         is_trusted.then_some(remote)
+    }
+
+    /// Records a renewal of the heartbeat lease under which the node read the latest snapshot.
+    pub fn on_renewal(&mut self, cx: &mut Cx, lease: HeartbeatLease) {
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.lease = lease;
+            mark_lease_users(cx);
+        }
+    }
+
+    /// Passes the node's heartbeat lease on to the workload `uid`, if that has
+    /// `stopAfterDisconnect`.
+    pub fn update_lease_of(&self, cx: &mut Cx, uid: &Uid) {
+        let assignment = cx.workloads.get(uid).and_then(|it| it.record().assignment.as_deref());
+        if let Some(assignment) = assignment.filter(|it| it.stop_after_disconnect.is_some()) {
+            let lease = self.lease_for(cx, &assignment.instance);
+            cx.update(uid, |workload, _| workload.update_lease(lease));
+        }
+    }
+
+    /// Returns the node's heartbeat lease if the assignments that were read under it include
+    /// `instance`. This uses the snapshot and not the stored workload, so that a tombstone counts
+    /// before it is committed, and also if the commit fails.
+    fn lease_for(&self, cx: &Cx, instance: &InstanceId) -> Result<HeartbeatLease, LeaseProblem> {
+        match &self.snapshot {
+            None if cx.env.cluster_store.is_none() => Err(LeaseProblem::NotConfigured),
+            None => Err(LeaseProblem::Disconnected),
+            Some(snapshot) if self.check_head(snapshot.head.as_ref()).is_err() => {
+                Err(LeaseProblem::StoreChanged)
+            }
+            Some(snapshot) if snapshot.assignments.contains_key(instance) => Ok(snapshot.lease),
+            Some(_) => Err(LeaseProblem::Unassigned),
+        }
     }
 
     /// Sets or clears the conditions that describe the connection to the cluster store.
@@ -224,4 +261,9 @@ impl ClusterSource {
         let text = format!("left the cluster; now managing {count} locally");
         Ok(Proposal::new(changes, Response::Done(text)))
     }
+}
+
+/// Queues the workloads with `stopAfterDisconnect` for reconciliation, which updates their leases.
+fn mark_lease_users(cx: &mut Cx) {
+    cx.workloads.mark_if(|workload| workload.stop_after_disconnect().is_some());
 }

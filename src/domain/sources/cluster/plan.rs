@@ -245,6 +245,7 @@ impl<'a> Candidate<'a> {
             stopped_for: self.assignment.stopped_for.clone(),
             stopped_locally: false,
             started_locally: false,
+            stop_after_disconnect: self.assignment.stop_after_disconnect,
         }
     }
 

@@ -16,6 +16,7 @@ impl Workload {
     /// retries were exhausted gets a fresh set of attempts, and a job that succeeded either stays
     /// done or runs again, depending on `spec.rerun`.
     pub fn restore(&mut self, context: Context) {
+        self.begin_lease_grace(context.now.instant);
         let is_same_boot = !self.has_rebooted(context);
         self.resolve_update_failed_at_shutdown(is_same_boot);
         let record = &mut self.record;

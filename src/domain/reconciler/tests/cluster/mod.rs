@@ -16,6 +16,7 @@ mod admission;
 mod assignments;
 mod controls;
 mod dependencies;
+mod disconnect;
 mod membership;
 mod reports;
 mod update_state;
