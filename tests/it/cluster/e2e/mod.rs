@@ -9,6 +9,7 @@ mod coordinators;
 mod dependencies;
 pub mod harness;
 mod nodes;
+mod partition;
 mod replicas;
 mod rollouts;
 mod store_faults;
