@@ -33,6 +33,8 @@ pub const NODE: &str = "node";
 pub struct Agent {
     /// Identifies this agent process, so that events addressed to an earlier one are discarded.
     pub id: u64,
+    /// The simulated time at which this agent process started.
+    pub started_at: u64,
     pub reconciler: Reconciler,
     commits: CommitQueue,
     workers: WorkerQueues,
@@ -127,7 +129,7 @@ impl World {
         let (reconciler, effects) = Reconciler::new(start, self.clocks());
         let agent_id = self.agents_started;
         self.trace_line(|| format!("agent {agent_id} starts"));
-        self.agent = Some(Agent::new(agent_id, reconciler));
+        self.agent = Some(Agent::new(agent_id, self.now, reconciler));
         self.mark_unknown_history(true);
         self.apply_effects(effects);
         self.dispatch();
@@ -431,9 +433,10 @@ impl World {
 }
 
 impl Agent {
-    fn new(agent_id: u64, reconciler: Reconciler) -> Self {
+    fn new(agent_id: u64, started_at: u64, reconciler: Reconciler) -> Self {
         Self {
             id: agent_id,
+            started_at,
             reconciler,
             commits: CommitQueue::default(),
             identity_requested: false,

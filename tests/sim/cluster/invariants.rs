@@ -164,6 +164,9 @@ impl Cluster {
                 check_batch(name.as_str(), statuses(&world).map(|status| &*status.manifest));
             }
         }
+        if self.scenario.has_replicas {
+            self.check_singletons(&operator);
+        }
         if has_changed {
             self.check_starts(&operator);
         }

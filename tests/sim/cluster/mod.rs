@@ -10,6 +10,7 @@ mod connection;
 mod convergence;
 mod invariants;
 mod operator;
+mod replicas;
 mod rollouts;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -41,13 +42,17 @@ struct Scenario {
     /// True if the simulated operator makes applies that need several store transactions. They are
     /// slow to simulate.
     has_batch: bool,
+    /// True if the run uses the workloads and requests of the [`replicas`] module.
+    has_replicas: bool,
     /// True if each simulated device logs its events, for printing when the seed fails.
     is_traced: bool,
 }
 
 impl Scenario {
     fn new(seed: u64) -> Self {
-        Self { seed, may_lose_data: seed % 3 == 2, has_batch: seed % 10 == 3, is_traced: false }
+        let has_batch = seed % 10 == 3;
+        let has_replicas = seed % 4 == 1 && !has_batch;
+        Self { seed, may_lose_data: seed % 3 == 2, has_batch, has_replicas, is_traced: false }
     }
 }
 
@@ -142,6 +147,7 @@ impl Cluster {
             0 => self.inject_fault(),
             // The simulation of rollouts sends its own requests.
             _ if self.exposure.lock().is_in_use() => {}
+            _ if self.scenario.has_replicas => self.send_replica_request(),
             _ => self.send_random_request(),
         }
     }
@@ -237,7 +243,9 @@ impl Cluster {
 /// Simulates `scenario`, and returns the cluster and whether all invariants held.
 fn run(scenario: Scenario) -> (Arc<Cluster>, bool) {
     let cluster = Cluster::new(scenario);
-    let is_ok = catch_unwind(AssertUnwindSafe(|| cluster.simulate())).is_ok();
+    let simulate =
+        if scenario.has_replicas { Cluster::simulate_replicas } else { Cluster::simulate };
+    let is_ok = catch_unwind(AssertUnwindSafe(|| simulate(&cluster))).is_ok();
     (cluster, is_ok)
 }
 

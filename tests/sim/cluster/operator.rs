@@ -63,6 +63,11 @@ impl Operator {
         self.has_lost_data = true;
     }
 
+    /// Returns the `VERSION` for the manifests of the next apply.
+    pub fn next_version(&self) -> u64 {
+        self.events + 1
+    }
+
     /// Returns true if a node may have to wait for `bargee cluster confirm`.
     pub fn may_need_confirm(&self) -> bool {
         self.has_lost_data || self.has_removed_node
@@ -78,7 +83,7 @@ pub fn version(manifest: &WorkloadManifest) -> u64 {
     manifest.spec.env["VERSION"].parse().unwrap()
 }
 
-fn manifest(application: &str, name: &str, version: u64, fields: &str) -> String {
+pub(super) fn manifest(application: &str, name: &str, version: u64, fields: &str) -> String {
     let image = if application == JOBS { "job:0" } else { "app:0" };
     format!(
         "---\napiVersion: bargee/v1\nkind: Workload\n\
@@ -88,7 +93,7 @@ fn manifest(application: &str, name: &str, version: u64, fields: &str) -> String
     )
 }
 
-fn parse(text: String) -> ClusterDocuments {
+pub(super) fn parse(text: String) -> ClusterDocuments {
     parse_for_cluster(&[("sim.yaml".to_owned(), text)], None).unwrap()
 }
 
@@ -122,7 +127,7 @@ impl Cluster {
     /// Applies new versions of the workloads in `names`. If they include [`ANCHOR`], also gives all
     /// nodes the label that [`FLEET`] selects.
     fn apply(self: &Arc<Self>, names: &[&str]) {
-        let event = self.operator.lock().events + 1;
+        let event = self.operator.lock().next_version();
         let mut documents =
             parse(names.iter().map(|name| self.manifests_of(name, event)).collect());
         if names.contains(&ANCHOR) {
@@ -177,7 +182,7 @@ impl Cluster {
         assert_eq!(self.operator.lock().acknowledged.len(), 6, "the first apply failed");
     }
 
-    fn act(self: &Arc<Self>, request: ActionRequest) -> Result<(), ClusterError> {
+    pub(super) fn act(self: &Arc<Self>, request: ActionRequest) -> Result<(), ClusterError> {
         let ActionRequest { workload, action, node, cascade } = request.clone();
         let what = format!("{action:?} {workload} on {node:?}, cascade {cascade}");
         let result = self.execute(what, ClusterRequest::Action(request));
@@ -199,7 +204,7 @@ impl Cluster {
         let _ = self.execute(format!("run {name}"), ClusterRequest::Run(Box::new(request)));
     }
 
-    fn confirm(self: &Arc<Self>) -> Result<(), ClusterError> {
+    pub(super) fn confirm(self: &Arc<Self>) -> Result<(), ClusterError> {
         self.operator.lock().has_confirmed = true;
         self.execute("confirm".to_owned(), ClusterRequest::Confirm)
     }
@@ -293,7 +298,7 @@ impl Cluster {
     /// started, so that its device rolls the update back.
     pub(super) fn deploy_failing_image(self: &Arc<Self>) {
         let (name, image) = (*self.pick(&CHAIN[..2]), *self.pick(&["unpullable:0", "inert:0"]));
-        let event = self.operator.lock().events + 1;
+        let event = self.operator.lock().next_version();
         let documents = parse(self.manifests_of(name, event).replace("app:0", image));
         let request = ClusterRequest::Apply(ClusterApply { documents, ..ClusterApply::default() });
         self.execute(format!("update {name} to {image}"), request).unwrap();

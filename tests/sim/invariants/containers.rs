@@ -328,7 +328,10 @@ impl World {
                 let is_current = status.container.id.as_ref() == Some(target);
                 let recorded =
                     record.requests.stop.as_ref().is_some_and(|stop| stop.container == *target);
-                (is_current && !recorded).then(|| {
+                // `stopAfterDisconnect` stops a container even if the store is failing.
+                let limit = record.assignment.as_ref().and_then(|it| it.stop_after_disconnect);
+                let is_urgent = limit.is_some() && self.agent.as_ref()?.unjournaled.contains(&id);
+                (is_current && !recorded && !is_urgent).then(|| {
                     (
                         "intents",
                         format!("{} was stopped before the stop was recorded", container.name),
