@@ -119,14 +119,16 @@ fn measure_idle(report: &mut Report, node: &Agent, etcd: Option<&StoreServer>) -
 }
 
 /// An etcd or Redis server on loopback that syncs each write to disk. Dropping it kills the server.
-struct StoreServer {
+pub struct StoreServer {
+    command: Command,
     process: Child,
-    address: String,
+    pub address: String,
     _directory: TempDir,
 }
 
 impl StoreServer {
-    fn start(kind: &str) -> Result<Self> {
+    /// Starts a server of the `kind` `etcd` or `redis`.
+    pub fn start(kind: &str) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
         let (client, peer) = (listeners[0].local_addr()?, listeners[1].local_addr()?);
@@ -146,7 +148,15 @@ impl StoreServer {
         let mut command = Command::new(words[0]);
         command.args(&words[1..]).current_dir(directory.path()).stdin(Stdio::null());
         let process = command.stdout(log.try_clone()?).stderr(log).spawn()?;
-        Ok(Self { process, address: client.to_string(), _directory: directory })
+        Ok(Self { command, process, address: client.to_string(), _directory: directory })
+    }
+
+    /// Kills the server and starts it again with its data.
+    pub fn restart(&mut self) -> Result<()> {
+        self.process.kill()?;
+        self.process.wait()?;
+        self.process = self.command.spawn()?;
+        Ok(())
     }
 
     /// Returns how many lease keep-alives, and how many other requests, etcd has received.

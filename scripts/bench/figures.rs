@@ -16,7 +16,9 @@ mod agent;
 mod cluster;
 mod deploy;
 mod engine;
+mod fleet;
 mod http;
+mod nodes;
 mod process;
 mod proxy;
 mod report;
@@ -40,7 +42,10 @@ struct Options {
     /// Run fewer benchmark rounds
     #[arg(long)]
     quick: bool,
-    /// Run one benchmark: size, step, scripted, engine, deploy or cluster
+    /// Number of simulated nodes in the fleet benchmark
+    #[arg(long, default_value_t = 1_000)]
+    nodes: usize,
+    /// Run one benchmark: size, step, scripted, engine, deploy, cluster or fleet (a part of cluster)
     #[arg(long)]
     only: Option<String>,
     /// A flag that `cargo bench` passes and the benchmark runner ignores
@@ -66,6 +71,9 @@ fn main() -> Result<()> {
         }
         if is_selected("cluster") {
             cluster::measure(&mut report, program, options.quick)?;
+        }
+        if is_selected("cluster") || is_selected("fleet") {
+            fleet::measure(&mut report, program, options.nodes, options.quick)?;
         }
         for engine in &options.engines {
             report.prefix = format!("{}: ", engine.name.as_str());

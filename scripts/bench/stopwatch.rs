@@ -24,6 +24,18 @@ pub fn pause(time: Duration) {
     let _ = never::<()>().recv_timeout(time);
 }
 
+/// Polls `check` until it returns a value. Fails after two minutes with an error that names `what`.
+pub fn wait_until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> crate::Result<T> {
+    let started = now();
+    while seconds_since(started) < 120.0 {
+        match check() {
+            Some(value) => return Ok(value),
+            None => pause(Duration::from_millis(50)),
+        }
+    }
+    Err(format!("timed out waiting for {what}").into())
+}
+
 /// Returns the CPU time used by this thread. Other load on the machine affects it only through the
 /// CPU caches.
 pub fn thread_cpu_time() -> Duration {
