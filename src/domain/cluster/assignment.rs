@@ -198,7 +198,7 @@ impl Allocation {
 }
 
 /// The state of a workload on other nodes, copied for a node whose workloads depend on it.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RemoteDependency {
     /// The `dependsOn` conditions, such as `healthy`, that the workload's current generation meets.
     #[serde(flatten, with = "super::met_conditions")]

@@ -24,23 +24,36 @@ pub(super) const NOT_SCHEDULED: &str = "NotScheduled";
 /// Maximum length of a reported state that is copied to other nodes.
 const STATE_BYTES: usize = 64;
 
-/// Returns the state of a workload for dependents on other nodes, or `None` if it does not exist.
-pub(super) fn remote_state(view: &ClusterView, key: &WorkloadKey) -> Option<RemoteDependency> {
-    let workload = view.workloads().get(key)?;
-    let states: Vec<RemoteDependency> = view
-        .instances_of(key)
-        .filter(|placed| !scheduler::excludes(workload, placed.node_name, placed.node))
-        .filter_map(|placed| Some(instance_state(view, workload, placed, placed.assignment()?)))
-        .collect();
-    let Some(best) = states.iter().max_by_key(|state| (state.met.len(), &state.state)) else {
-        return Some(RemoteDependency { met: BTreeSet::new(), state: NOT_SCHEDULED.to_owned() });
+/// Returns the state of a workload for dependents on other nodes, given the distinct
+/// [`instance_states`] of all its nodes.
+pub(super) fn remote_state<'a>(
+    states: impl Iterator<Item = &'a RemoteDependency> + Clone,
+) -> RemoteDependency {
+    let Some(best) = states.clone().max_by_key(|state| (state.met.len(), &state.state)) else {
+        return RemoteDependency { met: BTreeSet::new(), state: NOT_SCHEDULED.to_owned() };
     };
     let is_met = |condition: &Condition| match condition.is_outcome() {
-        false => states.iter().any(|state| state.met.contains(condition)),
-        true => states.iter().all(|state| state.met.contains(condition)),
+        false => states.clone().any(|state| state.met.contains(condition)),
+        true => states.clone().all(|state| state.met.contains(condition)),
     };
     let met = Condition::NAMES.iter().map(|(_, condition)| *condition).filter(is_met).collect();
-    Some(RemoteDependency { met, state: best.state.clone() })
+    RemoteDependency { met, state: best.state.clone() }
+}
+
+/// Returns the states of a workload's instances on one node. There are two only while the leader
+/// replaces an instance's ID.
+pub(super) fn instance_states(
+    view: &ClusterView,
+    key: &WorkloadKey,
+    name: &NodeName,
+) -> Vec<RemoteDependency> {
+    let found = view.workloads().get(key).zip(view.nodes().get_key_value(name));
+    let Some((workload, (node_name, node))) = found else { return Vec::new() };
+    let own = node.instances.iter().filter(|(_, instance)| instance.workload() == key);
+    own.map(|(id, instance)| PlacedInstance { node_name, node, id, instance })
+        .filter(|placed| !scheduler::excludes(workload, placed.node_name, placed.node))
+        .filter_map(|placed| Some(instance_state(view, workload, placed, placed.assignment()?)))
+        .collect()
 }
 
 fn instance_state(
@@ -127,7 +140,7 @@ impl Holds {
             if is_second_visit {
                 let hold = holds.compute(view, workload);
                 holds.0.insert(key.clone(), hold);
-            } else if seen.insert(key) && has_edges(view, key) && lags(view, workload) {
+            } else if seen.insert(key) && has_edges(view, key) && may_lag(view, workload) {
                 stack.push((key, true));
                 stack.extend(workload.manifest.spec.depends_on.keys().map(|key| (key, false)));
             }
@@ -144,6 +157,7 @@ impl Holds {
             hold.removal = waits_for_dependents(view, key, running.collect(), |_, _| true);
             return hold;
         }
+        let assigned = has_stop_request(workload).then_some(assigned).into_iter().flatten();
         let stopping = assigned.filter(|placed| is_stop_pending(workload, *placed));
         // A stop waits only for the dependents that are being stopped too, as with `--cascade`.
         hold.stop = waits_for_dependents(view, key, stopping.collect(), |dependent, placed| {
@@ -153,7 +167,7 @@ impl Holds {
         hold
     }
 
-    /// Returns the workloads whose removal, stop or update is delayed or is about to be assigned.
+    /// Returns the workloads whose removal, stop or update is delayed or may have to be.
     pub fn keys(&self) -> impl Iterator<Item = &WorkloadKey> {
         self.0.keys()
     }
@@ -205,6 +219,21 @@ pub(super) fn has_edges(view: &ClusterView, key: &WorkloadKey) -> bool {
     let workload = view.workloads().get(key);
     workload.is_some_and(|workload| !workload.manifest.spec.depends_on.is_empty())
         || view.dependents_of(key).next().is_some()
+}
+
+/// Returns true if a change to the workload may have to be delayed. Avoids visiting the instances
+/// of a workload with a selector, whose update only ever waits for those of its dependencies.
+fn may_lag(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    let is_ending = workload.stored.deletion.is_some() || has_stop_request(workload);
+    match scheduler::has_selector(workload) && !is_ending {
+        true => !workload.manifest.spec.depends_on.is_empty(),
+        false => lags(view, workload),
+    }
+}
+
+fn has_stop_request(workload: &ParsedWorkload) -> bool {
+    let stored = &workload.stored;
+    stored.controls.stopped || stored.node_controls.values().any(|controls| controls.stopped)
 }
 
 /// Returns true if a removal, stop or update has not reached all of the workload's assignments.

@@ -20,6 +20,10 @@ pub(super) fn hold_update(
     hold: &mut Hold,
 ) {
     let key = &workload.manifest.key;
+    let mut dependencies = workload.manifest.spec.depends_on.keys().filter_map(|it| holds.get(it));
+    if scheduler::has_selector(workload) && dependencies.all(|hold| hold.update.is_empty()) {
+        return;
+    }
     for placed in view.instances_of(key) {
         let mut waits_for = holds.held_dependencies(workload, placed.node_name);
         // For a workload with a selector, the `onUpdate` of remote dependents is `ignore`.

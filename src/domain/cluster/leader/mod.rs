@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use super::assignment::RemoteDependency;
+use self::subscription::Subscription;
 use super::dependencies::{self, Holds};
 use super::desired::Placement;
 use super::keys::{Key, ObjectKey};
@@ -23,6 +23,7 @@ mod objects;
 mod placer;
 mod rollouts;
 mod slots;
+mod subscription;
 #[cfg(test)]
 mod tests;
 mod writes;
@@ -82,13 +83,6 @@ pub struct Leader {
     auto_remove_at: BTreeMap<WorkloadKey, BootInstant>,
 }
 
-/// The state of a remote dependency, and the nodes to plan again when that state changes.
-#[derive(Debug)]
-struct Subscription {
-    state: Option<RemoteDependency>,
-    nodes: BTreeSet<NodeName>,
-}
-
 impl Leader {
     /// Begins a term of leadership. The first [`Self::plan`] checks every node and workload.
     pub fn new(view: &ClusterView) -> Self {
@@ -104,6 +98,7 @@ impl Leader {
     /// Marks the nodes and workloads that the `changed` keys affect, so that they are planned
     /// again.
     pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>) {
+        changed.iter().for_each(|key| self.observe_dependencies(view, key));
         let (mut nodes, mut affects_all) = (BTreeSet::<&NodeName>::new(), false);
         for key in changed {
             if let Some(workload) = key.rollout_of() {
@@ -234,27 +229,9 @@ impl Leader {
         }
         self.due_workloads.extend(changed);
         for key in &self.due_workloads {
-            let is_stale =
-                |known: &Subscription| known.state != dependencies::remote_state(view, key);
-            if self.remote.get(key).is_some_and(is_stale) {
-                self.due_nodes
-                    .extend(self.remote.remove(key).into_iter().flat_map(|old| old.nodes));
+            if let Some(subscription) = self.remote.get_mut(key) {
+                self.due_nodes.extend(subscription.refresh(view, key));
             }
         }
-    }
-
-    /// Returns the state of a remote dependency, and has `node` planned again when it changes.
-    fn subscribe(
-        &mut self,
-        view: &ClusterView,
-        node: &NodeName,
-        key: &WorkloadKey,
-    ) -> Option<RemoteDependency> {
-        let subscription = self.remote.entry(key.clone()).or_insert_with(|| Subscription {
-            state: dependencies::remote_state(view, key),
-            nodes: BTreeSet::new(),
-        });
-        subscription.nodes.insert(node.clone());
-        subscription.state.clone()
     }
 }

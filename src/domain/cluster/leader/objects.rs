@@ -28,6 +28,9 @@ impl Leader {
         let (mut writes, mut has_chosen) = (Vec::new(), false);
         for key in mem::take(&mut self.due_workloads) {
             let is_expired = self.is_expired(view, &key, now);
+            if self.remote.get(&key).is_some_and(|it| !it.has_subscribers()) {
+                self.remote.remove(&key);
+            }
             let Some(workload) = view.workloads().get(&key) else { continue };
             let (stored, object) =
                 (&workload.stored, Key::Object(ObjectKey::Workload(key.clone())));
