@@ -12,6 +12,7 @@ mod invariants;
 mod operator;
 mod replicas;
 mod rollouts;
+mod scale;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

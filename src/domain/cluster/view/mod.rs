@@ -21,10 +21,15 @@ mod node;
 mod rollout;
 #[cfg(test)]
 mod tests;
+mod visits;
 
 use interner::InstanceInterner;
 pub use node::{NodeState, NodeView, PlacedInstance};
 pub use rollout::{RolloutView, Strategy};
+pub use visits::Nodes;
+#[cfg(feature = "testkit")]
+pub use visits::take_visits;
+use visits::visit;
 
 /// Parses [`WorkloadManifest::json`].
 pub type ManifestParser = fn(&str) -> Result<WorkloadManifest, String>;
@@ -40,7 +45,7 @@ pub struct ClusterView {
     /// The unfinished rollouts.
     rollouts: BTreeMap<WorkloadKey, RolloutView>,
     registries: BTreeMap<DnsLabel, ClusterRegistry>,
-    nodes: BTreeMap<NodeName, NodeView>,
+    nodes: Nodes,
     interner: InstanceInterner,
     /// The assignments and tombstones of each workload name.
     instances: Index<WorkloadKey, (NodeName, InstanceId)>,
@@ -259,14 +264,14 @@ impl ClusterView {
     }
 
     fn edit_node(&mut self, name: &NodeName, edit: impl FnOnce(&mut NodeView)) {
-        let node = self.nodes.entry(name.clone()).or_default();
+        let node = self.nodes.0.entry(name.clone()).or_default();
         self.nodes_up -= usize::from(node.is_up());
         self.nodes_down -= usize::from(node.state() == NodeState::Down);
         edit(node);
         self.nodes_up += usize::from(node.is_up());
         self.nodes_down += usize::from(node.state() == NodeState::Down);
         if *node == NodeView::default() {
-            self.nodes.remove(name);
+            self.nodes.0.remove(name);
         }
     }
 
@@ -281,7 +286,7 @@ impl ClusterView {
     }
 
     /// Returns every node that has settings, assignments or reports.
-    pub fn nodes(&self) -> &BTreeMap<NodeName, NodeView> {
+    pub fn nodes(&self) -> &Nodes {
         &self.nodes
     }
 
@@ -305,10 +310,12 @@ impl ClusterView {
         &'a self,
         key: &WorkloadKey,
     ) -> impl Iterator<Item = PlacedInstance<'a>> + use<'a> {
-        self.instances.get(key).into_iter().flatten().filter_map(|(node_name, id)| {
-            let node = self.nodes.get(node_name)?;
-            Some(PlacedInstance { node_name, node, id, instance: node.instances.get(id)? })
-        })
+        self.instances.get(key).into_iter().flatten().inspect(visit).filter_map(
+            |(node_name, id)| {
+                let node = self.nodes.get(node_name)?;
+                Some(PlacedInstance { node_name, node, id, instance: node.instances.get(id)? })
+            },
+        )
     }
 
     /// Returns the workloads that depend directly on `key`, each with its `dependsOn` entry.
@@ -374,7 +381,7 @@ impl ClusterView {
     /// Returns the stored entries that coordinators wrote under `prefix`, sorted by key.
     pub fn entries(&self, prefix: &str) -> impl Iterator<Item = (&String, &Value)> {
         let from = self.raw.range(prefix.to_owned()..);
-        from.take_while(move |(key, _)| key.starts_with(prefix))
+        from.take_while(move |(key, _)| key.starts_with(prefix)).inspect(visit)
     }
 }
 
