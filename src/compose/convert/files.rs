@@ -2,15 +2,15 @@
 //! and inline content becomes an item of `spec.configs`.
 
 use super::mounts::{Mount, Mounts, clean_path};
-use super::output::Native;
+use super::output::ManifestValue;
 use super::values::{self, given, items, read, text, text_at};
 use super::{Definitions, Project, keys, optional_section};
 use crate::yaml::field::{Field, Members};
 
 /// The source of a top-level Compose secret or config: a host file or inline content.
 pub enum File {
-    HostPath(Native),
-    Content(Native),
+    HostPath(ManifestValue),
+    Content(ManifestValue),
 }
 
 /// Adds a service's secrets and configs to `mounts`.
@@ -51,17 +51,18 @@ fn add(
         }
         File::Content(content) => {
             let octal = |field: Field| {
-                values::mode(&field).map(|mode| Native::text(&field, format!("{mode:04o}")))
+                values::mode(&field).map(|mode| ManifestValue::text(&field, format!("{mode:04o}")))
             };
-            let id = |field: Field| values::integer(&field).map(|id| Native::literal(&field, id));
+            let id =
+                |field: Field| values::integer(&field).map(|id| ManifestValue::literal(&field, id));
             let pairs = [
-                ("target", Some(Native::text(item, &target))),
+                ("target", Some(ManifestValue::text(item, &target))),
                 ("mode", mode.and_then(octal)),
                 ("uid", uid.and_then(id)),
                 ("gid", gid.and_then(id)),
                 ("content", Some(content.clone())),
             ];
-            mounts.configs.push((target, Native::mapping(item, pairs)?));
+            mounts.configs.push((target, ManifestValue::mapping(item, pairs)?));
         }
     }
     Some(())

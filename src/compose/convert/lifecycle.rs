@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::output::{Native, Pair};
+use super::output::{ManifestValue, Pair};
 use super::values::{self, given, integer, is_true, items, positive, read, text, text_at};
 use super::{Project, Service, Services, keys, optional_section};
 use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS};
@@ -25,7 +25,7 @@ pub fn fields(
         .and_then(|deploy| read(deploy, "restart_policy", |field| restart_policy(project, field)));
     let (policy, restart) = deploy_policy
         .or_else(|| read(members, "restart", restart))
-        .unwrap_or_else(|| (NEVER, Native::text(field, NEVER)));
+        .unwrap_or_else(|| (NEVER, ManifestValue::text(field, NEVER)));
     let grace = |field: &Field| values::duration(project, field, values::duration_ms(field)?, 0);
     let stop = [
         ("signal", read(members, "stop_signal", text)),
@@ -33,7 +33,7 @@ pub fn fields(
     ];
     vec![
         ("restart", Some(restart)),
-        ("stop", Native::mapping(field, stop)),
+        ("stop", ManifestValue::mapping(field, stop)),
         ("healthCheck", read(members, "healthcheck", |field| health_check(project, field, policy))),
         ("dependsOn", depends_on(project, services, service)),
         ("log", read(members, "logging", |field| log(project, field))),
@@ -41,7 +41,7 @@ pub fn fields(
 }
 
 /// The name of a bargee restart policy, and the complete `spec.restart` value for the manifest.
-type Restart = (&'static str, Native);
+type Restart = (&'static str, ManifestValue);
 
 fn restart(field: &Field) -> Option<Restart> {
     let expected = "no, always, unless-stopped, on-failure or on-failure:RETRIES";
@@ -49,7 +49,7 @@ fn restart(field: &Field) -> Option<Restart> {
         let (name, retries) = text.split_once(':').unwrap_or((text, "0"));
         policy(name).zip(digits::<u32>(retries))
     })?;
-    with_retries(field, policy, (retries > 0).then(|| Native::literal(field, retries)))
+    with_retries(field, policy, (retries > 0).then(|| ManifestValue::literal(field, retries)))
 }
 
 fn restart_policy(project: &Project, field: &Field) -> Option<Restart> {
@@ -69,20 +69,30 @@ fn policy(name: &str) -> Option<&'static str> {
     }
 }
 
-fn with_retries(field: &Field, policy: &'static str, retries: Option<Native>) -> Option<Restart> {
-    let name = Native::text(field, policy);
+fn with_retries(
+    field: &Field,
+    policy: &'static str,
+    retries: Option<ManifestValue>,
+) -> Option<Restart> {
+    let name = ManifestValue::text(field, policy);
     if retries.is_none() || policy == NEVER {
         return Some((policy, name));
     }
-    Some((policy, Native::mapping(field, [("policy", Some(name)), ("maxRetries", retries)])?))
+    Some((
+        policy,
+        ManifestValue::mapping(field, [("policy", Some(name)), ("maxRetries", retries)])?,
+    ))
 }
 
-fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Option<Native> {
+fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Option<ManifestValue> {
     let members = project.section(field, &keys::HEALTHCHECK)?;
     let test = read(&members, "test", test).zip(members.get("test"));
     let is_none = test.as_ref().is_some_and(|(words, _)| words.starts_with(&["NONE".to_owned()]));
     if is_none || is_true(&members, "disable") {
-        return Native::mapping(field, [("test", Some(Native::words(field, ["NONE"])))]);
+        return ManifestValue::mapping(
+            field,
+            [("test", Some(ManifestValue::words(field, ["NONE"])))],
+        );
     }
     // For Docker, a duration or count of zero selects the default.
     let duration = |key, min_ms| {
@@ -96,7 +106,7 @@ fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Optio
         if retries > max {
             project.warn(field, format_args!("is outside the supported range; using {max}"));
         }
-        (retries != 0).then(|| Native::literal(field, retries.min(max)))
+        (retries != 0).then(|| ManifestValue::literal(field, retries.min(max)))
     };
     let start_period = duration("start_period", 0);
     let mut start_interval = duration("start_interval", MIN_HEALTH_PERIOD_MS);
@@ -105,7 +115,7 @@ fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Optio
             .warn(&members.get("start_interval")?, "is ignored, because start_period is not set");
     }
     let mut pairs = vec![
-        ("test", test.map(|(words, field)| Native::words(&field, words))),
+        ("test", test.map(|(words, field)| ManifestValue::words(&field, words))),
         ("interval", duration("interval", MIN_HEALTH_PERIOD_MS)),
         ("timeout", duration("timeout", MIN_HEALTH_PERIOD_MS)),
         ("startPeriod", start_period),
@@ -113,9 +123,9 @@ fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Optio
         ("retries", read(&members, "retries", retries)),
     ];
     if restart_policy != NEVER && pairs.iter().any(|(_, value)| value.is_some()) {
-        pairs.push(("onUnhealthy", Some(Native::text(field, "none"))));
+        pairs.push(("onUnhealthy", Some(ManifestValue::text(field, "none"))));
     }
-    Native::mapping(field, pairs)
+    ManifestValue::mapping(field, pairs)
 }
 
 /// Reads a health check's `test`, and returns it as a list such as `[CMD-SHELL, command]`.
@@ -134,20 +144,21 @@ fn test(field: &Field) -> Option<Vec<String>> {
 
 /// Converts `depends_on`, and adds the dependencies that Compose derives from `links` and
 /// `volumes_from`. Depending on a service means depending on all of its replicas.
-fn depends_on(project: &Project, services: &Services, service: &Service) -> Option<Native> {
+fn depends_on(project: &Project, services: &Services, service: &Service) -> Option<ManifestValue> {
     let (mut pairs, mut seen) = (Vec::new(), BTreeSet::new());
     let mut add = |target: &Service, field: &Field, condition: &str, restart: bool| {
         if !seen.insert(target.name.to_owned()) {
             return;
         }
-        let name = Some(Native::text(field, condition));
+        let name = Some(ManifestValue::text(field, condition));
         // By default, bargee restarts a workload after an update of its dependency only if the
         // condition is `healthy`. Set `onUpdate` if Compose's `restart` differs from that default.
         let value = if restart == (condition == HEALTHY) {
             name
         } else {
-            let on_update = Some(Native::text(field, if restart { "restart" } else { "ignore" }));
-            Native::mapping(field, [("condition", name), ("onUpdate", on_update)])
+            let on_update =
+                Some(ManifestValue::text(field, if restart { "restart" } else { "ignore" }));
+            ManifestValue::mapping(field, [("condition", name), ("onUpdate", on_update)])
         };
         pairs.extend(target.workloads.iter().map(|name| (name.to_string(), value.clone())));
     };
@@ -178,7 +189,7 @@ fn depends_on(project: &Project, services: &Services, service: &Service) -> Opti
         let sources = service.mounts.sources.iter().filter_map(|source| source.service(services));
         sources.for_each(|target| add(target, &field, STARTED, false));
     }
-    Native::mapping(declared.as_ref().unwrap_or(service.field), pairs)
+    ManifestValue::mapping(declared.as_ref().unwrap_or(service.field), pairs)
 }
 
 fn condition(field: &Field) -> Option<&'static str> {
@@ -191,12 +202,13 @@ fn condition(field: &Field) -> Option<&'static str> {
     })
 }
 
-fn log(project: &Project, field: &Field) -> Option<Native> {
+fn log(project: &Project, field: &Field) -> Option<ManifestValue> {
     let members = project.section(field, &keys::LOGGING)?;
     // Omit `json-file`: bargee uses it by default on Docker, and omitting the driver also works on
     // the other engines.
     let driver = text_at(&members, "driver").filter(|driver| *driver != "json-file");
-    let driver = members.get("driver").zip(driver).map(|(field, name)| Native::text(&field, name));
+    let driver =
+        members.get("driver").zip(driver).map(|(field, name)| ManifestValue::text(&field, name));
     let options = given(&members, "options");
     let (mut max_size, mut max_files, mut others) = (None, None, Vec::new());
     for (key, value) in super::entries(options.as_ref()) {
@@ -207,16 +219,16 @@ fn log(project: &Project, field: &Field) -> Option<Native> {
             _ => others.push((key, text(&value))),
         }
     }
-    let others = options.as_ref().and_then(|options| Native::mapping(options, others));
+    let others = options.as_ref().and_then(|options| ManifestValue::mapping(options, others));
     let pairs =
         [("driver", driver), ("maxSize", max_size), ("maxFiles", max_files), ("options", others)];
-    Native::mapping(field, pairs)
+    ManifestValue::mapping(field, pairs)
 }
 
 /// Converts the log option `max-size`, whose units Docker reads as powers of 1000.
-fn log_size(field: &Field) -> Option<Native> {
+fn log_size(field: &Field) -> Option<ManifestValue> {
     let bytes = field.parse_opt("a size such as 10m", |text| values::parse_bytes(text, 1000))?;
     let units = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k"), (1, "")];
     let (factor, unit) = units.into_iter().find(|(factor, _)| bytes.is_multiple_of(*factor))?;
-    Some(Native::literal(field, format!("{}{unit}", bytes / factor)))
+    Some(ManifestValue::literal(field, format!("{}{unit}", bytes / factor)))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use sha2::{Digest, Sha256};
 
-use super::output::{Native, Pair};
+use super::output::{ManifestValue, Pair};
 use super::values::{self, boolean, given, is_true, items, keep_last, read, text, text_at};
 use super::{Project, Service, Services, files, keys, optional_section};
 use crate::util::size::format_size;
@@ -18,9 +18,9 @@ const SHORT_FORM: &str = "a mount such as data:/var/lib/app, ./conf:/etc/app:ro 
 pub struct Mounts {
     pub volumes: Vec<Mount>,
     /// The items of the manifest's `spec.tmpfs`, each with its path in the container.
-    tmpfs: Vec<(String, Native)>,
+    tmpfs: Vec<(String, ManifestValue)>,
     /// The items of the manifest's `spec.configs`, each with its path in the container.
-    pub configs: Vec<(String, Native)>,
+    pub configs: Vec<(String, ManifestValue)>,
     /// The items of `volumes_from`.
     pub sources: Vec<VolumesFrom>,
 }
@@ -29,7 +29,7 @@ pub struct Mounts {
 pub struct Mount {
     /// The path in the container as a manifest value. It also records where the Compose file
     /// declares the mount, for error messages.
-    origin: Native,
+    origin: ManifestValue,
     target: String,
     source: Source,
     options: Options,
@@ -38,7 +38,7 @@ pub struct Mount {
 enum Source {
     HostPath(String),
     /// The host file of a secret or config.
-    File(Native),
+    File(ManifestValue),
     Volume(Volume),
     /// An anonymous volume. Each replica gets its own.
     Anonymous,
@@ -56,7 +56,7 @@ struct Options {
 /// A top-level Compose volume, converted to the `source` and options of a bargee manifest mount.
 #[derive(Clone)]
 pub struct Volume {
-    source: Native,
+    source: ManifestValue,
     settings: Vec<Pair>,
 }
 
@@ -79,10 +79,10 @@ pub struct UsedMount<'a> {
 impl Mount {
     fn new(item: &Field, source: Source, target: &str, options: Options) -> Self {
         let target = clean_path(target);
-        Self { origin: Native::text(item, &target), target, source, options }
+        Self { origin: ManifestValue::text(item, &target), target, source, options }
     }
 
-    pub fn read_only_file(item: &Field, path: Native, target: &str) -> Self {
+    pub fn read_only_file(item: &Field, path: ManifestValue, target: &str) -> Self {
         let options = Options { read_only: true, ..Options::default() };
         Self::new(item, Source::File(path), target, options)
     }
@@ -170,7 +170,11 @@ fn short_mount(project: &Project, item: &Field) -> Option<Mount> {
 
 /// Reads a `volumes` item in Compose's long syntax. A tmpfs mount is appended to the `tmpfs`
 /// argument instead of being returned.
-fn long_mount(project: &Project, item: &Field, tmpfs: &mut Vec<(String, Native)>) -> Option<Mount> {
+fn long_mount(
+    project: &Project,
+    item: &Field,
+    tmpfs: &mut Vec<(String, ManifestValue)>,
+) -> Option<Mount> {
     let members = project.section(item, &keys::MOUNT)?;
     let (kind, target) = (members.required_field("type")?, members.required_field("target")?);
     let target = target.text("a path in the container")?;
@@ -217,26 +221,26 @@ fn named_volume(project: &Project, item: &Field, key: &str) -> Option<Source> {
         let members = members.as_ref();
         let (is_external, name) = members.map(|m| project.external_and_name(m)).unwrap_or_default();
         if is_external {
-            let source = Native::text(field, name.as_deref().unwrap_or(key));
-            let settings = vec![("external", Some(Native::literal(field, true)))];
+            let source = ManifestValue::text(field, name.as_deref().unwrap_or(key));
+            let settings = vec![("external", Some(ManifestValue::literal(field, true)))];
             return Some(Volume { source, settings });
         }
         let name = name.unwrap_or_else(|| format!("{}_{key}", project.name));
         let driver = |field: &Field| text(field).filter(|_| !values::is_word(field, "local"));
         let settings = vec![
-            ("engineName", Some(Native::text(field, name))),
+            ("engineName", Some(ManifestValue::text(field, name))),
             ("driver", members.and_then(|members| read(members, "driver", driver))),
             ("driverOptions", members.and_then(|m| read(m, "driver_opts", values::string_map))),
         ];
         // A volume name in a bargee manifest must begin with a letter or digit.
         let prefix = if key.starts_with(['_', '.', '-']) { "volume" } else { "" };
-        Some(Volume { source: Native::text(field, format!("{prefix}{key}")), settings })
+        Some(Volume { source: ManifestValue::text(field, format!("{prefix}{key}")), settings })
     });
     volume.cloned().map(Source::Volume)
 }
 
 /// Converts an item of `tmpfs`, whose options Docker passes to the kernel.
-fn tmpfs(project: &Project, item: &Field) -> Option<(String, Native)> {
+fn tmpfs(project: &Project, item: &Field) -> Option<(String, ManifestValue)> {
     let text = item.text("a tmpfs mount such as /run or /run:size=64m")?;
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
     let convert = |option: &str| match option.split_once('=') {
@@ -264,11 +268,11 @@ fn tmpfs(project: &Project, item: &Field) -> Option<(String, Native)> {
     Some(tmpfs_item(item, target, &options))
 }
 
-fn tmpfs_item(item: &Field, target: &str, options: &[String]) -> (String, Native) {
+fn tmpfs_item(item: &Field, target: &str, options: &[String]) -> (String, ManifestValue) {
     let target = clean_path(target);
     let separator = if options.is_empty() { "" } else { ":" };
-    let native = Native::text(item, format!("{target}{separator}{}", options.join(",")));
-    (target, native)
+    let value = ManifestValue::text(item, format!("{target}{separator}{}", options.join(",")));
+    (target, value)
 }
 
 /// Removes repeated and trailing slashes and `.` components from an absolute path.
@@ -322,26 +326,26 @@ pub fn with_inherited<'a>(
 }
 
 /// Builds the manifest's `spec.volumes` for one replica of a service. `replica` counts from 0.
-pub fn volumes(field: &Field, mounts: &[UsedMount], replica: usize) -> Option<Native> {
-    Native::list(field, mounts.iter().filter_map(|mount| mount.native(replica)))
+pub fn volumes(field: &Field, mounts: &[UsedMount], replica: usize) -> Option<ManifestValue> {
+    ManifestValue::list(field, mounts.iter().filter_map(|mount| mount.manifest_value(replica)))
 }
 
 /// Builds the manifest's `spec.tmpfs` and `spec.configs` for a service.
 pub fn other_fields(service: &Service) -> Vec<Pair> {
-    let list = |items: &[(String, Native)]| {
-        Native::list(service.field, items.iter().map(|(_, item)| item.clone()))
+    let list = |items: &[(String, ManifestValue)]| {
+        ManifestValue::list(service.field, items.iter().map(|(_, item)| item.clone()))
     };
     vec![("tmpfs", list(&service.mounts.tmpfs)), ("configs", list(&service.mounts.configs))]
 }
 
 impl UsedMount<'_> {
     /// Converts the mount to a `spec.volumes` item, using the `source:target` form if possible.
-    fn native(&self, replica: usize) -> Option<Native> {
+    fn manifest_value(&self, replica: usize) -> Option<ManifestValue> {
         let Mount { origin, target, source, options } = self.mount;
         let is_bind = matches!(source, Source::HostPath(_) | Source::File(_));
         let propagation = options.propagation.as_deref().filter(|_| is_bind);
         let (create, no_copy) = (options.create && is_bind, options.no_copy && !is_bind);
-        let long = |source: Native, settings: &[Pair]| {
+        let long = |source: ManifestValue, settings: &[Pair]| {
             let flag = |is_set: bool| is_set.then(|| origin.with_literal(true));
             let pairs = [
                 ("source", Some(source)),

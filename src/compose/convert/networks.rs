@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::output::{Native, Pair};
+use super::output::{ManifestValue, Pair};
 use super::values::{self, flag, given, integer, is_blank, is_word, items, read, strings, text};
 use super::{Project, Service, Services, entries, keys, optional_section};
 use crate::limits::MAX_NETWORKS;
@@ -17,7 +17,7 @@ const DEFAULT: &str = "default";
 pub type Network = Vec<Pair>;
 
 /// A DNS alias of a service, as plain text and as a manifest value.
-pub type Alias = (String, Native);
+pub type Alias = (String, ManifestValue);
 
 /// The meaning of a service's `network_mode`.
 pub enum Mode {
@@ -64,7 +64,10 @@ pub fn link_aliases(services: &Services) -> Vec<(usize, Alias)> {
     let aliases = lists.filter(Field::is_list).flat_map(|list| {
         items(&list, |link| {
             let (name, alias) = values::scalar(link)?.split_once(':')?;
-            Some((*services.by_name.get(name)?, (alias.to_owned(), Native::text(link, alias))))
+            Some((
+                *services.by_name.get(name)?,
+                (alias.to_owned(), ManifestValue::text(link, alias)),
+            ))
         })
     });
     aliases.collect()
@@ -74,7 +77,7 @@ pub fn fields(project: &Project, service: &Service, mode: &Mode) -> Vec<Pair> {
     let members = &service.members;
     let is_shared = matches!(mode, Mode::Other { is_shared: true, .. });
     let is_offline = matches!(mode, Mode::None);
-    let unless = |is_ignored: bool, key, convert: fn(&Field) -> Option<Native>| {
+    let unless = |is_ignored: bool, key, convert: fn(&Field) -> Option<ManifestValue>| {
         read(members, key, |field| {
             if is_ignored {
                 project.warn(field, "is ignored, because it has no effect with this network_mode");
@@ -92,7 +95,10 @@ pub fn fields(project: &Project, service: &Service, mode: &Mode) -> Vec<Pair> {
     let mac_address = unless(network.is_some(), "mac_address", text);
     let networks = network.is_none().then(|| attachments(project, service, mac_address));
     vec![
-        ("network", members.get("network_mode").zip(network).map(|(f, n)| Native::text(&f, n))),
+        (
+            "network",
+            members.get("network_mode").zip(network).map(|(f, n)| ManifestValue::text(&f, n)),
+        ),
         ("networks", networks.flatten()),
         ("expose", unless(is_shared, "expose", strings)),
         ("hostname", read(members, "hostname", text)),
@@ -105,14 +111,14 @@ pub fn fields(project: &Project, service: &Service, mode: &Mode) -> Vec<Pair> {
 }
 
 /// Converts the IP address of one host name in `extra_hosts`.
-fn address(field: &Field) -> Option<Native> {
+fn address(field: &Field) -> Option<ManifestValue> {
     let read = |field: &Field| Some(field.text("an IP address")?.to_owned());
     let addresses = if field.is_list() { items(field, read) } else { vec![read(field)?] };
     let first = addresses.first()?;
     if addresses.iter().any(|address| address != first) {
         return field.reject("several addresses for one host name are not supported; keep one");
     }
-    Some(Native::text(field, first))
+    Some(ManifestValue::text(field, first))
 }
 
 /// Builds the manifest's `spec.networks`. Returns `None` if the service joins only the default
@@ -120,8 +126,8 @@ fn address(field: &Field) -> Option<Native> {
 fn attachments(
     project: &Project,
     service: &Service,
-    mac_address: Option<Native>,
-) -> Option<Native> {
+    mac_address: Option<ManifestValue>,
+) -> Option<ManifestValue> {
     let declared = given(&service.members, "networks");
     let listed = entries(declared.as_ref());
     let origin = declared.as_ref().unwrap_or(service.field);
@@ -164,21 +170,25 @@ fn attachments(
                 under Docker Compose; make the other networks internal to choose this one";
             project.warn(field, message);
         }
-        let value = Native::mapping(field, own.into_iter().chain(shared));
+        let value = ManifestValue::mapping(field, own.into_iter().chain(shared));
         let is_needed = *key != DEFAULT || all.len() > 1;
-        (*key, value.or_else(|| is_needed.then(|| Native::empty_mapping(field))))
+        (*key, value.or_else(|| is_needed.then(|| ManifestValue::empty_mapping(field))))
     });
-    Native::mapping(origin, pairs)
+    ManifestValue::mapping(origin, pairs)
 }
 
 /// Returns a service's DNS aliases on one network: its service name, `container_name`, `aliases`
 /// and link aliases. The workload's own name is left out, unless the service has several replicas.
-fn aliases(service: &Service, field: &Field, attachment: Option<&Members>) -> Option<Native> {
+fn aliases(
+    service: &Service,
+    field: &Field,
+    attachment: Option<&Members>,
+) -> Option<ManifestValue> {
     let alias = |field: &Field| {
         let name = (!is_blank(field)).then(|| field.text("a host name"))??;
-        Some((name.to_owned(), Native::text(field, name)))
+        Some((name.to_owned(), ManifestValue::text(field, name)))
     };
-    let mut all = vec![(service.name.to_owned(), Native::text(service.field, service.name))];
+    let mut all = vec![(service.name.to_owned(), ManifestValue::text(service.field, service.name))];
     all.extend(read(&service.members, "container_name", alias));
     if let Some(list) = attachment.and_then(|attachment| given(attachment, "aliases")) {
         all.extend(items(&list, alias));
@@ -188,7 +198,7 @@ fn aliases(service: &Service, field: &Field, attachment: Option<&Members>) -> Op
     if let [workload] = service.workloads.as_slice() {
         seen.insert(workload.to_string());
     }
-    Native::list(
+    ManifestValue::list(
         field,
         all.into_iter().filter_map(|(name, alias)| seen.insert(name).then_some(alias)),
     )
@@ -198,15 +208,15 @@ fn definition(project: &Project, key: &str, field: &Field) -> Option<Network> {
     let members = optional_section(project, Some(field), &keys::NETWORK)?;
     let (is_external, name) = project.external_and_name(&members);
     let name = name.filter(|name| !is_external || name != key);
-    let name = ("engineName", name.map(|name| Native::text(field, name)));
+    let name = ("engineName", name.map(|name| ManifestValue::text(field, name)));
     if is_external {
-        return Some(vec![("external", Some(Native::literal(field, true))), name]);
+        return Some(vec![("external", Some(ManifestValue::literal(field, true))), name]);
     }
     let driver = |field: &Field| text(field).filter(|_| !is_word(field, "bridge"));
     let subnets = |field: &Field| {
         let list = given(&project.section(field, &keys::IPAM)?, "config");
         let list = list.as_ref()?;
-        Native::list(list, items(list, |item| subnet(project, item)))
+        ManifestValue::list(list, items(list, |item| subnet(project, item)))
     };
     Some(vec![
         name,
@@ -218,8 +228,11 @@ fn definition(project: &Project, key: &str, field: &Field) -> Option<Network> {
     ])
 }
 
-fn subnet(project: &Project, item: &Field) -> Option<Native> {
+fn subnet(project: &Project, item: &Field) -> Option<ManifestValue> {
     let members = optional_section(project, Some(item), &keys::SUBNET)?;
     let keys = [("subnet", "subnet"), ("gateway", "gateway"), ("ipRange", "ip_range")];
-    Native::mapping(item, keys.map(|(native, compose)| (native, read(&members, compose, text))))
+    ManifestValue::mapping(
+        item,
+        keys.map(|(native, compose)| (native, read(&members, compose, text))),
+    )
 }

@@ -19,7 +19,7 @@ struct Origin {
 /// A value in a generated bargee manifest, with the location of the Compose field that it came
 /// from. Clones share their content, so a definition that many services use is stored only once.
 #[derive(Clone)]
-pub struct Native {
+pub struct ManifestValue {
     origin: Origin,
     content: Rc<Content>,
 }
@@ -29,14 +29,14 @@ enum Content {
     Text(String),
     /// A number, boolean, size or duration.
     Literal(String),
-    List(Vec<Native>),
-    Mapping(Vec<(String, Native)>),
+    List(Vec<ManifestValue>),
+    Mapping(Vec<(String, ManifestValue)>),
 }
 
 /// A key and value in a generated manifest. The key is omitted if the value is `None`.
-pub type Pair = (&'static str, Option<Native>);
+pub type Pair = (&'static str, Option<ManifestValue>);
 
-impl Native {
+impl ManifestValue {
     fn new(field: &Field, content: Content) -> Self {
         let origin = Origin { line: field.line(), path: field.path().into() };
         Self { origin, content: Rc::new(content) }
@@ -121,8 +121,8 @@ impl Native {
 }
 
 fn entries<K: Into<String>>(
-    pairs: impl IntoIterator<Item = (K, Option<Native>)>,
-) -> Vec<(String, Native)> {
+    pairs: impl IntoIterator<Item = (K, Option<ManifestValue>)>,
+) -> Vec<(String, ManifestValue)> {
     pairs.into_iter().filter_map(|(key, value)| Some((key.into(), value?))).collect()
 }
 
@@ -147,14 +147,14 @@ pub struct Writer {
 
 impl Writer {
     /// Appends a manifest. Returns `None` if the output exceeds the size limit of a deploy request.
-    pub fn document(&mut self, manifest: &Native) -> Option<()> {
+    pub fn document(&mut self, manifest: &ManifestValue) -> Option<()> {
         if !self.text.is_empty() {
             self.line("---", manifest)?;
         }
         self.block(manifest, "", "")
     }
 
-    fn line(&mut self, text: &str, value: &Native) -> Option<()> {
+    fn line(&mut self, text: &str, value: &ManifestValue) -> Option<()> {
         self.text.push_str(text);
         self.text.push('\n');
         self.origins.0.push((value.origin.line, value.origin.path.to_string()));
@@ -163,8 +163,8 @@ impl Writer {
 
     /// Writes a list or mapping in YAML's block style. `first` is the prefix of the first line, and
     /// may end in the `- ` of an enclosing list item. `indent` is the prefix of the other lines.
-    fn block(&mut self, value: &Native, first: &str, indent: &str) -> Option<()> {
-        let children: Vec<(String, &Native)> = match &*value.content {
+    fn block(&mut self, value: &ManifestValue, first: &str, indent: &str) -> Option<()> {
+        let children: Vec<(String, &ManifestValue)> = match &*value.content {
             Content::List(items) => items.iter().map(|item| ("-".to_owned(), item)).collect(),
             Content::Mapping(entries) => {
                 entries.iter().map(|(key, value)| (string(key) + ":", value)).collect()

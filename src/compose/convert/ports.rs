@@ -3,7 +3,7 @@
 use std::net::Ipv6Addr;
 
 use super::networks::Mode;
-use super::output::Native;
+use super::output::ManifestValue;
 use super::values::{given, items, keep_last, text_at};
 use super::{Project, Service, keys};
 use crate::util::text::digits;
@@ -13,7 +13,7 @@ use crate::yaml::field::Field;
 pub struct Port {
     /// The port mapping as a manifest value. If Compose gives a range of host ports for one
     /// container port, `pool` is used instead.
-    native: Native,
+    value: ManifestValue,
     text: String,
     pool: Option<Pool>,
 }
@@ -30,14 +30,14 @@ struct Pool {
 
 impl Port {
     /// Returns the `spec.ports` item for one replica of the service. `replica` counts from 0.
-    pub fn native(&self, replica: usize) -> Native {
+    pub fn manifest_value(&self, replica: usize) -> ManifestValue {
         let Some(Pool { address, first, last, container }) = &self.pool else {
-            return self.native.clone();
+            return self.value.clone();
         };
         // If there are more replicas than host ports, the last port is reused and manifest
         // validation reports the conflict.
         let host = (*first..=*last).nth(replica).unwrap_or(*last);
-        self.native.with_text(binding(address, &host.to_string(), container))
+        self.value.with_text(binding(address, &host.to_string(), container))
     }
 }
 
@@ -88,7 +88,7 @@ fn port(project: &Project, item: &Field) -> Option<Port> {
         project.warn(item, message);
         Pool { address, first, last, container }
     });
-    Some(Port { native: Native::text(item, &text), text, pool })
+    Some(Port { value: ManifestValue::text(item, &text), text, pool })
 }
 
 fn binding(address: &str, host: &str, container: &str) -> String {

@@ -1,6 +1,6 @@
 //! Converts a Compose service's resource limits, devices and GPU requests.
 
-use super::output::{Native, Pair};
+use super::output::{ManifestValue, Pair};
 use super::values::{self, given, integer, items, keep_last, positive, read, size, text, text_at};
 use super::{Project, Service, keys, optional_section};
 use crate::util::text::{digits, quoted};
@@ -15,7 +15,7 @@ const UNLIMITED_SWAP: &str = "1024Ti";
 const MAX_GPUS: u8 = 64;
 
 /// A Container Device Interface (CDI) device name, as plain text and as a manifest value.
-type CdiDevice = (String, Native);
+type CdiDevice = (String, ManifestValue);
 
 pub fn fields(project: &Project, service: &Service, deploy: Option<&Members>) -> Vec<Pair> {
     let members = &service.members;
@@ -35,9 +35,12 @@ pub fn fields(project: &Project, service: &Service, deploy: Option<&Members>) ->
     let limits = resource_limits(members, limits.as_ref(), reservations.as_ref());
     vec![
         ("devices", devices),
-        ("cdiDevices", Native::list(service.field, cdi.into_iter().map(|(_, device)| device))),
+        (
+            "cdiDevices",
+            ManifestValue::list(service.field, cdi.into_iter().map(|(_, device)| device)),
+        ),
         ("deviceCgroupRules", read(members, "device_cgroup_rules", values::strings)),
-        ("resources", Native::mapping(service.field, limits)),
+        ("resources", ManifestValue::mapping(service.field, limits)),
     ]
 }
 
@@ -48,12 +51,13 @@ fn resource_limits(
     limits: Option<&Members>,
     reservations: Option<&Members>,
 ) -> [Pair; 7] {
-    let either = |deploy: Option<&Members>, key, own_key, convert: fn(&Field) -> Option<Native>| {
-        deploy.and_then(|deploy| read(deploy, key, convert)).or(read(service, own_key, convert))
-    };
+    let either =
+        |deploy: Option<&Members>, key, own_key, convert: fn(&Field) -> Option<ManifestValue>| {
+            deploy.and_then(|deploy| read(deploy, key, convert)).or(read(service, own_key, convert))
+        };
     let memory = either(limits, "memory", "mem_limit", size);
     let swap = read(service, "memswap_limit", |field| match field.text("a size")? {
-        "-1" => memory.is_some().then(|| Native::literal(field, UNLIMITED_SWAP)),
+        "-1" => memory.is_some().then(|| ManifestValue::literal(field, UNLIMITED_SWAP)),
         _ => size(field),
     });
     let quota = read(service, "cpu_quota", |field| {
@@ -72,20 +76,20 @@ fn resource_limits(
     ]
 }
 
-fn cpus(field: &Field) -> Option<Native> {
+fn cpus(field: &Field) -> Option<ManifestValue> {
     let parse = |text: &str| text.parse().ok().filter(|count: &f64| *count >= 0.0);
     let count = field.parse_opt("a number of CPUs such as 0.5", parse)?;
     (count > 0.0).then(|| cores(field, count))
 }
 
 /// Rounds a number of CPUs to what a bargee manifest allows: steps of 0.001, and at least 0.01.
-fn cores(field: &Field, count: f64) -> Native {
-    Native::literal(field, ((count * 1000.0).round() / 1000.0).max(0.01))
+fn cores(field: &Field, count: f64) -> ManifestValue {
+    ManifestValue::literal(field, ((count * 1000.0).round() / 1000.0).max(0.01))
 }
 
 /// Converts a service's `devices`. CDI device names, such as `nvidia.com/gpu=0`, are appended to
 /// `cdi` instead of being returned.
-fn devices(project: &Project, list: &Field, cdi: &mut Vec<CdiDevice>) -> Option<Native> {
+fn devices(project: &Project, list: &Field, cdi: &mut Vec<CdiDevice>) -> Option<ManifestValue> {
     let mut devices = items(list, |item| {
         let (source, target, permissions) = if item.is_mapping() {
             let members = project.section(item, &keys::DEVICE)?;
@@ -97,15 +101,15 @@ fn devices(project: &Project, list: &Field, cdi: &mut Vec<CdiDevice>) -> Option<
             (parts.next()?, parts.next(), parts.next())
         };
         if is_cdi_name(source) {
-            cdi.push((source.to_owned(), Native::text(item, source)));
+            cdi.push((source.to_owned(), ManifestValue::text(item, source)));
             return None;
         }
         let target = target.filter(|target| !target.is_empty()).unwrap_or(source);
-        let word = |text: &str| Some(Native::text(item, text));
+        let word = |text: &str| Some(ManifestValue::text(item, text));
         let device = match permissions.filter(|letters| !matches!(*letters, "" | "rwm")) {
             letters if source.contains(':') || target.contains(':') => {
                 let permissions = ("permissions", letters.and_then(word));
-                Native::mapping(
+                ManifestValue::mapping(
                     item,
                     [("source", word(source)), ("target", word(target)), permissions],
                 )
@@ -117,7 +121,7 @@ fn devices(project: &Project, list: &Field, cdi: &mut Vec<CdiDevice>) -> Option<
         Some((target.to_owned(), device?))
     });
     keep_last(&mut devices, |(target, _)| target.clone());
-    Native::list(list, devices.into_iter().map(|(_, device)| device))
+    ManifestValue::list(list, devices.into_iter().map(|(_, device)| device))
 }
 
 fn is_cdi_name(device: &str) -> bool {
@@ -126,7 +130,7 @@ fn is_cdi_name(device: &str) -> bool {
 
 /// Converts `gpus` or `deploy.resources.reservations.devices`.
 fn gpus(project: &Project, field: &Field) -> Vec<CdiDevice> {
-    let device = |field: &Field, name: String| (name.clone(), Native::text(field, name));
+    let device = |field: &Field, name: String| (name.clone(), ManifestValue::text(field, name));
     if field.is_list() {
         let requests = items(field, |item| {
             let names = request(&project.section(item, &keys::DEVICE_REQUEST)?)?;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::output::{Native, Pair};
+use super::output::{ManifestValue, Pair};
 use super::values::{self, flag, integer, is_true, items, map_values, read, unique_strings};
 use super::{Project, keys};
 use crate::util::text::quoted;
@@ -18,7 +18,7 @@ pub fn fields(project: &Project, service: &Members) -> Vec<Pair> {
         values::size(field)
     };
     let oom_score_adj = |field: &Field| {
-        integer(field).filter(|score| *score != 0).map(|score| Native::literal(field, score))
+        integer(field).filter(|score| *score != 0).map(|score| ManifestValue::literal(field, score))
     };
     let ulimits = |field: &Field| map_values(field, |limit| ulimit(project, limit));
     let (cap_add, cap_drop) = capabilities(project, service);
@@ -37,7 +37,7 @@ pub fn fields(project: &Project, service: &Members) -> Vec<Pair> {
     ]
 }
 
-pub fn init(project: &Project, service: &Members) -> Option<Native> {
+pub fn init(project: &Project, service: &Members) -> Option<ManifestValue> {
     read(service, "init", |field| {
         let init = flag(field)?;
         if is_host(service, "pid") {
@@ -53,9 +53,9 @@ fn is_host(service: &Members, namespace: &str) -> bool {
 }
 
 /// Converts a service's `pid` or `ipc` namespace mode.
-fn namespace(field: &Field) -> Option<Native> {
+fn namespace(field: &Field) -> Option<ManifestValue> {
     match field.text("host or private")? {
-        "host" => Some(Native::text(field, "host")),
+        "host" => Some(ManifestValue::text(field, "host")),
         // `shareable` differs from `private` only if another container joins the namespace.
         "private" | "shareable" => None,
         other => field.reject(format_args!(
@@ -68,19 +68,22 @@ fn namespace(field: &Field) -> Option<Native> {
 
 /// Converts `cap_add` and `cap_drop`. As in Docker, a capability in both lists is added, unless
 /// `cap_add` contains `ALL`, in which case it is dropped.
-fn capabilities(project: &Project, service: &Members) -> (Option<Native>, Option<Native>) {
+fn capabilities(
+    project: &Project,
+    service: &Members,
+) -> (Option<ManifestValue>, Option<ManifestValue>) {
     let normalize = |name: &str| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
     let mut added = BTreeSet::new();
     let cap_add = read(service, "cap_add", |list| {
         let names = items(list, |item| {
             let name = normalize(item.text("a capability")?);
-            added.insert(name.clone()).then(|| Native::text(item, name))
+            added.insert(name.clone()).then(|| ManifestValue::text(item, name))
         });
         if added.contains("ALL") {
             added.retain(|name| name == "ALL");
-            return Some(Native::words(list, ["ALL"]));
+            return Some(ManifestValue::words(list, ["ALL"]));
         }
-        Native::list(list, names)
+        ManifestValue::list(list, names)
     });
     let cap_drop = read(service, "cap_drop", |list| {
         if is_true(service, "privileged") {
@@ -108,11 +111,12 @@ fn security_opt(item: &Field, text: &str) -> Option<String> {
     }
 }
 
-fn ulimit(project: &Project, field: &Field) -> Option<Native> {
+fn ulimit(project: &Project, field: &Field) -> Option<ManifestValue> {
     if !field.is_mapping() {
-        return Some(Native::literal(field, integer(field)?));
+        return Some(ManifestValue::literal(field, integer(field)?));
     }
     let members = project.section(field, &keys::ULIMIT)?;
-    let limit = |key| members.required(key, integer).map(|limit| Native::literal(field, limit));
-    Native::mapping(field, [("soft", limit("soft")), ("hard", limit("hard"))])
+    let limit =
+        |key| members.required(key, integer).map(|limit| ManifestValue::literal(field, limit));
+    ManifestValue::mapping(field, [("soft", limit("soft")), ("hard", limit("hard"))])
 }

@@ -1,6 +1,6 @@
 //! Assembles the manifests of one Compose service, and converts its image and process settings.
 
-use super::output::{Native, Pair};
+use super::output::{ManifestValue, Pair};
 use super::values::{self, flag, given, is_null, read, string_map, strings, text};
 use super::{Project, Service, Services, keys, optional_section};
 use super::{lifecycle, mounts, networks, ports, resources, security};
@@ -12,7 +12,7 @@ pub fn manifests<'a>(
     project: &'a Project,
     services: &'a Services,
     service: &'a Service,
-) -> impl Iterator<Item = Native> {
+) -> impl Iterator<Item = ManifestValue> {
     let Service { field, members, .. } = service;
     let deploy = members.get("deploy");
     let deploy = optional_section(project, deploy.as_ref(), &keys::DEPLOY);
@@ -29,10 +29,13 @@ pub fn manifests<'a>(
     ]
     .concat();
     let labels = read(members, "labels", string_map);
-    let word = move |word: &str| Some(Native::text(field, word));
+    let word = move |word: &str| Some(ManifestValue::text(field, word));
     service.workloads.iter().enumerate().filter_map(move |(replica, name)| {
         let per_replica = [
-            ("ports", Native::list(field, ports.iter().map(|port| port.native(replica)))),
+            (
+                "ports",
+                ManifestValue::list(field, ports.iter().map(|port| port.manifest_value(replica))),
+            ),
             ("volumes", mounts::volumes(field, &mounts, replica)),
         ];
         let spec = process.iter().cloned().chain(per_replica).chain(rest.iter().cloned());
@@ -44,10 +47,10 @@ pub fn manifests<'a>(
         let manifest = [
             ("apiVersion", word("bargee/v1")),
             ("kind", word("Workload")),
-            ("metadata", Native::mapping(field, metadata)),
-            ("spec", Native::mapping(field, spec)),
+            ("metadata", ManifestValue::mapping(field, metadata)),
+            ("spec", ManifestValue::mapping(field, spec)),
         ];
-        Native::mapping(field, manifest)
+        ManifestValue::mapping(field, manifest)
     })
 }
 
@@ -56,7 +59,7 @@ fn process(project: &Project, service: &Service) -> Vec<Pair> {
     // Docker uses the image's command if the Compose command is empty.
     let command = |field: &Field| {
         let words = values::command(project, field).filter(|words| !words.is_empty())?;
-        Some(Native::words(field, words))
+        Some(ManifestValue::words(field, words))
     };
     vec![
         ("image", image(project, service)),
@@ -75,7 +78,7 @@ fn process(project: &Project, service: &Service) -> Vec<Pair> {
     ]
 }
 
-fn image(project: &Project, service: &Service) -> Option<Native> {
+fn image(project: &Project, service: &Service) -> Option<ManifestValue> {
     let build = service.members.get("build").filter(|build| !is_null(build));
     match (given(&service.members, "image"), build) {
         (Some(image), build) => {
@@ -95,7 +98,7 @@ fn image(project: &Project, service: &Service) -> Option<Native> {
     }
 }
 
-fn pull(project: &Project, field: &Field) -> Option<Native> {
+fn pull(project: &Project, field: &Field) -> Option<ManifestValue> {
     let expected = "always, never, missing, build, daily, weekly or every_DURATION";
     let policy = match field.text(expected)? {
         "missing" | "if_not_present" => return None,
@@ -112,33 +115,33 @@ fn pull(project: &Project, field: &Field) -> Option<Native> {
         }
         text => return field.reject(must_be(expected, text)),
     };
-    Some(Native::text(field, policy))
+    Some(ManifestValue::text(field, policy))
 }
 
 /// Converts `platform` to the form `linux/arm64`. Like Docker, accepts an architecture without an
 /// OS, and the names `x86_64` and `aarch64`.
-fn platform(field: &Field) -> Option<Native> {
+fn platform(field: &Field) -> Option<ManifestValue> {
     let name = field.text("a platform such as linux/arm64")?.to_ascii_lowercase();
     let name = name.replace("x86_64", "amd64").replace("aarch64", "arm64");
     let name = if name.contains('/') { name } else { format!("linux/{name}") };
-    (name != "linux/linux").then(|| Native::text(field, name))
+    (name != "linux/linux").then(|| ManifestValue::text(field, name))
 }
 
 /// Converts `entrypoint`. An empty value clears the image's entrypoint, whereas for most Compose
 /// keys it means "not set".
-fn entrypoint(project: &Project, service: &Members) -> Option<Native> {
+fn entrypoint(project: &Project, service: &Members) -> Option<ManifestValue> {
     let field = service.get("entrypoint").filter(|field| !is_null(field))?;
     let mut words = values::command(project, &field)?;
     if words == [""] {
         words.clear();
     }
-    Some(Native::words(&field, words))
+    Some(ManifestValue::words(&field, words))
 }
 
 /// Converts `user`. Like Docker, accepts an empty user or group, which `$UID:$GID` produces when
 /// the variables are not set.
-fn user(field: &Field) -> Option<Native> {
+fn user(field: &Field) -> Option<ManifestValue> {
     let user = field.text("a user or user:group")?.trim_end_matches(':');
     let root = if user.starts_with(':') { "0" } else { "" };
-    (!user.is_empty()).then(|| Native::text(field, format!("{root}{user}")))
+    (!user.is_empty()).then(|| ManifestValue::text(field, format!("{root}{user}")))
 }

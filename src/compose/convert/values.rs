@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::Project;
-use super::output::Native;
+use super::output::ManifestValue;
 use crate::limits::MAX_MANIFEST_DURATION_MS;
 use crate::util::duration::{format_ms, parse_ms};
 use crate::util::size::format_size;
@@ -54,8 +54,8 @@ pub fn text_at<'a>(members: &Members<'a>, key: &str) -> Option<&'a str> {
 }
 
 /// Converts a Compose string to a manifest string, unchanged.
-pub fn text(field: &Field) -> Option<Native> {
-    Some(Native::text(field, field.text("a string")?))
+pub fn text(field: &Field) -> Option<ManifestValue> {
+    Some(ManifestValue::text(field, field.text("a string")?))
 }
 
 /// Parses each item of a YAML list with `read`, skipping the items for which it returns `None`.
@@ -69,32 +69,34 @@ pub fn items<T>(field: &Field, mut read: impl FnMut(&Field) -> Option<T>) -> Vec
 pub fn unique_strings(
     field: &Field,
     convert: impl Fn(&Field, &str) -> Option<String>,
-) -> Option<Native> {
+) -> Option<ManifestValue> {
     let mut seen = BTreeSet::new();
     let strings = items(field, |item| {
         let text = convert(item, (!is_blank(item)).then(|| item.text("a string"))??)?;
-        seen.insert(text.clone()).then(|| Native::text(item, text))
+        seen.insert(text.clone()).then(|| ManifestValue::text(item, text))
     });
-    Native::list(field, strings)
+    ManifestValue::list(field, strings)
 }
 
 /// Converts a Compose list of strings to a manifest list, dropping empty items and duplicates.
-pub fn strings(field: &Field) -> Option<Native> {
+pub fn strings(field: &Field) -> Option<ManifestValue> {
     unique_strings(field, |_, text| Some(text.to_owned()))
 }
 
 /// Converts each value of a mapping with `convert`, and keeps the keys.
-pub fn map_values(field: &Field, convert: impl Fn(&Field) -> Option<Native>) -> Option<Native> {
+pub fn map_values(
+    field: &Field,
+    convert: impl Fn(&Field) -> Option<ManifestValue>,
+) -> Option<ManifestValue> {
     let members = field.mapping("a mapping")?;
-    Native::mapping(field, members.all().map(|(key, value)| (key, convert(&value))))
+    ManifestValue::mapping(field, members.all().map(|(key, value)| (key, convert(&value))))
 }
 
 /// Converts a Compose mapping of strings to a manifest mapping. Null becomes the empty string.
-pub fn string_map(field: &Field) -> Option<Native> {
-    map_values(
-        field,
-        |value| if is_null(value) { Some(Native::text(value, "")) } else { text(value) },
-    )
+pub fn string_map(field: &Field) -> Option<ManifestValue> {
+    map_values(field, |value| {
+        if is_null(value) { Some(ManifestValue::text(value, "")) } else { text(value) }
+    })
 }
 
 /// Removes duplicates by `key`, keeping the last, because later list items override earlier ones in
@@ -124,8 +126,8 @@ pub fn is_true(members: &Members, key: &str) -> bool {
 
 /// Converts a Compose boolean for a manifest field that defaults to false. Returns `None` for
 /// false, so that the field is omitted from the manifest.
-pub fn flag(field: &Field) -> Option<Native> {
-    boolean(field)?.then(|| Native::literal(field, true))
+pub fn flag(field: &Field) -> Option<ManifestValue> {
+    boolean(field)?.then(|| ManifestValue::literal(field, true))
 }
 
 pub fn integer(field: &Field) -> Option<i64> {
@@ -133,8 +135,8 @@ pub fn integer(field: &Field) -> Option<i64> {
 }
 
 /// Converts a whole number for which zero and negative values mean "not set".
-pub fn positive(field: &Field) -> Option<Native> {
-    integer(field).filter(|number| *number > 0).map(|number| Native::literal(field, number))
+pub fn positive(field: &Field) -> Option<ManifestValue> {
+    integer(field).filter(|number| *number > 0).map(|number| ManifestValue::literal(field, number))
 }
 
 /// Splits a leading decimal number such as `1.5` from `text`.
@@ -160,8 +162,8 @@ pub fn bytes(field: &Field) -> Option<u64> {
     bytes.filter(|bytes| *bytes > 0)
 }
 
-pub fn size(field: &Field) -> Option<Native> {
-    Some(Native::literal(field, format_size(bytes(field)?)))
+pub fn size(field: &Field) -> Option<ManifestValue> {
+    Some(ManifestValue::literal(field, format_size(bytes(field)?)))
 }
 
 /// Parses a duration such as `1m30s` or `1.5h` into milliseconds, rounding up.
@@ -195,14 +197,14 @@ pub fn duration_ms(field: &Field) -> Option<u64> {
 
 /// Converts the duration `ms`, which was read from `field`, to a manifest value. A duration outside
 /// the range that bargee supports is clamped, with a warning.
-pub fn duration(project: &Project, field: &Field, ms: u64, min_ms: u64) -> Option<Native> {
+pub fn duration(project: &Project, field: &Field, ms: u64, min_ms: u64) -> Option<ManifestValue> {
     let limited = ms.clamp(min_ms, MAX_MANIFEST_DURATION_MS);
     if limited != ms {
         let limit = format_ms(limited);
         project.warn(field, format_args!("is outside the supported range; using {limit}"));
     }
     let written = field.text("a duration").filter(|text| parse_ms(text) == Some(limited));
-    Some(Native::literal(field, written.map_or_else(|| format_ms(limited), str::to_owned)))
+    Some(ManifestValue::literal(field, written.map_or_else(|| format_ms(limited), str::to_owned)))
 }
 
 /// Reads file permissions. As in Compose, a string is octal, and a YAML number is decimal unless it
