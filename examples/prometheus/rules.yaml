@@ -56,3 +56,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "node {{ $labels.node }} is down"
+
+      - alert: BargeeRolloutFailed
+        expr: max by (application, workload) (bargee_cluster_rollout_failed) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "rollout of {{ $labels.application }}/{{ $labels.workload }} is paused on a failure or was rolled back"

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bargee::cluster::Platform;
 use bargee::cluster::node::{LocalNode, NodeIdentity, NodeLink, Reports};
 use bargee::cluster::store::{self, StoreOptions};
-use bargee::domain::cluster::assignment::AssignmentSnapshot;
+use bargee::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use bargee::domain::cluster::report::{InstanceReport, NodeReport};
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::ids::{NodeName, WorkloadKey};
@@ -121,6 +121,8 @@ struct Node {
 }
 
 impl LocalNode for Node {
+    fn renew_lease(&mut self, _: HeartbeatLease) {}
+
     fn reports(&mut self) -> Option<Reports> {
         self.is_reporting.load(SeqCst).then_some(())?;
         let instances = self.snapshot.assignments.iter().filter_map(|(id, assignment)| {

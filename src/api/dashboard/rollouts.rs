@@ -9,7 +9,7 @@ use super::widgets::{
 };
 use crate::api::http::query::encode;
 use crate::api::route::dashboard::ListQuery;
-use crate::api::wire::{ClusterRollout, ClusterRolloutPhase as Phase, RolloutReason, Severity};
+use crate::api::wire::{ClusterRollout, ClusterRolloutPhase as Phase, Severity};
 use crate::limits::DASHBOARD_LISTED;
 
 const LAYOUT: ListLayout = ListLayout {
@@ -59,7 +59,7 @@ pub(super) fn card(rollout: &ClusterRollout, viewer: Viewer) -> Markup {
 }
 
 fn summary(rollout: &ClusterRollout) -> (Severity, &'static str) {
-    let has_failed = rollout.reason.is_some_and(|reason| reason != RolloutReason::Requested);
+    let has_failed = rollout.failed_generation != 0;
     let unless_failed = |severity| if has_failed { Severity::Failing } else { severity };
     match rollout.phase {
         Phase::Progressing => (Severity::Progressing, "Progressing"),

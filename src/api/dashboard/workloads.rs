@@ -42,6 +42,7 @@ fn notices(status: &Status) -> Markup {
             ProblemType::EngineUnreachable => "Container engine unreachable",
             ProblemType::CoordinatorUnavailable => "Coordinator unavailable",
             ProblemType::JournalFailing => "Journal",
+            ProblemType::AlertsFailing => "Alerts",
             ProblemType::Condition | ProblemType::Unknown => &problem.subject,
             ProblemType::WorkloadFailing
             | ProblemType::WorkloadUnhealthy

@@ -213,7 +213,7 @@ fn renewals_are_passed_on_only_if_needed_and_after_reading_assignments_under_the
     assert_eq!(take(&mut fixture.local.renewals), [lease]);
 
     // The heartbeat expires, and the leader writes a tombstone but no `head` yet.
-    fixture.platform.advance(TIMING.heartbeat_ttl + Millis::seconds(1));
+    fixture.platform.advance(Millis(TIMING.heartbeat_ttl.0 + 1_000));
     fixture.put_instance("a", tombstone());
     fixture.run_for(Millis::seconds(25));
     assert!(fixture.heartbeat().is_some());

@@ -16,6 +16,10 @@ pub enum Alert {
     DiskPressure,
     /// A node of the cluster is down.
     NodeDown(NodeName),
+    /// The cluster's rollout of the given generation of a workload is paused on a failure.
+    RolloutPaused(WorkloadKey, u64),
+    /// The cluster's rollout of the given generation of a workload failed and is rolled back.
+    RolloutRolledBack(WorkloadKey, u64),
     /// The alert of `bargee alerts test`.
     Test,
 }
@@ -23,7 +27,7 @@ pub enum Alert {
 impl Alert {
     /// Returns true if the cluster's leader sends the alert, and false if each node sends its own.
     pub(super) fn is_cluster_wide(&self) -> bool {
-        matches!(self, Self::NodeDown(_))
+        matches!(self, Self::NodeDown(_) | Self::RolloutPaused(..) | Self::RolloutRolledBack(..))
     }
 
     /// Returns the alert's labels. `agent` is the name of the sending agent, which the labels of a
@@ -38,6 +42,12 @@ impl Alert {
             }
             Self::DiskPressure => ("BargeeDiskPressure", "warning", None, None),
             Self::NodeDown(_) => ("BargeeNodeDown", "critical", None, None),
+            Self::RolloutPaused(key, generation) => {
+                ("BargeeRolloutPaused", "critical", Some(key), Some(generation))
+            }
+            Self::RolloutRolledBack(key, generation) => {
+                ("BargeeRolloutRolledBack", "warning", Some(key), Some(generation))
+            }
             Self::Test => ("BargeeTest", "info", None, None),
         };
         let node = match self {
@@ -64,6 +74,12 @@ impl Alert {
             }
             Self::DiskPressure => format!("disk of {agent} is almost full"),
             Self::NodeDown(node) => format!("node {node} is down"),
+            Self::RolloutPaused(key, generation) => {
+                format!("rollout of {key} to generation {generation} is paused on a failure")
+            }
+            Self::RolloutRolledBack(key, generation) => {
+                format!("rollout of {key} to generation {generation} was rolled back")
+            }
             Self::Test => format!("test alert from {agent}"),
         }
     }

@@ -18,6 +18,7 @@ pub use alert::{Alert, Notification};
 use debounce::Debouncer;
 pub use queue::{Delivery, DeliveryStatus, Queue};
 
+use super::cluster::rollout::{self, Phase};
 use super::cluster::view::ClusterView;
 use super::ids::Uid;
 use super::record::Desired;
@@ -98,6 +99,19 @@ impl Alerts {
         for (name, _) in view.nodes().iter().filter(|(_, node)| node.is_unexpectedly_down()) {
             self.debouncer.raise(now, Alert::NodeDown(name.clone()), "its heartbeat has expired");
             present.insert(Alert::NodeDown(name.clone()));
+        }
+        for (key, workload) in view.workloads() {
+            // The summary is checked first, because the full status visits every instance.
+            let alert = match rollout::summarize(view, workload).phase {
+                Phase::Paused => Alert::RolloutPaused,
+                Phase::RollingBack | Phase::RolledBack => Alert::RolloutRolledBack,
+                Phase::Progressing | Phase::Complete => continue,
+            };
+            let Some(status) = rollout::status(view, key) else { continue };
+            // A rollout that an operator has paused has no failed generation.
+            let Some(generation) = status.failed_generation else { continue };
+            self.debouncer.raise(now, alert(key.clone(), generation), &status.message);
+            present.insert(alert(key.clone(), generation));
         }
         self.debouncer.update(now, &present, Alert::is_cluster_wide);
     }

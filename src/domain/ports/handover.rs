@@ -134,7 +134,7 @@ impl PortHandover {
         });
         let now = cx.now();
         self.stopping.retain(|holder, waiter| {
-            let is_needed = cx.workloads.get(waiter).is_some_and(Workload::is_being_replaced)
+            let is_needed = cx.workloads.get(waiter).is_some_and(|own| own.is_being_replaced(now))
                 || self.waiting.contains_key(waiter);
             let Some(workload) = cx.workloads.get_mut(holder) else { return false };
             if is_needed && workload.is_alive() {

@@ -198,9 +198,10 @@ impl Cluster {
     fn run_job(self: &Arc<Self>) {
         let name = format!("job{}", self.operator.lock().events);
         let fields = "placement: {selector: {fleet: all}}, restart: {policy: never}";
-        let (manifest, placement) = parse(manifest(JOBS, &name, 0, fields)).workloads.remove(0);
+        let job = parse(manifest(JOBS, &name, 0, fields)).workloads.remove(0);
         let (uid, one_off) = (Uid::new(name.as_str()), OneOff::default());
-        let request = RunRequest { manifest, placement: placement.unwrap(), uid, one_off };
+        let request =
+            RunRequest { manifest: job.manifest, placement: job.placement.unwrap(), uid, one_off };
         let _ = self.execute(format!("run {name}"), ClusterRequest::Run(Box::new(request)));
     }
 

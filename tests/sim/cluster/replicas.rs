@@ -83,7 +83,7 @@ impl Cluster {
         self.check_replica_counts(None);
 
         let drained = self.nodes_running(SOLO)[0];
-        self.edit_node(drained, NodeEdit { drain: Some(true), ..NodeEdit::default() });
+        self.edit_node(drained, NodeEdit { drain: true, ..NodeEdit::default() });
         self.run_for(90_000);
         self.check_replica_counts(Some(drained));
         self.connections().for_each(super::Connection::end_silent_watches);
@@ -176,7 +176,7 @@ impl Cluster {
         };
         match self.below(20) {
             0..4 => self.deploy_replicas(&[name]),
-            4..7 => self.edit_node(host, NodeEdit { drain: Some(true), ..NodeEdit::default() }),
+            4..7 => self.edit_node(host, NodeEdit { drain: true, ..NodeEdit::default() }),
             7..9 => self.set_label(host, false),
             9..13 => self.edit_node(any, NodeEdit { bypass: Some(false), ..NodeEdit::default() }),
             13..16 => self.set_label(any, true),

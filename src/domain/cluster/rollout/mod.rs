@@ -18,7 +18,7 @@ pub(super) mod step;
 pub use super::revision::{NodeFailure, Outcome};
 pub use history::{HistoryEntry, history};
 pub(super) use history::{exported_manifest, revisions};
-pub(super) use status::summarize;
+pub(crate) use status::summarize;
 pub use status::{Counts, NodeStatus, Phase, Reason, RolloutStatus, status};
 
 /// The generation that an existing instance should be assigned.

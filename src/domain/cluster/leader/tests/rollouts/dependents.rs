@@ -1,14 +1,17 @@
 //! Dependencies of and on a workload whose nodes have different generations.
 
 use super::*;
-use crate::domain::cluster::dependencies::remote_state;
+
+/// Returns the `dependsOn` conditions that `web` meets for dependents on other nodes.
+fn conditions_met_by_web(cluster: &Cluster) -> BTreeSet<Condition> {
+    Leader::default().subscribe(&cluster.view, &node("other"), &key("web")).unwrap().met
+}
 
 #[test]
 fn stable_instances_serve_dependents_while_a_rollout_is_paused() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.report_update("a", crashed());
-    let state = remote_state(&cluster.view, &key("web"));
-    assert_eq!(state.unwrap().met, [Condition::Running].into());
+    assert_eq!(conditions_met_by_web(&cluster), [Condition::Running].into());
     let items = status::instances_of(&cluster.view, &key("web"));
     let kept: Vec<_> = items.iter().map(|item| item.kept_generation).collect();
     assert_eq!(kept, [None, Some(1), Some(1), Some(1)]);
@@ -19,10 +22,8 @@ fn job_has_no_outcome_between_batches() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.report_update("a", UpdateState::Progressing);
     NODES.iter().for_each(|name| cluster.succeed(name, "web"));
-    let has_succeeded = |cluster: &Cluster| {
-        let state = remote_state(&cluster.view, &key("web"));
-        state.unwrap().met.contains(&Condition::Succeeded)
-    };
+    let has_succeeded =
+        |cluster: &Cluster| conditions_met_by_web(cluster).contains(&Condition::Succeeded);
     assert!(!has_succeeded(&cluster));
     cluster.request_rollout(RolloutAction::Pause).unwrap();
     assert!(has_succeeded(&cluster));
