@@ -2,7 +2,7 @@
 # Builds the release binary: one static, stripped file and its checksum.
 #
 #   scripts/build.sh [x86_64|aarch64]...     default: the host architecture
-#   scripts/build.sh --check ARCH            only run `cargo check` for ARCH
+#   scripts/build.sh --check ARCH            only run `cargo check` for ARCH; warnings are errors
 #   scripts/build.sh --packages ARCH         only install the toolchain for ARCH
 #
 # Writes bargee-ARCH, bargee-ARCH.sha256 (for `sha256sum -c`) and bargee-ARCH.debug to target/dist.
@@ -108,7 +108,7 @@ check() {
     use_toolchain "$1"
     # SQLite is compiled even for a check, and optimizing it would double the time.
     "$CARGO" check --locked --bin bargee --target "$TRIPLE" --target-dir "$TARGET_DIR" \
-        --config 'profile.dev.package."*".opt-level=0'
+        --config 'profile.dev.package."*".opt-level=0' --config 'build.rustflags=["-Dwarnings"]'
 }
 
 # build ARCH
