@@ -161,15 +161,15 @@ impl<'a> Rollout<'a> {
 
     fn judge_batch(self, is_overdue: bool) -> Step {
         let wait_or_fail = |cause, culprits| match is_overdue {
-            true => self.fail(cause, culprits),
+            true => self.fail(cause, culprits, self.members()),
             false => Step::Wait(Awaited::Verification),
         };
         if self.any(NodeProgress::Failed) {
-            self.fail(FailureCause::NodeFailed, NodeProgress::Failed)
+            self.fail(FailureCause::NodeFailed, NodeProgress::Failed, self.members())
         } else if self.any(NodeProgress::Updating) {
             wait_or_fail(FailureCause::DeadlineExceeded, NodeProgress::Updating)
         } else if self.any(NodeProgress::Updated) {
-            self.advance()
+            self.finish_batch()
         } else if self.any(NodeProgress::Unreachable) {
             wait_or_fail(FailureCause::NodesUnreachable, NodeProgress::Unreachable)
         } else if !self.any(NodeProgress::Stopped) {
@@ -178,18 +178,34 @@ impl<'a> Rollout<'a> {
         } else if instances(self.view, self.workload).any(|it| self.ends_wait(Awaited::Start, it)) {
             // Stopped instances prove nothing, so a running one must have verified the generation
             // or be in the next batch. Otherwise `bargee start` would run it everywhere at once.
-            self.advance()
+            self.finish_batch()
         } else {
             Step::Wait(Awaited::Start)
         }
+    }
+
+    /// Advances, unless the generation has failed on a node of an earlier batch since that node
+    /// verified it. After `bargee rollout resume`, such a failure may be the accepted one.
+    fn finish_batch(self) -> Step {
+        let all = || instances(self.view, self.workload);
+        let is_accepted = self.workload.stored.rollout.accepted_failure.is_some();
+        if !is_accepted && all().any(|placed| self.progress(placed) == NodeProgress::Failed) {
+            return self.fail(FailureCause::NodeFailed, NodeProgress::Failed, all());
+        }
+        self.advance()
     }
 
     fn any(self, wanted: NodeProgress) -> bool {
         self.members().any(|placed| self.progress(placed) == wanted)
     }
 
-    fn fail(self, cause: FailureCause, culprits: NodeProgress) -> Step {
-        let nodes = self.members().filter(|placed| self.progress(*placed) == culprits);
+    fn fail(
+        self,
+        cause: FailureCause,
+        culprits: NodeProgress,
+        among: impl Iterator<Item = PlacedInstance<'a>>,
+    ) -> Step {
+        let nodes = among.filter(|placed| self.progress(*placed) == culprits);
         let nodes = nodes.take(limits::ROLLOUT_FAILURES_LISTED).map(|placed| {
             let state = placed.trusted_status().map_or("unknown", |status| &status.state);
             let message = match failure_message(placed) {

@@ -50,6 +50,19 @@ fn failure_pauses_until_each_one_is_accepted() {
 }
 
 #[test]
+fn crash_in_an_earlier_batch_stops_the_rollout() {
+    let mut cluster = rolling_out(ONE_BY_ONE);
+    cluster.sync("a");
+    cluster.report_update("a", crashed());
+    cluster.sync("b");
+    cluster.assert_rollout("2211", Phase::Paused, Some(Reason::NodeFailed));
+    assert_eq!(cluster.rollout().failures[0].node, node("a"));
+    cluster.request_rollout(RolloutAction::Resume).unwrap();
+    cluster.sync("c");
+    cluster.assert_rollout("2222", Phase::Progressing, None);
+}
+
+#[test]
 fn deadline_restarts_with_a_new_leader_and_after_a_pause() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.wait_minutes(9);
