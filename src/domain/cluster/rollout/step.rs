@@ -229,9 +229,12 @@ impl<'a> Rollout<'a> {
     /// goes by node name, so that a leader with a restored store tends to choose the same nodes.
     fn next_batch(self) -> BTreeSet<InstanceId> {
         let mut all: Vec<_> = instances(self.view, self.workload).collect();
+        // A deploy that also lowers `replicas` removes the surplus only after this choice.
+        let replicas = self.workload.stored.replicas();
+        let total = replicas.map_or(all.len(), |replicas| all.len().min(replicas.count as usize));
         let size = match self.workload.stored.policy.rollout.batch {
             BatchSize::Count(count) => count as usize,
-            BatchSize::Percent(percent) => (all.len() * usize::from(percent)).div_ceil(100),
+            BatchSize::Percent(percent) => (total * usize::from(percent)).div_ceil(100),
         };
         all.retain(|placed| self.is_candidate(*placed));
         all.sort_by_cached_key(|placed| {

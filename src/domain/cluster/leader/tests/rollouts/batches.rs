@@ -19,6 +19,16 @@ fn batch_is_released_once_all_nodes_of_the_previous_one_have_verified() {
 }
 
 #[test]
+fn percentage_leaves_out_the_replicas_that_the_same_deploy_removes() {
+    let spec = |count: u32| format!("placement: {{replicas: {count}}}, rollout: {{batch: 50%}}");
+    let mut cluster = Cluster::new(&NODES);
+    cluster.deploy_web(1, &spec(4));
+    cluster.sync_all();
+    cluster.deploy_web(2, &spec(2));
+    assert_eq!(cluster.generations(), "21");
+}
+
+#[test]
 fn new_nodes_get_the_stable_generation_and_nodes_that_are_down_catch_up() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.take_down("b");
