@@ -21,6 +21,16 @@ impl Workload {
         }
     }
 
+    /// Starts the same period for a container whose limits changed while it was not running. Must
+    /// be called before the limits that were sent with the start are recorded as applied.
+    pub(in crate::domain::workload) fn watch_limits_after_start(&mut self, context: Context) {
+        let current = self.record.current.as_ref();
+        let is_new = current.is_some_and(|current| current.resources.limits != self.limits());
+        if is_new && self.is_from_cluster() {
+            self.rollout.limits_verified_at = Some(context.now.instant + context.timing.stable);
+        }
+    }
+
     /// Returns when the workload's new resource limits count as verified.
     pub(in crate::domain::workload) fn limits_verified_at(&self) -> Option<BootInstant> {
         self.rollout.limits_verified_at

@@ -57,6 +57,19 @@ fn new_limits_are_verified_like_a_new_container() {
 }
 
 #[test]
+fn limits_set_while_stopped_are_verified_after_the_start() {
+    let limited = |mib: u64| workload("web", |spec| spec.resources.memory_bytes = Some(mib << 20));
+    let (mut world, mut cluster) = verified(&limited(64));
+    cluster.control("web", |controls| controls.stopped = true).send(&mut world);
+    cluster.assign(&limited(8)).send(&mut world);
+    world.advance(60_000);
+    cluster.control("web", |controls| controls.stopped = false).send(&mut world);
+    assert_eq!(update(&world), UpdateState::Progressing);
+    world.advance(30_000);
+    assert_eq!(update(&world), UpdateState::Verified);
+}
+
+#[test]
 fn job_is_verified_by_its_success() {
     let (mut world, _) = node_with(&[&workload_with_policy("web", RestartPolicy::Never)]);
     world.exit("web", 0);
