@@ -18,6 +18,7 @@ pub(crate) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Op
     workload.details(slot)?;
     let recorded = workload.stop_is_recorded(slot);
     Some(match workload.stop_state().deadline {
+        Some(_) if recorded && workload.must_kill_for_disconnect(now) => Decision::Kill(slot),
         Some(at) if recorded && at > now => Decision::Nothing,
         Some(_) if recorded => Decision::Kill(slot),
         // The stop signal was not sent yet, or the agent crashed after recording the stop and it is

@@ -56,6 +56,15 @@ impl Workload {
         self.disconnect_stop_at().is_some_and(|at| at <= now)
     }
 
+    /// Returns true if a stop that began before the agent restarted must end with SIGKILL now. The
+    /// leader waits for one stop grace period only, and the time that is left of it is unknown.
+    pub fn must_kill_for_disconnect(&self, now: BootInstant) -> bool {
+        self.stop.is_repeated
+            && !self.was_killed()
+            && self.lease.renewed_at.is_none()
+            && self.must_stop_for_disconnect(now)
+    }
+
     /// Returns when the workload may no longer start and when it must stop, unless the lease is
     /// renewed. Yields nothing without `stopAfterDisconnect`.
     pub(super) fn lease_deadlines(&self) -> impl Iterator<Item = BootInstant> {

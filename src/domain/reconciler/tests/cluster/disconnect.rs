@@ -177,6 +177,17 @@ fn restarted_agent_has_a_short_grace_to_regain_the_lease() {
 }
 
 #[test]
+fn restarted_agent_does_not_grant_a_second_stop_grace_period() {
+    let (mut world, _) = connected(World::new());
+    world.engine.ignores_sigterm.push("db");
+    world.advance(LIMIT_MS + 1);
+    assert_eq!(world.running_count(), 1);
+    world.crash_and_restart();
+    world.advance(CLUSTER_LEASE_GRACE_MS);
+    assert_eq!(world.running_count(), 0);
+}
+
+#[test]
 fn node_without_a_cluster_store_runs_the_workload_only_after_leaving() {
     let (mut world, _) = connected(World::new());
     world.cluster_store = None;
