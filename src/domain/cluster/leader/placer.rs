@@ -23,7 +23,7 @@ use crate::limits;
 #[derive(Debug, Default)]
 pub(super) struct Placer {
     pub timers: DownTimers,
-    /// The nodes that have reported on an instance since the last round.
+    /// The nodes that have reported on an instance or lost a reservation since the last round.
     reported_nodes: BTreeSet<NodeName>,
     /// The workloads to decide on in the next round.
     due: BTreeSet<WorkloadKey>,
@@ -32,6 +32,9 @@ pub(super) struct Placer {
     progress: BTreeMap<WorkloadKey, Progress>,
     /// The workloads that each node gets in this round.
     added: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
+    /// The workloads that each node gets once their old instance has stopped. Without this, several
+    /// workloads could be stopped for a node that has room for only one of them.
+    reserved: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
     /// The instances that get a tombstone in this round.
     removed: BTreeSet<InstanceId>,
 }
@@ -105,6 +108,7 @@ impl Placer {
         }
         for key in mem::take(&mut self.due) {
             let progress = self.progress.remove(&key).unwrap_or_default();
+            self.release_reservations(&key);
             let Some(workload) = view.workloads().get(&key) else { continue };
             let Some(count) = slot_count(workload) else { continue };
             let affected = self.decide(view, holds, workload, count, progress);
@@ -123,6 +127,16 @@ impl Placer {
     /// Returns true if the instance is a replica that gets a tombstone in this round.
     pub fn removes(&self, id: &InstanceId) -> bool {
         self.removed.contains(id)
+    }
+
+    /// Frees the room that is reserved for a workload, and has the next round offer it to others.
+    fn release_reservations(&mut self, key: &WorkloadKey) {
+        for (name, keys) in &mut self.reserved {
+            if keys.remove(key) {
+                self.reported_nodes.insert(name.clone());
+            }
+        }
+        self.reserved.retain(|_, keys| !keys.is_empty());
     }
 
     /// Marks the workloads as due whose slots on the node have changed.
@@ -208,7 +222,9 @@ impl Placer {
         let step = slots.step(chosen.len());
         progress.awaits_readiness = step.awaits_readiness;
         self.progress.insert(key.clone(), progress);
-        chosen.truncate(step.add);
+        for name in chosen.split_off(step.add) {
+            self.reserved.entry(name).or_default().insert(key.clone());
+        }
         for name in &chosen {
             self.added.entry(name.clone()).or_default().insert(key.clone());
         }
@@ -218,7 +234,7 @@ impl Placer {
     }
 
     /// Returns how well a new instance fits on the node, or `None` if it does not fit. The node's
-    /// load includes the instances that it gets in this round.
+    /// load includes the instances that it gets in this round, and those that it is reserved for.
     fn rank(
         &self,
         view: &ClusterView,
@@ -237,10 +253,10 @@ impl Placer {
             return None;
         }
         let mut load = NodeLoad::new(name, node, node.instances.values());
-        for other in self.added.get(name).into_iter().flatten() {
-            load.add(&Allocation::of(
-                &view.for_new_instance(view.workloads().get(other)?)?.manifest,
-            ));
+        let others = self.added.get(name).into_iter().chain(self.reserved.get(name)).flatten();
+        let others = others.filter(|other| *other != key);
+        for other in others.filter_map(|other| view.workloads().get(other)) {
+            load.add(&Allocation::of(&view.for_new_instance(other).unwrap_or(other).manifest));
         }
         load.check(workload).ok()?;
         let is_new = !node.unassigned().any(|(_, report)| report.workload == *key);

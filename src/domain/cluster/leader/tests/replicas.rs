@@ -149,6 +149,24 @@ fn drained_singleton_stops_before_its_replacement_starts() {
 }
 
 #[test]
+fn drain_stops_only_the_singletons_that_other_nodes_have_room_for() {
+    let mut cluster = Cluster::new(&["a"]);
+    for name in ["x", "y"] {
+        cluster.deploy(name, replicas(1, None), "resources: {memoryReservation: 400Mi}");
+        cluster.edit(name, |it| it.policy.stop_after_disconnect = Some(Millis::seconds(20)));
+    }
+    cluster.sync_all();
+    cluster.connect("b");
+    cluster.edit_report("b", |report| report.memory_bytes = 512 << 20);
+    cluster.drain("a");
+    cluster.settle();
+    assert_eq!(cluster.instances("a"), ["-x", "y"]);
+    cluster.sync("a");
+    assert_eq!(cluster.instances("a"), ["y"]);
+    assert_eq!(cluster.instances("b"), ["x"]);
+}
+
+#[test]
 fn move_waits_for_the_limit_that_the_old_node_has_applied() {
     let mut cluster = running(on("a"), Some(100));
     cluster.disconnect("a");
