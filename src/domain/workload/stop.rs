@@ -64,7 +64,12 @@ impl Workload {
     ) -> Option<ContainerId> {
         let details = self.details(slot)?;
         let (id, started_at_ns) = (details.id.clone(), details.started_at_ns);
-        let grace = drain_grace.unwrap_or(self.record.manifest.spec.stop.grace);
+        let configured = self.record.manifest.spec.stop.grace;
+        let mut grace = drain_grace.unwrap_or(configured);
+        if self.stop_after_disconnect().is_some() {
+            // The leader waits only for the manifest's grace period before it starts a replacement.
+            grace = grace.min(configured);
+        }
         *self.stop_deadline_mut(slot) = Some(context.now.instant + grace);
         if slot.may_run() {
             let unhealthy =
