@@ -48,6 +48,7 @@ const READ_ONLY_ROUTES: &[&str] = &[
     "/v1/cluster/registries",
     "/v1/cluster/nodes",
     "/v1/cluster/nodes/{node}",
+    "/v1/cluster/nodes/{node}/drain",
     "/v1/cluster/nodes/{node}/resources",
     "/v1/cluster/pools",
     "/v1/cluster/pools/{pool}/resources",

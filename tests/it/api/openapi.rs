@@ -178,11 +178,10 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         JournalEntry MessageResponse Condition Token Version HealthResponse ErrorBody ErrorDetail
         NameMatch ThreadSamples StackSample ExecBody ExecControl ExecResult ExecSession
         NodeResources NodeUsage NodeWorkload OutputEvent Image PrunedImages Volume
-        LoginCode
         ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure LastExit Problem
         ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
         ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport CatalogItem
-        FieldChange HistoryEntry ClusterRollout RolloutFailure
+        FieldChange HistoryEntry ClusterRollout RolloutFailure DrainedInstance LoginCode
     }
     assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
 }

@@ -142,7 +142,8 @@ fn ureq_trusts_the_ca_file_and_errors_point_to_the_cause() {
         let server = serve_tls(FakeBackend::new(), certificates);
         let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
         let config = config.tls_config(tls::ureq_config(options).unwrap()).build();
-        let response = ureq::Agent::from(config).get(format!("https://{}/", server.address)).call();
+        let response =
+            ureq::Agent::from(config).get(format!("https://{}/v1/ms", server.address)).call();
         response
             .map(|response| response.status().as_u16())
             .map_err(|error| (tls::explain(&error), tls::certificate_problem(&error)))

@@ -1,6 +1,5 @@
 //! Implements `bargee node drain`, which moves a node's replicas away and waits until they are gone.
 
-use super::node_path;
 use crate::api::wire::{DrainPhase, DrainedInstance, List, MessageResponse};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -26,7 +25,7 @@ pub(crate) struct Args {
 
 impl Args {
     pub(super) fn run(self, cx: &mut Context) -> Result {
-        let (node, path) = (&self.node, format!("{}/drain", node_path(&self.node)));
+        let (node, path) = (&self.node, format!("/v1/cluster/nodes/{}/drain", self.node));
         let accepted: MessageResponse = cx.post(&path, b"")?;
         if self.no_wait {
             return cx.print_data_or(&accepted, &accepted.message);
