@@ -67,7 +67,7 @@ pub struct AccessControl {
 #[derive(Debug, Default)]
 struct State {
     tokens: Vec<(Digest, Role)>,
-    /// The client that each one-time code of `bargee ui` logs in.
+    /// The unused one-time codes of `bargee ui`, each with the access that it grants to a browser.
     login_codes: ExpiringTable<Principal>,
     sessions: ExpiringTable<Principal>,
     active_requests: BTreeMap<u64, (Principal, Arc<Connection>)>,

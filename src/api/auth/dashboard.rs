@@ -91,7 +91,8 @@ impl AccessControl {
         route: Option<&Route>,
     ) -> ApiResult<Principal> {
         let forbidden = |text: &str| Err(ApiError::new(Code::Forbidden, text));
-        // The static files contain no data, and another site may link to the dashboard.
+        // Allow cross-site requests for the static files, so that links to the dashboard work. These
+        // files contain nothing about the device.
         let is_static = matches!(route, Some(Route::Ui(UiRoute::Redirect | UiRoute::Asset(_))));
         if head.initiator == Initiator::OtherOrigin && !is_static {
             return forbidden("requests from other web sites are not allowed");

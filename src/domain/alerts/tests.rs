@@ -22,7 +22,7 @@ struct Agent {
     /// The cluster, or `None` if the agent is not its leader.
     view: Option<ClusterView>,
     answer: Delivery,
-    /// The second and the body of each request.
+    /// The webhook requests so far: when each was sent, in seconds since boot, and its body.
     requests: Vec<(u64, Value)>,
 }
 

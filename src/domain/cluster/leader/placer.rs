@@ -81,7 +81,8 @@ impl Placer {
             Key::Object(ObjectKey::Workload(key)) => drop(self.due.insert(key.clone())),
             Key::InstanceReport(name, _) => drop(self.reported_nodes.insert(name.clone())),
             Key::Heartbeat(name) => self.timers.reset(name),
-            // The operator may have fixed the cause of a rejection.
+            // Try a node that has rejected replicas again after its settings change, because the
+            // user may have fixed the cause.
             Key::Object(ObjectKey::Node(name)) => {
                 self.progress.values_mut().for_each(|it| drop(it.rejected_by.take(name)));
             }

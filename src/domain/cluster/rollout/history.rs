@@ -36,8 +36,9 @@ pub fn history(view: &ClusterView, key: &WorkloadKey) -> Option<Vec<HistoryEntry
     Some(entries.collect())
 }
 
-/// Returns the workload's revisions by generation. If its latest generation is not stored yet,
-/// returns the revisions that the leader must store to begin that rollout at `now_ms`.
+/// Returns the workload's recent manifests (revisions), keyed by generation. If the leader has not
+/// stored the latest generation yet, the result is the history as it will be once that generation's
+/// rollout begins at `now_ms`.
 pub(in crate::domain::cluster) fn revisions(
     view: &ClusterView,
     workload: &ParsedWorkload,

@@ -43,7 +43,8 @@ pub(crate) enum Awaited {
     Node,
     /// The workload needs an instance that is not stopped.
     Start,
-    /// The only node of the workload must succeed in retrying the update.
+    /// The update failed on the workload's only node, and the rollout waits for a retry there to
+    /// succeed.
     Retry,
 }
 
