@@ -92,6 +92,11 @@ impl ErrorReporter {
             wall_ms: clock::wall_ms(),
             backtrace: Backtrace::force_capture(),
         };
+        if report.is_fatal {
+            // Formatting a backtrace resolves and caches its symbols. On a busy device that can take
+            // longer than `flush` waits before the process exits, so it is done here.
+            drop(report.backtrace.to_string());
+        }
         let _ = self.0.try_send(Message::Report(Box::new(report)));
     }
 
