@@ -59,7 +59,8 @@ pub(super) fn card(rollout: &ClusterRollout, viewer: Viewer) -> Markup {
 }
 
 fn summary(rollout: &ClusterRollout) -> (Severity, &'static str) {
-    let has_failed = rollout.failed_generation != 0;
+    // `failed_generation` is only set in a rollback, not when a failure pauses the rollout.
+    let has_failed = rollout.failed_generation != 0 || rollout.failed > 0;
     let unless_failed = |severity| if has_failed { Severity::Failing } else { severity };
     match rollout.phase {
         Phase::Progressing => (Severity::Progressing, "Progressing"),
