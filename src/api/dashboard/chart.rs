@@ -9,8 +9,8 @@ use crate::util::human;
 
 /// The height of a plot in the units of its `viewBox`.
 const HEIGHT: f64 = 200.0;
-/// Number of points of the history that make one point of a sparkline.
-const SPARKLINE_STEP: usize = 4;
+/// The maximum number of points in a sparkline.
+const SPARKLINE_POINTS: usize = 30;
 
 #[derive(Clone, Copy)]
 pub enum Resource {
@@ -79,25 +79,35 @@ impl Series {
         self.current.map_or("–".into(), |value| self.resource.format(value))
     }
 
+    /// Returns the points to draw. The time span grows from 10 minutes to an hour with the history.
+    fn window(&self) -> &[Option<f64>] {
+        let recorded = self.points.iter().skip_while(|point| point.is_none()).count();
+        let mut windows = [6, 3].into_iter().map(|fraction| USAGE_HISTORY_POINTS / fraction);
+        let shown = windows.find(|shown| recorded <= *shown).unwrap_or(USAGE_HISTORY_POINTS);
+        &self.points[USAGE_HISTORY_POINTS - shown..]
+    }
+
     /// Renders a table cell with the current value and a small chart without axes.
     pub fn cell(&self) -> Markup {
-        let points: Vec<_> = self.points.chunks(SPARKLINE_STEP).map(peak).collect();
+        let window = self.window();
+        let step = window.len().div_ceil(SPARKLINE_POINTS);
+        let points: Vec<_> = window.chunks(step).map(peak).collect();
         let top = self.resource.axis_top(peak(&points).unwrap_or(0.0));
         html! {
             td.usage data-label=(self.resource.name()) {
                 span { (self.current_text()) }
-                svg.sparkline aria-hidden="true" { (plot(&points, top)) }
+                @if points.iter().any(Option::is_some) {
+                    svg.sparkline aria-hidden="true" { (plot(&points, top)) }
+                }
             }
         }
     }
 
-    /// Renders a chart with axes and the limit. Its time axis grows from 10 minutes to an hour.
+    /// Renders a chart with axes and the limit.
     pub fn chart(&self) -> Markup {
         let (resource, name) = (self.resource, self.resource.name());
-        let recorded = self.points.iter().skip_while(|point| point.is_none()).count();
-        let mut windows = [6, 3].into_iter().map(|fraction| USAGE_HISTORY_POINTS / fraction);
-        let shown = windows.find(|shown| recorded <= *shown).unwrap_or(USAGE_HISTORY_POINTS);
-        let minutes = shown as u64 * USAGE_HISTORY_STEP_MS / 60_000;
+        let window = self.window();
+        let minutes = window.len() as u64 * USAGE_HISTORY_STEP_MS / 60_000;
         let peak = peak(&self.points);
         let top = resource.axis_top(peak.unwrap_or(0.0).max(self.limit.unwrap_or(0.0)));
         let y = |value: f64| format!("{:.1}%", 100.0 - value / top * 100.0);
@@ -122,7 +132,7 @@ impl Series {
                     text y="100%" dy="18" { (minutes) "m ago" }
                     text x="50%" y="100%" dy="18" text-anchor="middle" { (minutes / 2) "m ago" }
                     text x="100%" y="100%" dy="18" text-anchor="end" { "now" }
-                    (plot(&self.points[USAGE_HISTORY_POINTS - shown..], top))
+                    (plot(window, top))
                     @if let Some(limit) = self.limit {
                         line.limit x2="100%" y1=(y(limit)) y2=(y(limit)) {}
                     }
