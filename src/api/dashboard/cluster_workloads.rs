@@ -84,7 +84,7 @@ pub fn list(workloads: Vec<InstanceTally>, query: &ListQuery, viewer: Viewer) ->
                 }
                 td.wide { (status_badge(&tally.worst.0)) small { (message(&tally.worst.1)) } }
                 td.wide { (tally.render()) }
-                td data-label="Placement" { (message(&tally.placement)) }
+                td.wide data-label="Placement" { (message(&tally.placement)) }
                 td data-label="Age" { (age(tally.created_at, viewer.now_ms, "")) }
             }
         }

@@ -107,8 +107,8 @@ pub fn history(history: &[HistoryEntry], viewer: Viewer, button: impl Fn(u64) ->
                     @else if entry.running { span.tag { "Running" } }
                 }
                 td data-label="Applied" { (age(entry.applied_at, viewer.now_ms, " ago")) }
-                td data-label="Image" { (message(&entry.image)) }
-                td data-label="Changed" {
+                td.wide data-label="Image" { (message(&entry.image)) }
+                td.wide data-label="Changed" {
                     (message(&join_limited(&paths.collect::<Vec<_>>(), DASHBOARD_LISTED)))
                 }
                 td.end { @if !entry.current { (button(entry.generation)) } }

@@ -199,6 +199,9 @@ function showPage(route, content) {
   if (isNewPage) $("#main")?.remove();
   patchChildren($("#app"), content);
   document.title = `${$("#main h1").textContent} · ${$("#agent-name").textContent} · bargee`;
+  // On a phone, the navigation scrolls sideways.
+  const tab = $(".top [aria-current]");
+  if (isNewPage && tab) tab.parentNode.scrollLeft = tab.offsetLeft - (innerWidth - tab.offsetWidth) / 2;
   if (isNewPage && !isFirstPage) {
     // Moving the focus makes a screen reader announce the new page.
     $("#main").focus({ preventScroll: true });
@@ -228,7 +231,7 @@ function setStale(reason) {
 
 function navigate() {
   const code = location.hash.match(/^#code=(.*)/)?.[1];
-  if (code === undefined) return refresh();
+  if (code === undefined) return localStorage.getItem(CSRF_KEY) ? refresh() : showLogin("");
   // Keep the one-time code out of the browser's history.
   history.replaceState(null, "", "#/");
   polling.abort();
