@@ -43,6 +43,13 @@ fn markup_in_a_log_line_or_label_is_shown_as_text() {
     assert_nothing_injected(&browser);
     visit(&browser, "/graph");
     assert_nothing_injected(&browser);
+    for link in ["#/../../v1/ms/web/logs", "#/%2e%2e/%2e%2e/v1/ms/web/logs"] {
+        browser.run("location.hash = arguments[0]", &[link]);
+        browser.until_text("#app main", "no such page");
+        assert_nothing_injected(&browser);
+        browser.run("location.hash = '/workloads'", &[]);
+        browser.until_visible(WEB_ROW);
+    }
 }
 
 #[test]

@@ -168,7 +168,10 @@ async function load(route, canceled) {
   const isShown = route === shown.route;
   try {
     const headers = isShown && shown.etag ? { "If-None-Match": shown.etag } : {};
-    const response = await request(`/ui/pages/${route}`, { headers });
+    const url = new URL(`/ui/pages/${route}`, location.origin);
+    // A link with `..` could otherwise load an unescaped response, such as a log, as HTML.
+    if (!url.pathname.startsWith("/ui/pages/")) throw new ApiError(404, "The dashboard has no such page");
+    const response = await request(url, { headers });
     const html = await response.text();
     if (canceled.aborted || !isLoggedIn()) return;
     if (response.status !== 304) {
