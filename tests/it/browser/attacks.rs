@@ -11,7 +11,7 @@ use bargee::domain::ids::NodeName;
 use crossbeam_channel::Receiver;
 use serde_json::{Value, json};
 
-use super::{Listening, WEB_ROW, assert_clean_console, start_ui, visit};
+use super::{Listening, WEB_ROW, start_ui, visit};
 use crate::api::http::Connection;
 use crate::cluster::e2e::harness::{RUNNING, STEADY, TestCluster, service};
 use crate::support::manifest::Manifest;
@@ -26,7 +26,10 @@ const MARKUP: &str = r#"" data-injected '><img data-injected src=x onerror=windo
 fn assert_nothing_injected(browser: &Browser) {
     assert_eq!(browser.count("[data-injected]"), 0);
     assert_eq!(browser.run("return window.ran", &[]), Value::Null);
-    assert_clean_console(browser);
+    // A node without an API address has no logs, and Chromium logs that error response.
+    let mut errors = browser.take_console_errors();
+    errors.retain(|error| !error.contains("/logs?node="));
+    assert_eq!(errors, [""; 0]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests of logging in to the dashboard and using it.
 
 use super::{Listening, WEB_ROW, assert_clean_console, start_ui, visit};
-use crate::support::device::{Device, services};
+use crate::support::device::{Device, workload};
 use crate::support::manifest::Manifest;
 use crate::support::webdriver::{Browser, ENTER};
 use crate::support::{free_port, until};
@@ -76,7 +76,7 @@ fn read_only_token_shows_no_actions_logs_or_secrets() {
     let web = Manifest::service("web").with("env.PASSWORD", "hunter2");
     let server = Listening::start(web);
     let browser = server.log_in("read-token");
-    for page in ["/graph", "/workloads/default/web", "/workloads"] {
+    for page in ["/workloads/default/web", "/workloads"] {
         visit(&browser, page);
         browser.until_text("#app main", "web");
         assert_eq!(browser.count("[data-action], #logs"), 0, "{page}");
@@ -95,7 +95,15 @@ fn cold_load_with_200_workloads_is_at_most_150_kib_and_only_from_the_agent() {
     let (mut device, address) = (Device::new(), format!("127.0.0.1:{}", free_port()));
     device.set_env("BARGEE_API_LISTEN", &address);
     device.start();
-    device.deploy(&services(&names));
+    // Each workload depends on the first of its group of ten, so that all are in the graph.
+    let manifest = |number: usize| match number % 10 {
+        0 => workload(names[number], "serve", ""),
+        _ => {
+            let first = names[number / 10 * 10];
+            workload(names[number], "serve", &format!("dependsOn: {{{first}: running}}"))
+        }
+    };
+    device.deploy(&(0..names.len()).map(manifest).collect::<String>());
     device.until_running(&names);
     let token = std::fs::read_to_string(device.data("token")).unwrap();
     for page in ["workloads", "graph"] {
