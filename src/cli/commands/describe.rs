@@ -203,7 +203,9 @@ fn dependency(dependency: &Dependency) -> String {
 fn recent_events(cx: &Context, workload: &Workload, events: &[Transition]) -> Vec<String> {
     // Cluster events identify a workload by its instance ID instead of its UID.
     let id = workload.cluster.as_ref().map_or(&workload.uid, |instance| &instance.id);
-    let is_own = |event: &&Transition| event.uid == *id && event.node == node_of(workload);
+    let is_own = |event: &&Transition| {
+        event.uid == *id && event.key == workload.key() && event.node == node_of(workload)
+    };
     let own: Vec<_> = events.iter().filter(is_own).collect();
     let recent = own.iter().skip(own.len().saturating_sub(limits::DESCRIBE_EVENTS));
     let describe = |event: &&Transition| {
