@@ -200,10 +200,11 @@ pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
     let reported = nodes.iter().filter_map(|one| {
         Some(NodeFailure { node: one.node.clone(), message: one.failure.clone()? })
     });
-    let failures = match failure {
-        Some(failure) => failure.nodes.clone(),
-        None => reported.take(limits::ROLLOUT_FAILURES_LISTED).collect(),
-    };
+    // The stored failure lists only the nodes that had failed when the leader stopped the rollout.
+    let stored = failure.map_or(&[][..], |failure| &failure.nodes);
+    let later = reported.filter(|new| stored.iter().all(|known| known.node != new.node));
+    let failures =
+        stored.iter().cloned().chain(later).take(limits::ROLLOUT_FAILURES_LISTED).collect();
     let batch = view.staged_rollout(key).and_then(|rollout| rollout.batch.as_ref());
     Some(RolloutStatus {
         generation,
