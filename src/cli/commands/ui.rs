@@ -58,7 +58,7 @@ impl Args {
             cx.io.println(&format!("http://127.0.0.1:{port}/ui/#code={code}"))
         };
         print_url(cx)?;
-        let lifetime = Millis(limits::LOGIN_CODE_MS);
+        let lifetime = Millis(limits::LOGIN_CODE_MS).to_compact_string();
         cx.io.note(&format!("Open this URL within {lifetime}. It works once."));
         cx.io.note("From another computer, forward the port first:");
         cx.io.note(&format!("  ssh -N -L {port}:127.0.0.1:{port} {}", ssh_destination(cx)));

@@ -11,8 +11,6 @@ use crate::limits;
 pub(super) const HELP: &str =
     "Only workloads with 'replicas' move. 'bargee node uncordon' ends the drain.";
 
-const CONTINUES_HINT: &str = "the drain continues; run `bargee node uncordon` to end it";
-
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Node name
@@ -31,6 +29,7 @@ impl Args {
             return cx.print_data_or(&accepted, &accepted.message);
         }
         let deadline_ms = cx.io.clock.now_ms() + limits::TASK_WAIT_MS;
+        let hint = format!("the drain continues; run `bargee node uncordon {node}` to end it");
         let (mut shown, mut delay_ms) = (Vec::new(), limits::TASK_POLL_FIRST_MS);
         loop {
             let remaining: List<DrainedInstance> = cx.get(&path)?;
@@ -42,14 +41,14 @@ impl Args {
             if !any(DrainPhase::Moving) {
                 if any(DrainPhase::Blocked) {
                     let text = format!("node {node} still has replicas");
-                    return Err(CliError::new(Exit::Conflict, text).with_hint(CONTINUES_HINT));
+                    return Err(CliError::new(Exit::Conflict, text).with_hint(hint));
                 }
                 return cx.print_data_or(&remaining, &format!("drained node {node}"));
             }
             if cx.io.clock.now_ms() >= deadline_ms {
                 let timeout = Millis(limits::TASK_WAIT_MS);
                 let text = format!("timed out after {timeout} waiting for node {node} to drain");
-                return Err(CliError::failed(text).with_hint(CONTINUES_HINT));
+                return Err(CliError::failed(text).with_hint(hint));
             }
             shown = remaining.items;
             back_off(cx, &mut delay_ms);
