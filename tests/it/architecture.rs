@@ -87,7 +87,7 @@ static FILES: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
 
 fn read_tree(path: &str, files: &mut BTreeMap<String, String>) {
     let absolute = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-    if path.ends_with("/fixtures") || path.ends_with("/corpus") {
+    if ["/fixtures", "/corpus", "docs/images"].iter().any(|skipped| path.ends_with(skipped)) {
         return;
     }
     if absolute.is_file() {
