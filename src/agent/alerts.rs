@@ -33,7 +33,7 @@ pub fn start(
 ) -> io::Result<Option<Sender<()>>> {
     let Some(webhook) = config.alerts.webhook() else { return Ok(None) };
     let notifier = Notifier {
-        alerts: Alerts::new(context.timing),
+        alerts: Alerts::new(context.timing, &context.status_cache.workloads()),
         webhook,
         node: config.node.value.clone(),
         status_cache: context.status_cache.clone(),

@@ -37,12 +37,13 @@ pub struct Alerts {
 }
 
 impl Alerts {
-    /// Creates the state of an agent that has just started, in which no alert fires.
-    pub fn new(timing: Timing) -> Self {
+    /// Creates the state of an agent that has just started, in which no alert fires. The restarts
+    /// that `workloads` have had so far do not count toward a crash loop.
+    pub fn new(timing: Timing, workloads: &[Arc<WorkloadStatus>]) -> Self {
         Self {
             debouncer: Debouncer::new(timing),
             queue: Queue::new(timing),
-            restart_counts: BTreeMap::new(),
+            restart_counts: restart_counts(workloads),
         }
     }
 
@@ -73,8 +74,7 @@ impl Alerts {
                 present.insert(Alert::WorkloadCrashLooping(key.clone()));
             }
         }
-        let counts = workloads.iter().map(|it| (it.uid.clone(), it.failures.restart_count));
-        self.restart_counts = counts.collect();
+        self.restart_counts = restart_counts(workloads);
         self.debouncer.update(now, &present, |alert| !alert.is_cluster_wide());
     }
 
@@ -83,7 +83,7 @@ impl Alerts {
         let count = status.failures.restart_count;
         let restarts = match status.reason {
             StatusReason::CrashLoop { .. } => limits::ALERT_RESTARTS,
-            _ => self.restart_counts.get(&status.uid).map_or(0, |old| count.saturating_sub(*old)),
+            _ => count.saturating_sub(self.restart_counts.get(&status.uid).copied().unwrap_or(0)),
         };
         if restarts > 0 {
             let exit = status.container.last_exit.as_ref().map(|exit| exit.description());
@@ -135,4 +135,8 @@ impl Alerts {
     pub fn next_deadline(&self) -> Option<BootInstant> {
         self.debouncer.next_deadline().into_iter().chain(self.queue.next_deadline()).min()
     }
+}
+
+fn restart_counts(workloads: &[Arc<WorkloadStatus>]) -> BTreeMap<Uid, u64> {
+    workloads.iter().map(|status| (status.uid.clone(), status.failures.restart_count)).collect()
 }

@@ -29,7 +29,7 @@ struct Agent {
 impl Agent {
     fn new() -> Self {
         let mut agent = Self {
-            alerts: Alerts::new(Timing::DEFAULT),
+            alerts: Alerts::new(Timing::DEFAULT, &[]),
             now: Now::default(),
             node: NodeStatus::default(),
             workload: WorkloadStatus { state: State::RunningOk, ..new_status() },
@@ -40,6 +40,7 @@ impl Agent {
         let reason = ExitReason::Exited { code: 1, error: String::new() };
         agent.workload.container.last_exit = Some(Box::new(Exit::new(None, None, reason)));
         agent.workload.failures.restart_count = 40;
+        agent.alerts = Alerts::new(Timing::DEFAULT, &[Arc::new(agent.workload.clone())]);
         agent.run(0);
         agent
     }
@@ -114,6 +115,15 @@ fn crash_loop_with_the_default_backoff_fires_once_and_resolves_after_five_good_m
     agent.run(HOUR);
     assert_eq!(agent.messages(), [(72 + 15, CRASHING), (last_restart + 300 + 15, RECOVERED)]);
     assert_eq!(agent.alerts.next_deadline(), None);
+}
+
+#[test]
+fn restarts_of_a_new_workload_count_even_before_its_first_observation() {
+    let mut agent = Agent::new();
+    agent.workload.uid = crate::domain::ids::Uid::new("new");
+    agent.workload.failures.restart_count = 3;
+    agent.run(60);
+    assert_eq!(agent.messages(), [(15, CRASHING)]);
 }
 
 #[test]
