@@ -86,7 +86,8 @@ fn names_resolve_within_an_application() {
         &all.map(|manifest| manifest.bridged().application("names").with("stop.grace", "1s")),
     );
     for name in ["short", "long"] {
-        assert!(job_log(&agent, name).ends_with("hello\n"), "{name}");
+        // The log can also have the errors of failed attempts, before or after the response.
+        assert!(job_log(&agent, name).contains("hello\n"), "{name}");
     }
     assert_ne!(agent.workload("server").ip_address, "");
     assert_eq!(agent.docker().networks(agent.node()).len(), 1);

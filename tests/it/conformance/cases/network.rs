@@ -40,7 +40,9 @@ pub fn resolves_aliases_on_application_network(engine: &EngineUnderTest) {
         let new = on_network(http_client(name, host), "bargee-names", &[name]);
         let details = run_to_exit(engine, &new);
         assert_eq!(details.exit_code, 0, "{host}");
-        assert!(read_log(engine, &details.id, None).starts_with("root:x:0:"));
+        // The log can also have the errors of failed attempts, before or after the response.
+        let output = read_log(engine, &details.id, None);
+        assert!(output.contains("root:x:0:"), "{output}");
     }
 }
 

@@ -68,7 +68,8 @@ pub fn log_of_container_with_terminal_is_readable(engine: &EngineUnderTest) {
 }
 
 pub fn keeps_stdin_open_and_sets_oom_score(engine: &EngineUnderTest) {
-    let line = "timeout 1 cat; echo $? $(cat /proc/self/oom_score_adj)";
+    // The shell reports the killed `cat` on stderr, which could otherwise be logged last.
+    let line = "exec 2>&1; timeout 1 cat; echo $? $(cat /proc/self/oom_score_adj)";
     let new = with_spec(shell("stdin", line), |spec| {
         (spec.stdin, spec.security_context.oom_score_adj) = (true, 321);
     });
