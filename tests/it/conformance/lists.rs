@@ -372,7 +372,7 @@ const NOT_IN_MEMORY: &[(&str, &str)] = &[
     ("creates_volume_with_driver_options", "volume drivers"),
     ("loads_images_from_archive", "images that contain files"),
     ("reports_unhealthy_status_with_probe_output", "health probes that are really executed"),
-    ("restart_resets_health_status", "real time between health probes"),
+    ("restart_resets_health_status", "health probes that are really executed"),
     (
         "bind_mounts_host_path_read_only",
         "real mounts; another case checks that the mount is requested",

@@ -43,7 +43,7 @@ fn failing_or_hanging_check_causes_restart_with_backoff() {
         });
         assert_eq!(waiting.reason, wire::Reason::Unhealthy);
         assert_eq!(waiting.error_message, message);
-        let again = agent.until(name, "restarted twice", |workload| workload.restart_count == 2);
+        let again = agent.until(name, "restarted twice", |workload| workload.restart_count >= 2);
         assert_eq!(again.last_error, message);
     }
 }

@@ -50,7 +50,8 @@ fn workload_with_a_selector_is_managed_through_a_remote_coordinator() {
         client.ok(&[&[command, "--cluster", "--node", b.node()], rest].concat())
     };
     assert_eq!(on_b("exec", &["web", "--", "sh", "-c", "echo $BARGEE_NODE"]).trim(), b.node());
-    assert_eq!(on_b("logs", &["web"]).trim(), format!("on {}", b.node()));
+    let log = until("web to log", || Some(on_b("logs", &["web"])).filter(|log| !log.is_empty()));
+    assert_eq!(log.trim(), format!("on {}", b.node()));
     let job = ["--rm", IMAGE, "--", "sh", "-c", "echo done; exit 3"];
     let output = client.run(&[&["run", "--cluster", "--node", a.node()], &job[..]].concat());
     assert_eq!(output.expect(3, &["run"]), "done\n");

@@ -11,6 +11,7 @@ use bargee::domain::runtime::{ContainerState, Health};
 use bargee::domain::spec::{Check, HealthCheck, Test};
 use bargee::domain::time::Millis;
 
+use super::exec;
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{EventWatcher, container, inspect_existing, run, with_spec};
 
@@ -53,14 +54,18 @@ pub fn reports_unhealthy_status_with_probe_output(engine: &EngineUnderTest) {
 
 pub fn restart_resets_health_status(engine: &EngineUnderTest) {
     let watcher = EventWatcher::new(engine);
-    let mut new = with_health_check("restarted", "exit 1");
+    // The probe blocks until the file exists, and each start mounts an empty `/dev/shm`. A started
+    // container therefore has no health result, however slow the machine is.
+    let line = "until [ -e /dev/shm/fail ]; do sleep 0.1; done; exit 1";
+    let mut new = with_health_check("restarted", line);
     let spec = &mut std::sync::Arc::make_mut(&mut new.manifest).spec;
     let Some(HealthCheck::On(check)) = &mut spec.health_check else { panic!("{spec:?}") };
-    // The probe interval is long enough that the restarted container has no health result for a
-    // while.
-    (check.interval, check.retries) = (Millis::seconds(3), 1);
+    (check.interval, check.timeout, check.retries) = (Millis(500), Millis::seconds(1_000), 1);
     let id = run(engine, &new);
+    let inspect = engine.api().container(id.as_str()).unwrap().inspect;
+    assert_eq!(inspect["Config"]["Healthcheck"]["Interval"], 500_000_000);
     assert_eq!(health(engine, &id), Some(Health::Starting));
+    exec::run_shell(engine, &id, "touch /dev/shm/fail");
     watcher.wait_for(&id, Changed);
     let first = inspect_existing(engine, &id);
     assert_eq!(first.health.unwrap().health, Health::Unhealthy);
