@@ -4369,9 +4369,11 @@ components:
           enum: [Progressing, Paused, RollingBack, RolledBack, Complete]
         reason:
           type: string
-          description: Why the rollout was paused or rolled back, or cannot advance.
+          description: >-
+            Why the rollout was paused or rolled back, or cannot advance. Otherwise `NotScheduled`,
+            in any phase, if no node fits the workload or one of its replicas.
           enum: [PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
-            WaitingForNodes, WaitingForStart]
+            WaitingForNodes, WaitingForStart, NotScheduled]
         message: {type: string, description: "Describes the phase and the reason in a sentence."}
         batch:
           type: integer

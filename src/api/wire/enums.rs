@@ -180,11 +180,11 @@ api_enum! {
 }
 
 api_enum! {
-    /// Why a cluster workload's rollout was paused or rolled back, or cannot advance.
+    /// Why a cluster workload's rollout was paused or rolled back, cannot advance, or lacks nodes.
     RolloutReason from rollout::Reason {
         PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
         WaitingForNodes, WaitingForStart,
-    }
+    } and { NotScheduled, }
 }
 
 api_enum! {

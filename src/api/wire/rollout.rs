@@ -26,7 +26,7 @@ pub struct ClusterRollout {
     pub failed_generation: u64,
     /// The phase of the rollout.
     pub phase: ClusterRolloutPhase,
-    /// Why the rollout was paused or rolled back, or cannot advance.
+    /// Why the rollout was paused or rolled back, cannot advance, or lacks nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<RolloutReason>,
     /// Human-readable description of the phase and the reason.

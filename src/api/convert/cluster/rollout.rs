@@ -11,7 +11,7 @@ use crate::api::wire;
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::report::{InstanceStatus, UpdateState};
 use crate::domain::cluster::rollout::{self as staged, NodeProgress, Outcome, RolloutStatus};
-use crate::domain::cluster::status::{self, InstanceSummary};
+use crate::domain::cluster::status::{self, InstanceReason, InstanceSummary};
 use crate::domain::cluster::view::ClusterView;
 use crate::domain::ids::{Source, WorkloadKey};
 use crate::domain::spec::Condition;
@@ -49,6 +49,7 @@ pub fn rollout_with_instances(
     });
     let unreachable = status.nodes.iter().filter(|one| one.progress == NodeProgress::Unreachable);
     let unreachable = unreachable.take(limits::ROLLOUT_FAILURES_LISTED);
+    let (reason, message) = explain(workload, &status, &ranked);
     let RolloutStatus { generation, counts, .. } = status;
     Some(wire::ClusterRollout {
         key: key.to_string(),
@@ -57,8 +58,8 @@ pub fn rollout_with_instances(
         stable_generation: status.stable_generation.unwrap_or_default(),
         failed_generation: status.failed_generation.filter(|it| *it != generation).unwrap_or(0),
         phase: status.phase.into(),
-        reason: status.reason.map(Into::into),
-        message: status.message.clone(),
+        reason,
+        message,
         batch: status.batch,
         progress_deadline_ms: workload.stored.policy.rollout.progress_deadline.0,
         total: counts.total,
@@ -72,6 +73,27 @@ pub fn rollout_with_instances(
         unreachable_nodes: unreachable.map(|one| one.node.to_string()).collect(),
         instances: instances.collect(),
     })
+}
+
+/// Returns a rollout's reason and message, extended by why an instance cannot be scheduled. The
+/// phase and the counts cover only the instances that have a node.
+fn explain(
+    workload: &ParsedWorkload,
+    status: &RolloutStatus,
+    ranked: &[(Rank, InstanceSummary<'_>)],
+) -> (Option<wire::RolloutReason>, String) {
+    let reason = status.reason.map(wire::RolloutReason::from);
+    let cause = ranked.iter().find_map(|(_, summary)| match &summary.reason {
+        Some(InstanceReason::NotScheduled(cause)) => Some(cause),
+        _ => None,
+    });
+    let Some(cause) = cause else { return (reason, status.message.clone()) };
+    let problem = match workload.stored.replicas().map(|replicas| replicas.count) {
+        Some(count @ 2..) => format!("not all {count} replicas are scheduled"),
+        _ => "the workload is not scheduled".to_owned(),
+    };
+    let message = format!("{}; {problem}: {cause}", status.message);
+    (reason.or(Some(wire::RolloutReason::NotScheduled)), message)
 }
 
 /// How much an instance matters to a client that waits for a rollout, most important first.

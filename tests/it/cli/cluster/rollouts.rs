@@ -101,6 +101,17 @@ fn default_timeout_counts_from_the_last_progress() {
 }
 
 #[test]
+fn status_says_why_a_replica_is_not_scheduled() {
+    let cluster = Cluster::with_nodes(&NODES[..3]);
+    apply(&cluster, "placement: {replicas: 4}");
+    for command in ["rollout status", "rollout status web"] {
+        let out = Terminal::of(&cluster.server).run(command).out;
+        let expected = "not all 4 replicas are scheduled: 3 nodes already have a replica";
+        assert!(out.contains(expected), "{out}");
+    }
+}
+
+#[test]
 fn standalone_agent_points_to_the_local_commands() {
     let server = serve(FakeBackend::new());
     let output = Terminal::of(&server).run("rollout undo web");
