@@ -99,3 +99,20 @@ fn sample(sampler: &mut Sampler, statuses: &[Arc<WorkloadStatus>]) -> HashMap<Ui
     });
     sampled
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_is_kept_for_a_stopped_workload_and_dropped_for_a_removed_one() {
+        let (stopped, removed) = (Uid::new("stopped"), Uid::new("removed"));
+        let usage = Usage { cpu_percent: None, cpu_seconds: None, memory_bytes: Some(1) };
+        let latest = HashMap::from([(stopped.clone(), usage), (removed.clone(), usage)]);
+        let mut table = UsageTable::default();
+        table.record(latest, &HashSet::from([&stopped, &removed]), BootInstant(0));
+        assert_eq!(table.history.len(), 2);
+        table.record(HashMap::new(), &HashSet::from([&stopped]), BootInstant(10_000));
+        assert_eq!(table.history.keys().collect::<Vec<_>>(), [&stopped]);
+    }
+}

@@ -101,6 +101,18 @@ fn nothing_delays_the_stop() {
 }
 
 #[test]
+fn shutdown_cannot_lengthen_the_stop_grace_period() {
+    let (mut world, _) = connected(World::new());
+    let grace = plain("db").spec.stop.grace;
+    world.engine.ignores_sigterm.push("db");
+    world.feed(Event::Drain(Some(Millis(10 * grace.0))));
+    world.advance(grace.0 - 1);
+    assert_eq!(world.running_count(), 1);
+    world.advance(1);
+    assert_eq!(world.running_count(), 0);
+}
+
+#[test]
 fn stop_does_not_fail_an_update_that_is_being_verified() {
     for world in [World::new(), World::with_recreate_on_restart()] {
         let (mut world, mut cluster) = connected(world);

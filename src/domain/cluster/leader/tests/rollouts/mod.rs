@@ -9,6 +9,7 @@ use crate::domain::cluster::rollout::{self, Phase, Reason, RolloutStatus};
 use crate::domain::protocol::Rejection;
 use crate::domain::time::Millis;
 
+mod alerts;
 mod batches;
 mod dependents;
 mod history;
