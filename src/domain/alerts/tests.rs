@@ -95,7 +95,7 @@ impl Agent {
         self.write(&format!("report/{name}/heartbeat"), is_up.then_some(heartbeat));
     }
 
-    /// Returns the second and the chat message of each request.
+    /// Returns each webhook request's send time, in seconds since boot, and its `text` field.
     fn messages(&self) -> Vec<(u64, &str)> {
         self.requests.iter().map(|(at, body)| (*at, body["text"].as_str().unwrap())).collect()
     }

@@ -25,7 +25,7 @@ pub(super) struct Placer {
     pub timers: DownTimers,
     /// The nodes that have reported on an instance or lost a reservation since the last round.
     reported_nodes: BTreeSet<NodeName>,
-    /// The workloads to decide on in the next round.
+    /// The workloads whose replicas the leader may need to place or remove in its next round.
     due: BTreeSet<WorkloadKey>,
     /// The slots that each node's instances took when the node last changed.
     slots: BTreeMap<NodeName, BTreeMap<InstanceId, (WorkloadKey, Slot)>>,
