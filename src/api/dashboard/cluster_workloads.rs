@@ -13,7 +13,8 @@ use super::{rollouts, workloads::status_cell};
 use crate::api::http::query::encode;
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire::{
-    ClusterRollout, DesiredState, HistoryEntry, Severity, StatusSummary, Transition, Workload,
+    ClusterRollout, DesiredState, HistoryEntry, Severity, State, StatusSummary, Transition,
+    Workload,
 };
 
 const LAYOUT: ListLayout = ListLayout {
@@ -35,6 +36,8 @@ pub struct InstanceTally {
     worst: (StatusSummary, String),
     /// The number of instances on a node, for each severity in [`Severity::ALL`].
     counts: [usize; 4],
+    /// The number of instances whose container is known to be running, whatever their severity.
+    running: usize,
     /// The number of instances that the user wants to run.
     wanted: usize,
 }
@@ -49,6 +52,7 @@ impl InstanceTally {
             created_at: instance.created_at,
             worst: (instance.summary(), instance.status_message()),
             counts: [0; 4],
+            running: 0,
             wanted: 0,
         }
     }
@@ -56,6 +60,8 @@ impl InstanceTally {
     pub fn add(&mut self, instance: &Workload) {
         let summary = instance.summary();
         self.counts[rank(summary.severity)] += usize::from(!instance.node.is_empty());
+        self.running +=
+            usize::from(instance.state == State::Running && !instance.is_status_unknown());
         self.wanted += usize::from(instance.desired_state == DesiredState::Running);
         if rank(summary.severity) < rank(self.worst.0.severity) {
             self.worst = (summary, instance.status_message());
@@ -65,7 +71,7 @@ impl InstanceTally {
     fn render(&self) -> Markup {
         let total = self.counts.iter().sum();
         let parts: Vec<_> = Severity::ALL.into_iter().zip(self.counts).collect();
-        html! { (self.counts[rank(Severity::Ok)]) " of " (total) " running" (bar(&parts, total)) }
+        html! { (self.running) " of " (total) " running" (bar(&parts, total)) }
     }
 }
 
@@ -122,7 +128,7 @@ pub fn one(page: &ClusterWorkloadPage, viewer: Viewer) -> Markup {
     };
     let actions = html! {
         @if viewer.is_admin() {
-            @if tally.wanted == 0 || tally.counts[rank(Severity::Ok)] < tally.counts.iter().sum() {
+            @if tally.wanted == 0 || tally.running < tally.counts.iter().sum() {
                 (sections::start_button(key, &api))
             }
             @if tally.wanted > 0 {

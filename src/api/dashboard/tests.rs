@@ -2,13 +2,16 @@
 
 use serde_json::json;
 
+use super::cluster_workloads::{self, InstanceTally};
 use super::frame::Viewer;
 use super::listing::{Entry, Listing};
 use super::workload::WorkloadPage;
 use super::{graph, nodes, workload};
 use crate::api::backend::role::Role;
 use crate::api::route::dashboard::ListQuery;
-use crate::api::wire::{ClusterCondition, ClusterNode, Dependency, Severity, Transition, Workload};
+use crate::api::wire::{
+    ClusterCondition, ClusterNode, Dependency, Reason, Severity, State, Transition, Workload,
+};
 use crate::limits::DASHBOARD_PAGE_ROWS;
 
 const MARKUP: &str = "\"><script>`<script>`";
@@ -92,4 +95,20 @@ fn graph_of_many_workloads_is_split_into_small_pages() {
     let html = graph::render(workloads, &ListQuery::default()).0;
     assert!(html.contains("Page 1 of 5") && html.contains("Not shown: 1 workload "));
     assert!(html.len() < 150 << 10, "{}", html.len());
+}
+
+#[test]
+fn running_instances_are_counted_whatever_their_severity() {
+    let instance =
+        |state, reason| Workload { node: "a".into(), state, reason, ..Default::default() };
+    let instances = [
+        instance(State::Running, Reason::RolledBack),
+        instance(State::Running, Reason::VerifyingRollout),
+        instance(State::Pending, Reason::CrashLoopBackOff),
+        Workload { engine_unreachable: true, ..instance(State::Running, Reason::Running) },
+    ];
+    let mut tally = InstanceTally::new(&instances[0]);
+    instances.iter().for_each(|instance| tally.add(instance));
+    let html = cluster_workloads::list(vec![tally], &ListQuery::default(), ADMIN).0;
+    assert!(html.contains("2 of 4 running"), "{html}");
 }
