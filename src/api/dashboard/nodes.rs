@@ -42,6 +42,9 @@ pub fn list(
         let is_selected = query.label.is_empty() || labels.contains(&query.label);
         is_selected.then_some(Entry { severity, text, item: node })
     });
+    // Nodes that are registered ahead of their installation must not push the others off the page.
+    let mut entries: Vec<_> = entries.collect();
+    entries.sort_by_key(|entry| entry.severity == Severity::Inactive);
     let list = Listing::new(entries, query);
     let details = html! { "The devices of the cluster, by health and label" };
     html! {

@@ -10,7 +10,8 @@ use super::{graph, nodes, workload};
 use crate::api::backend::role::Role;
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire::{
-    ClusterCondition, ClusterNode, Dependency, Reason, Severity, State, Transition, Workload,
+    ClusterCondition, ClusterNode, Dependency, NodeState, Reason, Severity, State, Transition,
+    Workload,
 };
 use crate::limits::DASHBOARD_PAGE_ROWS;
 
@@ -111,4 +112,18 @@ fn running_instances_are_counted_whatever_their_severity() {
     instances.iter().for_each(|instance| tally.add(instance));
     let html = cluster_workloads::list(vec![tally], &ListQuery::default(), ADMIN).0;
     assert!(html.contains("2 of 4 running"), "{html}");
+}
+
+/// Returns the `data-key` of each table row in `html`.
+fn row_keys(html: &str) -> Vec<&str> {
+    html.split("<tr data-key=\"").skip(1).filter_map(|row| row.split('"').next()).collect()
+}
+
+#[test]
+fn nodes_that_never_connected_are_listed_last() {
+    let all = [("a", NodeState::NeverConnected), ("b", NodeState::Up), ("c", NodeState::Down)];
+    let all =
+        all.map(|(name, state)| ClusterNode { name: name.into(), state, ..Default::default() });
+    let html = nodes::list(all.into_iter(), &[], &ListQuery::default()).0;
+    assert_eq!(row_keys(&html), ["c", "b", "a"]);
 }
