@@ -15,12 +15,14 @@ use crate::limits::DASHBOARD_LISTED;
 const LAYOUT: ListLayout = ListLayout {
     url: ROLLOUTS,
     noun: "rollouts",
-    groups: ["Failed", "In progress", "Complete", "Paused"],
+    groups: ["Failed", "In progress", "Complete", "Paused manually"],
     columns: &["Workload", "Status", "Nodes", ""],
     advice: "Each `bargee deploy --cluster -f FILE` that changes a workload starts a rollout.",
 };
 
-pub fn list(rollouts: Vec<ClusterRollout>, query: &ListQuery, viewer: Viewer) -> Markup {
+pub fn list(mut rollouts: Vec<ClusterRollout>, query: &ListQuery, viewer: Viewer) -> Markup {
+    // A paused rollout waits for the user, so it must not be hidden among the complete ones.
+    rollouts.sort_by_key(|rollout| rollout.phase != Phase::Paused);
     let entries = rollouts.into_iter().map(|rollout| {
         let (severity, phase) = summary(&rollout);
         Entry { severity, text: format!("{} {phase}", rollout.key), item: rollout }
@@ -67,6 +69,9 @@ fn summary(rollout: &ClusterRollout) -> (Severity, &'static str) {
         Phase::Paused => (unless_failed(Severity::Inactive), "Paused"),
         Phase::RollingBack => (unless_failed(Severity::Progressing), "Rolling back"),
         Phase::RolledBack => (unless_failed(Severity::Ok), "Rolled back"),
+        // This phase only means that no node is held back. A first generation starts in it.
+        Phase::Complete if rollout.failed > 0 => (Severity::Failing, "Released"),
+        Phase::Complete if rollout.updating > 0 => (Severity::Progressing, "Released"),
         Phase::Complete => (Severity::Ok, "Complete"),
         Phase::Unknown => (Severity::Inactive, "Unknown"),
     }

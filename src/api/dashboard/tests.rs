@@ -6,12 +6,12 @@ use super::cluster_workloads::{self, InstanceTally};
 use super::frame::Viewer;
 use super::listing::{Entry, Listing};
 use super::workload::WorkloadPage;
-use super::{graph, nodes, workload};
+use super::{graph, nodes, rollouts, workload};
 use crate::api::backend::role::Role;
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire::{
-    ClusterCondition, ClusterNode, Dependency, NodeState, Reason, Severity, State, Transition,
-    Workload,
+    ClusterCondition, ClusterNode, ClusterRollout, ClusterRolloutPhase, Dependency, NodeState,
+    Reason, Severity, State, Transition, Workload,
 };
 use crate::limits::DASHBOARD_PAGE_ROWS;
 
@@ -126,4 +126,18 @@ fn nodes_that_never_connected_are_listed_last() {
         all.map(|(name, state)| ClusterNode { name: name.into(), state, ..Default::default() });
     let html = nodes::list(all.into_iter(), &[], &ListQuery::default()).0;
     assert_eq!(row_keys(&html), ["c", "b", "a"]);
+}
+
+#[test]
+fn unfinished_rollouts_are_listed_before_complete_ones() {
+    let phase = ClusterRolloutPhase::Complete;
+    let complete = |key: &str| ClusterRollout { key: key.into(), phase, ..Default::default() };
+    let all = vec![
+        complete("a/done"),
+        ClusterRollout { phase: ClusterRolloutPhase::Paused, ..complete("a/paused") },
+        ClusterRollout { updating: 1, ..complete("a/starting") },
+        ClusterRollout { failed: 1, ..complete("a/crashing") },
+    ];
+    let html = rollouts::list(all, &ListQuery::default(), ADMIN).0;
+    assert_eq!(row_keys(&html), ["a/crashing", "a/starting", "a/paused", "a/done"]);
 }
