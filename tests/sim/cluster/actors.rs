@@ -118,7 +118,7 @@ impl SimNode {
         }
         drop(world);
         link.as_mut().unwrap().tick_if_due(cluster, &self.connection, |link, process| {
-            link.tick(&mut LocalAgent { world: &self.world, process })
+            link.tick(&mut LocalAgent { world: &self.world, process, scenario: cluster.scenario })
         });
     }
 
@@ -161,6 +161,7 @@ impl SimNode {
 struct LocalAgent<'a> {
     world: &'a Mutex<World>,
     process: &'a Process,
+    scenario: Scenario,
 }
 
 impl LocalAgent<'_> {
@@ -196,6 +197,10 @@ impl LocalNode for LocalAgent<'_> {
 
     fn assign(&mut self, mut snapshot: AssignmentSnapshot) {
         snapshot.lease = self.on_boot_clock(snapshot.lease);
+        if self.scenario.ignores_disconnect {
+            let assignments = snapshot.assignments.values_mut();
+            assignments.for_each(|assignment| assignment.stored.stop_after_disconnect = None);
+        }
         self.world.lock().checkers.order.on_assignments(&snapshot);
         self.send(Event::Assignments(Box::new(snapshot)));
     }

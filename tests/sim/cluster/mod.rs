@@ -45,6 +45,8 @@ struct Scenario {
     has_batch: bool,
     /// True if the run uses the workloads and requests of the [`replicas`] module.
     has_replicas: bool,
+    /// A planted bug: the nodes ignore `stopAfterDisconnect`.
+    ignores_disconnect: bool,
     /// True if each simulated device logs its events, for printing when the seed fails.
     is_traced: bool,
 }
@@ -53,7 +55,8 @@ impl Scenario {
     fn new(seed: u64) -> Self {
         let has_batch = seed % 10 == 3;
         let has_replicas = seed % 4 == 1 && !has_batch;
-        Self { seed, may_lose_data: seed % 3 == 2, has_batch, has_replicas, is_traced: false }
+        let (may_lose_data, ignores_disconnect, is_traced) = (seed % 3 == 2, false, false);
+        Self { seed, may_lose_data, has_batch, has_replicas, ignores_disconnect, is_traced }
     }
 }
 

@@ -14,7 +14,7 @@ use bargee::domain::ids::WorkloadKey;
 use bargee::domain::timing::Timing;
 use bargee::limits;
 
-use super::Cluster;
+use super::{Cluster, Scenario};
 use super::actors::SimNode;
 use super::invariants::running_containers;
 use super::operator::{Operator, key, manifest, parse};
@@ -222,4 +222,10 @@ impl Cluster {
             assert!(drained.is_none_or(|it| !running.contains(&&it.name)), "{name} was not moved");
         }
     }
+}
+
+#[test]
+#[should_panic(expected = "sim/solo runs on")]
+fn singleton_invariant_detects_nodes_that_ignore_a_disconnect() {
+    Cluster::new(Scenario { ignores_disconnect: true, ..Scenario::new(1) }).simulate_replicas();
 }
