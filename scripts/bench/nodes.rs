@@ -62,10 +62,12 @@ impl Nodes {
                 progress: Arc::clone(&progress),
                 snapshot: AssignmentSnapshot::default(),
                 reporting: None,
+                is_connected: false,
             };
             Builder::new().spawn(move || {
                 while woken.try_recv() != Err(TryRecvError::Disconnected) {
                     let deadline = link.tick(&mut node);
+                    node.is_connected = link.changes().is_some();
                     let mut select = Select::new();
                     select.recv(&woken);
                     if let Some(changes) = link.changes() {
@@ -118,13 +120,15 @@ struct Node {
     snapshot: AssignmentSnapshot,
     /// The generation of the reports that were last passed to the node role.
     reporting: Option<u64>,
+    is_connected: bool,
 }
 
 impl LocalNode for Node {
     fn renew_lease(&mut self, _: HeartbeatLease) {}
 
     fn reports(&mut self) -> Option<Reports> {
-        self.is_reporting.load(SeqCst).then_some(())?;
+        // The node role does not reconnect without reports.
+        (self.is_reporting.load(SeqCst) || !self.is_connected).then_some(())?;
         let instances = self.snapshot.assignments.iter().filter_map(|(id, assignment)| {
             let mut report = self.templates.instances.get(&assignment.stored.workload)?.clone();
             let (status, generation) = (report.status.as_mut()?, assignment.stored.generation);

@@ -14,10 +14,10 @@ use bargee::domain::ids::WorkloadKey;
 use bargee::domain::timing::Timing;
 use bargee::limits;
 
-use super::{Cluster, Scenario};
 use super::actors::SimNode;
 use super::invariants::running_containers;
 use super::operator::{Operator, key, manifest, parse};
+use super::{Cluster, Scenario};
 use crate::world::World;
 
 /// One replica that the leader replaces as early as validation allows.
