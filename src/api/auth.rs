@@ -228,7 +228,7 @@ impl AccessControl {
             | Streaming(Events(_) | Inventory(ListImages | ListVolumes(_))) => Role::ReadOnly,
             Unary(Coordinator(
                 ClusterRoute::Info
-                | ClusterRoute::ListInstances { .. }
+                | ClusterRoute::ListInstances(..)
                 | ClusterRoute::ShowInstance(_)
                 | ClusterRoute::ListRollouts
                 | ClusterRoute::ShowRollout { .. }
@@ -240,7 +240,8 @@ impl AccessControl {
                 | ClusterRoute::ListPools,
             ))
             | Streaming(CoordinatorStream(
-                ClusterStream::Events(..)
+                ClusterStream::ListAllInstances(..)
+                | ClusterStream::Events(..)
                 | ClusterStream::CheckNode { fix: false, .. }
                 | ClusterStream::CheckPool { fix: false, .. },
             )) => Role::ReadOnly,

@@ -44,6 +44,9 @@ pub const COORDINATOR_STOP_MS: u64 = 3_000;
 pub const CLUSTER_RECONNECT_MS: u64 = 200;
 /// Maximum number of instance reports that a coordinator keeps for one node.
 pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
+/// Number of instances that `ps --cluster` reads from a coordinator's memory at a time. A page is
+/// extended to the end of its last workload.
+pub const CLUSTER_LIST_PAGE_INSTANCES: usize = 500;
 /// Maximum number of batches of changes that wait in a watch's channel.
 pub const CLUSTER_WATCH_QUEUE: usize = 256;
 /// Maximum number of change IDs in a node's `assign/{node}/head` key. A node that stays offline for

@@ -31,8 +31,11 @@ pub(super) fn route(
         [] => ("GET", unary(Info)),
         ["ms"] => {
             let states = [&parameters::STATE_NAMES[..], &CLUSTER_STATE_NAMES].concat();
-            let (filter, name) = (parameters::filter(query, &states)?, query.text("name"));
-            ("GET", unary(ListInstances { filter, name, node: node(query)? }))
+            let filter = parameters::filter(query, &states)?;
+            match (query.text("name"), node(query)?) {
+                (Some(name), node) => ("GET", unary(ListInstances(Target { name, node }, filter))),
+                (None, node) => ("GET", stream(ListAllInstances(filter, node))),
+            }
         }
         ["ms", ""] => return Err(not_found(url)),
         ["ms", name] if method == "DELETE" => {

@@ -11,12 +11,8 @@ use crate::domain::record::OneOffRun;
 #[derive(Clone, PartialEq, Debug)]
 pub enum ClusterRoute {
     Info,
-    /// List the instances of all workloads, or of the one called `name`.
-    ListInstances {
-        filter: Filter,
-        name: Option<String>,
-        node: Option<NodeName>,
-    },
+    /// List the instances of one workload.
+    ListInstances(Target, Filter),
     ShowInstance(Target),
     ChangeWorkload {
         target: Target,
@@ -67,6 +63,7 @@ pub enum ClusterRoute {
 /// A route of a coordinator whose response is unbounded, or waits for a node.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ClusterStream {
+    ListAllInstances(Filter, Option<NodeName>),
     Events(EventsQuery, Option<NodeName>),
     Logs(LogsQuery, Option<NodeName>),
     Output { target: Target, one_off_only: bool },

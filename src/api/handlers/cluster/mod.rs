@@ -46,9 +46,7 @@ pub fn unary(
     };
     match route {
         Info => nodes::cluster_info(options, coordinator),
-        ListInstances { filter, name, node } => {
-            workloads::list(coordinator, &filter, name, node, role)
-        }
+        ListInstances(target, filter) => workloads::list(coordinator, &target, &filter, role),
         ShowInstance(target) => workloads::show(coordinator, &target, role),
         ChangeWorkload { target, action, cascade } => {
             workloads::change(coordinator, target, action, cascade)
@@ -97,6 +95,9 @@ pub fn streaming(
     let (options, coordinator) = require_coordinator(context.state.cluster.as_ref())?;
     let client = node_client::NodeClient { context, coordinator, tls: &options.proxy_tls };
     let reply = match route {
+        ListAllInstances(filter, node) => {
+            return workloads::list_all(context, coordinator, &filter, node.as_ref());
+        }
         Events(query, node) => {
             let last = coordinator.last_event();
             return events::stream(context, query, last, node.as_ref(), &|since, wait| {
