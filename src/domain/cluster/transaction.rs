@@ -1,5 +1,6 @@
 //! Conditional transactions on the cluster store.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -39,6 +40,22 @@ impl Entry {
     /// Returns the size of the key and value in bytes.
     pub fn size_bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, |value| value.len())
+    }
+}
+
+/// Lets entries with equal values share one allocation. A workload's assignment is usually the same
+/// on all of its nodes, so this saves most of the memory of a large plan or listing.
+#[derive(Debug, Default)]
+pub struct ValuePool(BTreeSet<Value>);
+
+impl ValuePool {
+    /// Replaces the value of `entry` with an equal one that an earlier call has seen, if any.
+    pub fn share(&mut self, entry: &mut Entry) {
+        let Some(value) = &mut entry.value else { return };
+        match self.0.get(value) {
+            Some(known) => *value = Arc::clone(known),
+            None => drop(self.0.insert(Arc::clone(value))),
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use super::{
     check_transaction, check_watch,
 };
 use crate::domain::cluster::keys::{assignments_prefix, reports_prefix};
-use crate::domain::cluster::transaction::{Entry, Transaction, Value};
+use crate::domain::cluster::transaction::{Entry, Transaction, Value, ValuePool};
 use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
 
@@ -52,6 +52,7 @@ impl EtcdStore {
     /// revision.
     fn snapshot(&self, prefix: &str) -> StoreResult<(Vec<Entry>, i64)> {
         let (mut request, mut entries) = (self.range(prefix), Vec::new());
+        let mut pool = ValuePool::default();
         // A large page can time out on a slow link, or because a node wrote huge values. The first
         // page is small, so that a failure of the store is not mistaken for that.
         let (mut limit, mut later_limit, mut revision) = (SMALL_PAGE_KEYS, PAGE_KEYS, 0);
@@ -69,7 +70,10 @@ impl EtcdStore {
             }
             let next =
                 page.kvs.last().filter(|_| page.more).map(|kv| [&kv.key[..], b"\0"].concat());
-            entries.extend(page.kvs.into_iter().filter_map(|kv| to_entry(&self.root, kv, true)));
+            for mut entry in page.kvs.into_iter().filter_map(|kv| to_entry(&self.root, kv, true)) {
+                pool.share(&mut entry);
+                entries.push(entry);
+            }
             let Some(next) = next else { return Ok((entries, revision)) };
             (request["key"], limit) = (json!(encode(next)), later_limit);
         }

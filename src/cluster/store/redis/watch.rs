@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::connection::{Connection, decode};
 use crate::cluster::store::{ClusterStoreError, StoreResult};
-use crate::domain::cluster::transaction::{Entry, Value};
+use crate::domain::cluster::transaction::{Entry, Value, ValuePool};
 use crate::os::clock;
 
 /// Maximum number of partitions that one call lists, so that other clients get a turn.
@@ -63,9 +63,10 @@ impl Follower {
         let mut follower = Self { partition: partition.to_owned(), cursor, ..Self::default() };
         let partitions =
             if partition.is_empty() { scan(connection)? } else { vec![partition.to_owned()] };
-        let mut entries = Vec::new();
+        let (mut entries, mut pool) = (Vec::new(), ValuePool::default());
         for chunk in partitions.chunks(PARTITIONS_PER_CALL) {
-            for (listed, records) in decode_lists(connection.call("list", chunk)?)? {
+            for (listed, mut records) in decode_lists(connection.call("list", chunk)?)? {
+                records.iter_mut().for_each(|record| pool.share(&mut record.entry));
                 follower.add_list(listed, records, &mut entries);
             }
         }

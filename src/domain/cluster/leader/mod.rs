@@ -12,7 +12,7 @@ use super::dependencies::{self, Holds};
 use super::desired::Placement;
 use super::keys::{Key, ObjectKey};
 use super::rollout::step::Rollout;
-use super::transaction::{Entry, batches};
+use super::transaction::{Entry, ValuePool, batches};
 use super::view::{ClusterView, assignee};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::domain::time::{BootInstant, Now};
@@ -190,8 +190,10 @@ impl Leader {
         self.refresh_dependencies(view);
         self.placer.plan(view, &self.holds, now, &mut self.due_nodes);
         let mut objects = rollouts.objects;
+        let mut pool = ValuePool::default();
         for name in mem::take(&mut self.due_nodes) {
-            let node = self.plan_node(view, &meta.cluster, &name, random);
+            let mut node = self.plan_node(view, &meta.cluster, &name, random);
+            node.iter_mut().flat_map(|node| &mut node.writes).for_each(|entry| pool.share(entry));
             let settings = objects::clean_settings(view, &name);
             if node.is_some() || settings.is_some() {
                 self.due_nodes.insert(name);
