@@ -2158,7 +2158,7 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/rollout:resume:
     post:
-      description: Continues a paused rollout.
+      description: Continues a paused rollout, unless the update has failed on every reachable node.
       parameters:
         - name: id
           in: path

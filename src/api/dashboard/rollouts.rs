@@ -130,8 +130,10 @@ fn actions(rollout: &ClusterRollout, viewer: Viewer) -> Markup {
     html! {
         @if viewer.is_admin() && is_active {
             div.actions {
-                @if rollout.phase == Phase::Paused { (action("resume", "Resume", None)) }
-                @else { (action("pause", "Pause", Some(pause_warning))) }
+                @if rollout.can_resume() { (action("resume", "Resume", None)) }
+                @if rollout.phase == Phase::Progressing {
+                    (action("pause", "Pause", Some(pause_warning)))
+                }
                 @if rollout.generation > 1 { (action("undo", "Undo", Some(undo_warning))) }
             }
         }

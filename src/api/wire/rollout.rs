@@ -68,6 +68,16 @@ impl ClusterRollout {
     pub fn is_in_progress(&self) -> bool {
         matches!(self.phase, ClusterRolloutPhase::Progressing | ClusterRolloutPhase::RollingBack)
     }
+
+    /// Returns true if the rollout is paused, unless the update has failed on every reachable node.
+    /// The cluster refuses to resume such a rollout.
+    pub fn can_resume(&self) -> bool {
+        let has_only_failed = self.reason != Some(RolloutReason::PausedByOperator)
+            && self.stable_generation != 0
+            && self.failed > 0
+            && self.failed + self.unreachable == self.total;
+        self.phase == ClusterRolloutPhase::Paused && !has_only_failed
+    }
 }
 
 /// A node on which the update of a cluster workload failed.

@@ -99,7 +99,12 @@ impl Cluster {
                     }),
                     _ => continue,
                 };
-                self.execute(format!("{request:?}"), request).unwrap();
+                // A generation that has failed on every node cannot be resumed.
+                if let Err(error) = self.execute(format!("{request:?}"), request) {
+                    assert!(status.phase == Phase::Paused && status.counts.failed > 0, "{error:?}");
+                    let undo = ClusterRequest::Rollout(key.clone(), RolloutAction::Undo(None));
+                    self.execute(format!("{undo:?}"), undo).unwrap();
+                }
             }
             if is_finished {
                 return;

@@ -40,6 +40,20 @@ pub(super) fn act(
         let text = format!("the rollout of {key} cannot be {verb}, because {obstacle}");
         return Err(Rejection::Conflict(text));
     }
+    // Resuming would complete the rollout, and `undo` would then restore the failing generation.
+    let has_only_failed = |status: rollout::RolloutStatus| {
+        let rollout::Counts { failed, unreachable, total, .. } = status.counts;
+        status.stable_generation.is_some() && failed > 0 && failed + unreachable == total
+    };
+    if matches!(action, RolloutAction::Resume)
+        && failure.is_some()
+        && rollout::status(view, key).is_some_and(has_only_failed)
+    {
+        return Err(Rejection::Conflict(format!(
+            "the rollout of {key} cannot be resumed, because the update has failed on every \
+             reachable node; deploy a fixed manifest, or run `bargee rollout undo {key}`"
+        )));
+    }
     let (change, message) = match (workload == existing.stored, action) {
         (false, _) => (Change::UpdatedInPlace, format!("{verb} the rollout of {key}")),
         (true, RolloutAction::Pause) => {

@@ -60,6 +60,18 @@ fn failure_pauses_until_each_one_is_accepted() {
 }
 
 #[test]
+fn generation_that_failed_on_every_reachable_node_cannot_be_resumed() {
+    let mut cluster = rolling_out(IN_PAIRS);
+    cluster.report_update("a", crashed());
+    cluster.report_update("b", crashed());
+    cluster.request_rollout(RolloutAction::Resume).unwrap();
+    cluster.report_update("c", crashed());
+    cluster.take_down("d");
+    assert!(matches!(cluster.request_rollout(RolloutAction::Resume), Err(Rejection::Conflict(_))));
+    cluster.assert_rollout("2222", Phase::Paused, Some(Reason::NodeFailed));
+}
+
+#[test]
 fn crash_in_an_earlier_batch_stops_the_rollout() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.sync("a");
