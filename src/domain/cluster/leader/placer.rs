@@ -78,7 +78,9 @@ impl Placer {
     /// Notes a changed key of the cluster store.
     pub fn observe(&mut self, key: &Key) {
         match key {
-            Key::Object(ObjectKey::Workload(key)) => drop(self.due.insert(key.clone())),
+            Key::Object(ObjectKey::Workload(key)) | Key::Batch(key) => {
+                self.due.insert(key.clone());
+            }
             Key::InstanceReport(name, _) => drop(self.reported_nodes.insert(name.clone())),
             Key::Heartbeat(name) => self.timers.reset(name),
             // Try a node that has rejected replicas again after its settings change, because the

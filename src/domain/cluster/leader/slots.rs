@@ -10,6 +10,7 @@
 use super::down_timers::DownTimers;
 use crate::domain::cluster::assignment::Assignment;
 use crate::domain::cluster::desired::ParsedWorkload;
+use crate::domain::cluster::rollout::{self, NodeProgress};
 use crate::domain::cluster::scheduler;
 use crate::domain::cluster::view::{ClusterView, PlacedInstance};
 use crate::domain::spec::Condition;
@@ -68,12 +69,21 @@ impl Slot {
         let role = match workload.stored.replicas() {
             Some(_) if is_rejected(placed, assignment) => Role::Rejected,
             Some(replicas) if replicas.reschedule_after.is_some_and(is_lost) => Role::Lost,
-            Some(_) if node.is_draining() => Role::Draining,
+            Some(_) if node.is_draining() && !is_verifying(view, workload, placed) => {
+                Role::Draining
+            }
             _ if node.is_up() => Role::Up,
             _ => Role::Down,
         };
         Some(Self { role, is_ready })
     }
+}
+
+/// Returns true if a rollout's batch waits for the instance. Moving it would fail the batch.
+fn is_verifying(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
+    let batch = view.staged_rollout(&workload.manifest.key).and_then(|it| it.batch.as_ref());
+    batch.is_some_and(|batch| batch.failure.is_none() && batch.instances.contains(placed.id))
+        && rollout::progress(view, workload, placed) == NodeProgress::Updating
 }
 
 /// Returns true if the node refused to create the instance. A node that rejects an update keeps the

@@ -126,6 +126,16 @@ fn batch_whose_instances_are_removed_fails() {
 }
 
 #[test]
+fn drain_moves_a_replica_only_after_it_has_verified_its_update() {
+    let mut cluster = rolling_out("placement: {replicas: 1}");
+    cluster.edit_settings("a", |node| (node.bypass, node.drain) = (true, true));
+    cluster.report_update("a", UpdateState::Progressing);
+    cluster.assert_rollout("2", Phase::Progressing, None);
+    cluster.sync("a");
+    cluster.assert_rollout("22", Phase::Complete, None);
+}
+
+#[test]
 fn stopped_instances_come_last_and_prove_nothing() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.report_update("b", UpdateState::Stopped);
