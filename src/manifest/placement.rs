@@ -97,19 +97,11 @@ fn batch(field: &Field) -> Option<BatchSize> {
 /// stopped it. `field` is the workload's `spec`.
 pub fn check_reschedule_after(field: &Field, fields: &ClusterFields, spec: &Spec) -> Option<()> {
     let replicas = fields.placement.as_ref().and_then(Placement::replicas);
-    let reschedule_after = replicas.and_then(|replicas| replicas.reschedule_after);
-    let grace = spec.stop.grace;
-    match reschedule_after.zip(fields.policy.stop_after_disconnect) {
-        Some((reschedule_after, stop_after)) if reschedule_after.0 <= stop_after.0 + grace.0 => {
-            let message = format!(
-                "must be longer than stopAfterDisconnect ({stop_after}) plus stop.grace ({grace}), \
-                 so that the old instance has stopped before its replacement starts"
-            );
-            field.report_at("placement.rescheduleAfter", message);
-            None
-        }
-        _ => Some(()),
+    if let Err(message) = fields.policy.check_reschedule_after(replicas, spec.stop.grace) {
+        field.report_at("placement.rescheduleAfter", message);
+        return None;
     }
+    Some(())
 }
 
 /// Renders `spec.placement`, and `spec.rollout` unless it is the default.

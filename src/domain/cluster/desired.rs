@@ -136,6 +136,25 @@ pub struct WorkloadPolicy {
     pub rollout: RolloutPolicy,
 }
 
+impl WorkloadPolicy {
+    /// Checks that a disconnected node has stopped a replica, whose `stop.grace` is `grace`, before
+    /// the replica is replaced. The error says what `rescheduleAfter` must be.
+    pub fn check_reschedule_after(
+        &self,
+        replicas: Option<Replicas>,
+        grace: Millis,
+    ) -> Result<(), String> {
+        let reschedule_after = replicas.and_then(|replicas| replicas.reschedule_after);
+        match reschedule_after.zip(self.stop_after_disconnect) {
+            Some((after, stop_after)) if after.0 <= stop_after.0 + grace.0 => Err(format!(
+                "must be longer than stopAfterDisconnect ({stop_after}) plus stop.grace ({grace}), \
+                 so that the old instance has stopped before its replacement starts"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
 /// How a new generation of a workload is released to its nodes: `spec.rollout` in its manifest.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase", default)]

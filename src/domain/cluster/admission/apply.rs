@@ -191,7 +191,7 @@ pub(super) fn active_workloads(view: &ClusterView) -> Workloads<'_> {
 }
 
 /// Adds `updated` to `all`, and rejects the result if it has too many workloads, a dependency
-/// cycle, or an unsupported `onUpdate`.
+/// cycle, an unsupported `onUpdate`, or a `rescheduleAfter` that is too short.
 pub(super) fn check_workloads<'a>(
     view: &ClusterView,
     mut all: Workloads<'a>,
@@ -205,6 +205,15 @@ pub(super) fn check_workloads<'a>(
     if created > 0 && view.workloads().len() + created > limits::MAX_WORKLOADS {
         let max = limits::MAX_WORKLOADS;
         return Err(Rejection::Conflict(format!("a cluster can have at most {max} workloads")));
+    }
+    // An undo, or a manifest without a placement, combines a manifest with the stored placement.
+    for (workload, manifest) in updated {
+        let (key, grace) = (&manifest.key, manifest.spec.stop.grace);
+        if let Err(rule) = workload.policy.check_reschedule_after(workload.replicas(), grace) {
+            return Err(Rejection::Conflict(format!(
+                "the rescheduleAfter of {key} {rule}; deploy a longer rescheduleAfter first"
+            )));
+        }
     }
     let depends_on = |key: &WorkloadKey| Some(&all.get(key).copied()?.1.spec.depends_on);
     if let Some(keys) = cycle::find(keys(), depends_on) {

@@ -74,6 +74,17 @@ fn undo_is_staged_unless_it_restores_the_stable_manifest() {
 }
 
 #[test]
+fn undo_is_refused_if_the_earlier_stop_grace_outlasts_reschedule_after() {
+    let mut cluster = Cluster::new(&NODES);
+    cluster.deploy_web(1, "placement: {replicas: 1}, stop: {grace: 60s}");
+    cluster.sync_all();
+    cluster
+        .deploy_web(2, "placement: {replicas: 1, rescheduleAfter: 40s, stopAfterDisconnect: 20s}");
+    let undone = cluster.request_rollout(RolloutAction::Undo(Some(1)));
+    assert!(matches!(undone, Err(Rejection::Conflict(_))), "{undone:?}");
+}
+
+#[test]
 fn history_is_bounded_keeps_the_stable_revision_and_goes_with_the_workload() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     (3..20).for_each(|tag| cluster.deploy_web(tag, ONE_BY_ONE));
