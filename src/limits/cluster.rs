@@ -58,6 +58,9 @@ pub const MAX_REPLICAS: u32 = 10_000;
 /// Minimum value of `spec.placement.stopAfterDisconnect`. It spans two heartbeat renewals, so that
 /// one slow renewal does not stop the workload.
 pub const STOP_AFTER_DISCONNECT_MIN_MS: u64 = 20_000;
+/// Minimum value of `spec.rollout.progressDeadline`. A node needs 30 s to verify an update, plus the
+/// time to start it.
+pub const PROGRESS_DEADLINE_MIN_MS: u64 = 60_000;
 /// Number of revisions that the cluster store keeps of each workload, as in Kubernetes.
 pub const ROLLOUT_REVISIONS_KEPT: usize = 10;
 /// Maximum number of instances in one batch of a rollout. Their IDs must fit in half of a

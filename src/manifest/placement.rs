@@ -14,7 +14,7 @@ use crate::domain::cluster::desired::{
 };
 use crate::domain::spec::Spec;
 use crate::domain::time::Millis;
-use crate::limits::{MAX_REPLICAS, STOP_AFTER_DISCONNECT_MIN_MS};
+use crate::limits::{MAX_REPLICAS, PROGRESS_DEADLINE_MIN_MS, STOP_AFTER_DISCONNECT_MIN_MS};
 use crate::yaml::field::{Field, Members};
 
 /// The allowed values of `spec.rollout.onFailure`.
@@ -77,7 +77,7 @@ fn rollout(field: &Field) -> Option<RolloutPolicy> {
         progress_deadline: members.or(
             "progressDeadline",
             default.progress_deadline,
-            duration(1_000),
+            duration(PROGRESS_DEADLINE_MIN_MS),
         ),
     })
 }

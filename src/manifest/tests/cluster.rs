@@ -60,6 +60,7 @@ fn invalid_placements_and_rollouts_are_rejected() {
         ),
         ("rollout:\n    batch: 0", "8: spec.rollout.batch: must be a number of nodes"),
         ("rollout: {batch: 101%}", "7: spec.rollout.batch: must be a number of nodes"),
+        ("rollout: {progressDeadline: 59s}", "7: spec.rollout.progressDeadline: must be at least"),
         ("placment: {node: a}", "7: spec.placment: is unknown; did you mean placement?"),
     ] {
         let errors = for_cluster(&workload(&format!("  {spec}")), None).unwrap_err();
