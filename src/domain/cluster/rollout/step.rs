@@ -12,6 +12,7 @@ use crate::domain::cluster::scheduler;
 use crate::domain::cluster::view::{ClusterView, PlacedInstance, RolloutView, Strategy};
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{InstanceId, WorkloadKey};
+use crate::domain::status::State;
 use crate::limits;
 use crate::util::text::truncate;
 
@@ -209,6 +210,7 @@ impl<'a> Rollout<'a> {
         let nodes = among.filter(|placed| self.progress(*placed) == culprits);
         let nodes = nodes.take(limits::ROLLOUT_FAILURES_LISTED).map(|placed| {
             let state = placed.trusted_status().map_or("unknown", |status| &status.state);
+            let state = State::parse(state).map_or(state, |state| state.plain_name());
             let message = match failure_message(placed) {
                 Some(message) => message.to_owned(),
                 None if culprits == NodeProgress::Unreachable => "the node is unreachable".into(),

@@ -38,7 +38,7 @@ fn rollback_is_a_failure_until_the_old_manifest_is_assigned_again() {
 fn crash_without_a_rollback_target_is_a_failure() {
     let (mut world, _) = node_with(&[&plain("web")]);
     world.exit("web", 1);
-    assert!(has_failed(&world));
+    assert_eq!(update(&world), UpdateState::Failed("exited with code 1".to_owned()));
     world.advance(20_000);
     assert!(has_failed(&world));
 }

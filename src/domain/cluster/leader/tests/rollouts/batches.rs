@@ -98,6 +98,8 @@ fn deadline_restarts_with_a_new_leader_and_after_a_pause() {
     assert_eq!(cluster.plan().deadline, Some(cluster.now + Millis(600_000)));
     cluster.wait_minutes(10);
     cluster.assert_rollout("2111", Phase::Paused, Some(Reason::DeadlineExceeded));
+    let message = "the update is not verified, and the instance's state is Running";
+    assert_eq!(cluster.rollout().failures[0].message, message);
 }
 
 #[test]
