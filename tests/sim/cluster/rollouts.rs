@@ -104,6 +104,7 @@ impl Cluster {
                     assert!(status.phase == Phase::Paused && status.counts.failed > 0, "{error:?}");
                     let undo = ClusterRequest::Rollout(key.clone(), RolloutAction::Undo(None));
                     self.execute(format!("{undo:?}"), undo).unwrap();
+                    self.operator.lock().acknowledged.remove(key);
                 }
             }
             if is_finished {
