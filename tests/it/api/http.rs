@@ -98,9 +98,14 @@ impl Connection {
         HttpResponse { status, headers, body: String::new() }
     }
 
-    /// Reads a response that has a `Content-Length` header.
+    /// Reads a response that has a `Content-Length` header or a chunked body.
     pub fn read_response(&mut self) -> HttpResponse {
         let mut response = self.head();
+        if response.header("Transfer-Encoding").is_some() {
+            let chunks = std::iter::repeat_with(|| self.chunk());
+            response.body = chunks.take_while(|chunk| !chunk.is_empty()).collect();
+            return response;
+        }
         let length = response.header("Content-Length").unwrap().parse().unwrap();
         let mut body = vec![0; length];
         self.reader.read_exact(&mut body).unwrap();
