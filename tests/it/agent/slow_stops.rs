@@ -17,10 +17,10 @@ fn as_strs(names: &[String]) -> Vec<&str> {
     names.iter().map(String::as_str).collect()
 }
 
-/// Returns the manifests of workloads that ignore their stop signal and have a two-minute grace
-/// period.
+/// Returns the manifests of workloads that ignore their stop signal and have a grace period
+/// that outlasts any test.
 fn ignoring_sigterm(names: &[String], extra_spec: &str) -> String {
-    let spec = format!("stop: {{grace: 120s}}{extra_spec}");
+    let spec = format!("stop: {{grace: 1h}}{extra_spec}");
     names.iter().map(|name| workload(name, "stubborn", &spec)).collect()
 }
 
@@ -64,7 +64,7 @@ fn two_hundred_slow_stops_block_nothing_else() {
     });
     let stopping = device.workload("stopped000");
     assert_eq!(stopping.full_state(), "Stopping(RequestedAtRuntime)");
-    let info = "stop signal sent, SIGKILL follows in 1";
+    let info = "stop signal sent, SIGKILL follows in ";
     assert!(stopping.state_info.starts_with(info), "{}", stopping.state_info);
     assert_eq!(device.workload("updated000").full_state(), "Stopping(RequestedAtRuntime)");
 

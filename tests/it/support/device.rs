@@ -334,9 +334,11 @@ impl Device {
         super::files(&self.path("data"))
     }
 
-    /// Returns the agent's log so far. The most recent lines may not have been written yet.
+    /// Returns the agent's log so far. The most recent lines may not have been written yet. Leaves
+    /// out the warnings about a slow main loop, which depend on the load of the machine.
     pub fn log(&self) -> String {
-        fs::read_to_string(self.log_file()).unwrap_or_default()
+        let log = fs::read_to_string(self.log_file()).unwrap_or_default();
+        log.split_inclusive('\n').filter(|line| !line.contains("main loop is slow")).collect()
     }
 
     /// Waits for the agent's log thread to catch up, and returns the log lines that contain `text`.
