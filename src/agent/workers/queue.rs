@@ -2,7 +2,8 @@
 //!
 //! Calls that signal or remove a container can hang until its process exits, and there can be
 //! hundreds of them, so they may never occupy all workers. Graceful stops run before kills and
-//! removals, so that hanging calls do not delay a container that would exit promptly.
+//! removals, so that hanging calls do not delay a container that would exit promptly. While other
+//! calls are queued, kills and removals get one worker, so that a large deploy cannot starve them.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -60,8 +61,10 @@ impl JobQueue {
         }
         let may_terminate = self.terminations_in_flight.len()
             < self.workers.saturating_sub(RESERVED_WORKERS).max(1);
+        let may_force = self.regular.is_empty()
+            || self.terminations_in_flight.is_empty() && self.workers > RESERVED_WORKERS;
         let termination = match may_terminate {
-            true if self.stops.is_empty() && self.regular.is_empty() => self.forced.pop_front(),
+            true if self.stops.is_empty() && may_force => self.forced.pop_front(),
             true => self.stops.pop_front(),
             false => None,
         };
@@ -159,6 +162,26 @@ mod tests {
         assert_eq!(queue.in_flight(), 4);
         queue.finish_list();
         assert_eq!(queue.in_flight(), 3);
+    }
+
+    #[test]
+    fn kills_get_one_worker_while_regular_jobs_are_queued() {
+        let mut queue = JobQueue::new(4);
+        (11..=19).for_each(|id| queue.add(inspect(id)));
+        (1..=3).for_each(|id| queue.add(signal(id, "SIGKILL")));
+        assert_eq!(dispatch_all(&mut queue), [1, 11, 12, 13]);
+        queue.finish_operation(OperationId(11));
+        assert_eq!(dispatch_all(&mut queue), [14]);
+        queue.finish_operation(OperationId(1));
+        assert_eq!(dispatch_all(&mut queue), [2]);
+    }
+
+    #[test]
+    fn single_worker_runs_regular_jobs_before_kills() {
+        let mut queue = JobQueue::new(1);
+        queue.add(signal(1, "SIGKILL"));
+        queue.add(inspect(2));
+        assert_eq!(dispatch_all(&mut queue), [2]);
     }
 
     #[test]
