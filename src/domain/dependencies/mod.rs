@@ -201,8 +201,15 @@ impl DependencyGraph {
         let Some(workload) = cx.workloads.get(uid).filter(|_| readiness != previous) else {
             return;
         };
-        let mut to_mark = blocked_dependencies(cx, workload);
-        if readiness.blocks_differently_from(previous) {
+        // A dependent that is being stopped for an update blocks that update until it exits.
+        // Planning the update visits all dependents, so do not repeat it when one begins to stop.
+        let is_stopping = workload.is_stopped_for_update() && workload.is_alive();
+        let blocks_differently = readiness.blocks_differently_from(previous);
+        let mut to_mark = Vec::new();
+        if blocks_differently || !is_stopping {
+            to_mark.extend(blocked_dependencies(cx, workload));
+        }
+        if blocks_differently {
             to_mark.extend(workload.dependencies().affected_by.iter().cloned());
         }
         let dependents = self.dependents_of(cx, workload.key()).map(|(other, _)| other);

@@ -434,3 +434,22 @@ fn restart_uses_old_revision_while_update_waits_for_dependencies() {
     assert_eq!((status.state, status.observed_generation), (State::RunningOk, 1));
     assert_eq!(world.call_count("start"), 2);
 }
+
+#[test]
+fn update_is_not_planned_again_as_each_dependent_begins_to_stop() {
+    const COUNT: usize = 50;
+    let mut world = World::new();
+    let mut all = vec![standalone("db")];
+    all.extend((0..COUNT).map(|n| dependent(&format!("w{n}"), &[("db", Running)])));
+    world.apply(&all.iter().collect::<Vec<_>>());
+    world.advance(MINUTE);
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient; COUNT]);
+    world.faults.hanging_calls.push("SIGTERM");
+    world.reconciler.take_pass_stats();
+    world.apply(&[&with_image(&standalone("db"), 2)]);
+    assert_eq!(world.call_count("SIGTERM"), COUNT);
+    assert_eq!(world.status_of("db").waits.blocking_dependents.len(), COUNT);
+    // Each dependent is reconciled twice: to decide its stop, and when that stop is committed.
+    let reconciled = world.reconciler.take_pass_stats().due;
+    assert!(reconciled < 3 * COUNT as u64, "{reconciled} workloads were reconciled");
+}
