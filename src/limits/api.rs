@@ -44,7 +44,7 @@ pub const CHUNK_LINE_BYTES: usize = 128;
 /// socket are exempt, because the reader may be a pager.
 pub const WRITE_TIMEOUT_MS: u64 = 60_000;
 /// Interval at which an API server thread that is blocked on a client's socket checks whether it
-/// should give up.
+/// should give up. A wait without a deadline is woken by its cancellation instead.
 pub const CLIENT_POLL_INTERVAL_MS: u64 = 200;
 /// Idle time in seconds before the first TCP keepalive probe, and the interval between the three
 /// probes.

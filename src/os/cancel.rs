@@ -1,13 +1,20 @@
 //! Cancellation of a blocking call from another thread.
 
 use std::fmt;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::OnceLock;
 
+use nix::sys::eventfd::{EfdFlags, EventFd};
 use parking_lot::Mutex;
 
 /// A cancellation token for one blocking call. It works whether or not the call has already
 /// started.
 #[derive(Default)]
-pub struct Cancel(Mutex<State>);
+pub struct Cancel {
+    state: Mutex<State>,
+    /// Created by the first call to [`Cancel::poll_fd`]. Holds `None` if that failed.
+    event: OnceLock<Option<EventFd>>,
+}
 
 #[derive(Default)]
 enum State {
@@ -21,7 +28,8 @@ impl Cancel {
     /// Cancels the blocking call, which then fails immediately. Calls that start later with this
     /// token fail too.
     pub fn cancel(&self) {
-        let previous = std::mem::replace(&mut *self.0.lock(), State::Cancelled);
+        let previous = std::mem::replace(&mut *self.state.lock(), State::Cancelled);
+        self.signal_event();
         if let State::InProgress(abort) = previous {
             abort();
         }
@@ -29,19 +37,37 @@ impl Cancel {
 
     /// Returns true once [`Cancel::cancel`] has been called, on any thread.
     pub fn is_cancelled(&self) -> bool {
-        matches!(*self.0.lock(), State::Cancelled)
+        matches!(*self.state.lock(), State::Cancelled)
     }
 
     /// Registers `abort` as the callback that interrupts the blocking call that is about to start.
     /// Returns `false` if this cancellation token was already canceled, in which case the call must
     /// not start.
     pub fn begin(&self, abort: impl FnOnce() + Send + 'static) -> bool {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if matches!(*state, State::Cancelled) {
             return false;
         }
         *state = State::InProgress(Box::new(abort));
         true
+    }
+
+    /// Returns a file descriptor that is readable once this token has been canceled, or `None` if
+    /// no descriptor could be allocated. The descriptor stays open until the token is dropped.
+    pub fn poll_fd(&self) -> Option<BorrowedFd<'_>> {
+        let flags = EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK;
+        let event = self.event.get_or_init(|| EventFd::from_flags(flags).ok()).as_ref()?;
+        if self.is_cancelled() {
+            self.signal_event();
+        }
+        Some(event.as_fd())
+    }
+
+    fn signal_event(&self) {
+        if let Some(Some(event)) = self.event.get() {
+            // The write fails only if the counter is full, and then the eventfd is readable anyway.
+            let _ = event.write(1);
+        }
     }
 }
 
@@ -56,7 +82,23 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
     use super::*;
+
+    #[test]
+    fn poll_fd_is_readable_once_canceled_even_if_created_later() {
+        let is_readable = |fd: BorrowedFd<'_>| {
+            poll(&mut [PollFd::new(fd, PollFlags::POLLIN)], PollTimeout::ZERO) == Ok(1)
+        };
+        let (early, late) = (Cancel::default(), Cancel::default());
+        let fd = early.poll_fd().unwrap();
+        assert!(!is_readable(fd));
+        early.cancel();
+        late.cancel();
+        assert!(is_readable(fd));
+        assert!(is_readable(late.poll_fd().unwrap()));
+    }
 
     #[test]
     fn cancel_aborts_running_call_and_rejects_later_calls() {

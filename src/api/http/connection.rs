@@ -79,16 +79,23 @@ impl Connection {
     }
 
     fn wait(&self, flags: PollFlags, deadline_ms: u64) -> io::Result<()> {
+        // A wait without a deadline, such as for the input of `exec`, can last for days, so
+        // cancellation wakes it. Other waits check periodically, which saves a file descriptor.
+        let canceled = if deadline_ms == u64::MAX { self.cancel.poll_fd() } else { None };
+        let max_wait_ms = if canceled.is_some() { u64::MAX } else { CLIENT_POLL_INTERVAL_MS };
+        let mut fds = vec![PollFd::new(self.as_fd(), flags)];
+        fds.extend(canceled.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
         loop {
-            let wait_ms = deadline_ms.saturating_sub(clock::boot_ms()).min(CLIENT_POLL_INTERVAL_MS);
+            let wait_ms = deadline_ms.saturating_sub(clock::boot_ms()).min(max_wait_ms);
             if self.cancel.is_cancelled() {
                 return Err(ErrorKind::ConnectionAborted.into());
             } else if wait_ms == 0 {
                 return Err(ErrorKind::TimedOut.into());
             }
             let tick = PollTimeout::try_from(wait_ms).unwrap_or(PollTimeout::MAX);
-            match poll(&mut [PollFd::new(self.as_fd(), flags)], tick) {
-                Ok(0) | Err(Errno::EINTR) => {}
+            match poll(&mut fds, tick) {
+                Err(Errno::EINTR) => {}
+                Ok(_) if fds[0].any() == Some(false) => {}
                 ready => return Ok(ready.map(drop)?),
             }
         }
