@@ -35,6 +35,7 @@ pub(super) mod fault;
 mod history;
 mod inconsistent_files;
 mod journal;
+mod other_versions;
 mod readback;
 mod registries;
 mod unreadable_entries;
