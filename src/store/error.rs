@@ -30,7 +30,8 @@ pub enum StoreError {
         file: PathBuf,
         source: io::Error,
     },
-    /// The database was written by a newer version of bargee and is left untouched.
+    /// The database or `workloads.json` was written by a newer version of bargee and is left
+    /// untouched.
     #[error(
         "{} has schema version {found}, but this version of bargee supports only up to {known}; \
          install the version that wrote it or a newer one",
@@ -38,7 +39,7 @@ pub enum StoreError {
     )]
     TooNew {
         file: PathBuf,
-        /// The schema version found in the database.
+        /// The schema version found in the file.
         found: i64,
         /// The newest schema version that this build supports.
         known: i64,

@@ -11,14 +11,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::StoredManifestParser;
 use super::checksum::{Checksum, DIGITS};
+use super::error::StoreError;
 use super::identity::RandomId;
 use super::rows::assignment::AssignmentRow;
 use super::rows::catalog::{self, ItemRow};
 use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
 use super::rows::meta;
 use super::rows::registry::{self, RegistryRow};
+use super::{StoredManifestParser, migrate};
 use crate::domain::ids::{Origin, Source, Uid};
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Commit, Write};
@@ -181,7 +182,7 @@ impl Snapshot {
         let mut out = ChecksumWriter { out, sum: Checksum::default() };
         let (store, revision, last_seq) = (self.id.as_str(), self.revision, self.last_seq);
         write!(out, "{{\"store\":\"{store}\",\"revision\":{revision},")?;
-        write!(out, "\"lastSeq\":{last_seq},")?;
+        write!(out, "\"lastSeq\":{last_seq},\"schema\":{},", migrate::latest_version())?;
         if !self.registries.is_empty() {
             write!(out, "\"registries\":{},", registry::encode(&self.registries))?;
         }
@@ -235,16 +236,25 @@ pub enum SnapshotFile {
     Valid(Snapshot),
 }
 
-/// Reads `workloads.json`. A missing or corrupt file is not an error; only an I/O failure is.
-pub fn read(file: &Path) -> io::Result<SnapshotFile> {
+/// Reads `workloads.json`. A missing or corrupt file is not an error. Fails on an I/O error, or if
+/// a newer version of bargee wrote the file.
+pub fn read(file: &Path) -> Result<SnapshotFile, StoreError> {
+    let failed = |error| StoreError::file("read", file, error);
     let opened = match File::open(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SnapshotFile::Missing),
-        other => other?,
+        other => other.map_err(failed)?,
     };
     let mut text = Vec::new();
-    opened.take(MAX_STORE_SNAPSHOT_BYTES + 1).read_to_end(&mut text)?;
+    opened.take(MAX_STORE_SNAPSHOT_BYTES + 1).read_to_end(&mut text).map_err(failed)?;
     if text.len() as u64 > MAX_STORE_SNAPSHOT_BYTES {
         return Ok(SnapshotFile::Damaged("is too large".to_owned()));
+    }
+    let known = migrate::latest_version();
+    if let Ok(SchemaJson { schema: found }) = serde_json::from_slice::<SchemaJson>(&text)
+        && found > known
+        && is_intact(&text)
+    {
+        return Err(StoreError::TooNew { file: file.to_owned(), found, known });
     }
     Ok(Snapshot::parse(&text).map_or_else(SnapshotFile::Damaged, SnapshotFile::Valid))
 }
@@ -274,6 +284,14 @@ impl io::Write for ChecksumWriter<'_> {
     fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
+}
+
+/// The schema version of the agent that wrote `workloads.json`. The file needs its own copy for
+/// when the database is damaged. It is parsed separately, because a newer schema may change all
+/// other keys.
+#[derive(Deserialize)]
+struct SchemaJson {
+    schema: i64,
 }
 
 #[derive(Deserialize)]

@@ -160,8 +160,7 @@ impl Sidecars {
     /// Reads `store-id` and `workloads.json`.
     pub fn read(files: &Files) -> Result<Self, StoreError> {
         let id = read_id(&files.id).map_err(|e| StoreError::file("read", &files.id, e))?;
-        let snapshot = snapshot::read(&files.snapshot)
-            .map_err(|e| StoreError::file("read", &files.snapshot, e))?;
+        let snapshot = snapshot::read(&files.snapshot)?;
         Ok(Self { id, snapshot })
     }
 

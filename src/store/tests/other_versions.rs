@@ -4,6 +4,7 @@
 use std::fs;
 
 use super::*;
+use crate::store::checksum::Checksum;
 use crate::store::database::put_meta;
 use crate::store::{Meta, migrate};
 
@@ -48,6 +49,23 @@ fn set_meta(test_dir: &TestDir, key: Meta, value: &str) {
 fn newer_database_is_refused() {
     let (test_dir, newer) = (store(), migrate::latest_version() + 1);
     test_dir.sql(&format!("PRAGMA user_version = {newer}; DROP TABLE meta;"));
+    assert_too_new(&test_dir);
+}
+
+#[test]
+fn newer_workloads_json_is_refused_unless_its_checksum_fails() {
+    let (test_dir, known) = (store(), migrate::latest_version());
+    let (file, key) =
+        (test_dir.file("workloads.json"), |version: i64| format!(r#""schema":{version},"#));
+    let text = fs::read_to_string(&file).unwrap().replace(&key(known), &key(known + 1));
+    overwrite(&file, text.as_bytes());
+    assert_eq!(test_dir.open().notices.len(), 1);
+
+    let (content, _) = text.rsplit_once(r#","sum":"#).unwrap();
+    let mut sum = Checksum::default();
+    sum.update(content.as_bytes());
+    overwrite(&file, format!("{content},\"sum\":\"{}\"}}\n", sum.finish()).as_bytes());
+    overwrite(&test_dir.file("bargee.db"), b"garbage");
     assert_too_new(&test_dir);
 }
 

@@ -113,11 +113,13 @@ fn workloads_json_is_rewritten_identically() {
     let directory = DataDir::from_fixture();
     let file = directory.file("workloads.json");
     // Each rewrite of the backup file `workloads.json` raises its `lastSeq` (the highest reserved
-    // journal sequence number) and changes its checksum, so leave both out of the comparison.
+    // journal sequence number) and changes its checksum, so leave both out of the comparison. The
+    // fixture also predates the file's schema version.
     let read_masked = || {
         let text = fs::read_to_string(&file).unwrap();
         let json: serde_json::Value = serde_json::from_str(&text).unwrap();
         let text = text.replace(&format!(r#""lastSeq":{}"#, json["lastSeq"]), r#""lastSeq":0"#);
+        let text = text.replace(&format!(r#""schema":{},"#, json["schema"]), "");
         text.replace(json["sum"].as_str().unwrap(), "")
     };
     let expected = read_masked();
