@@ -83,7 +83,10 @@ fn describe_config(config: Config, warnings: Vec<String>) -> LoadedConfig {
 fn run_agent(flags: &AgentFlags, service_manager: &ServiceManager) -> Exit {
     let (config, warnings) = match load_agent_config(flags) {
         Ok(config) => config,
-        Err(errors) => return fail(errors),
+        Err(errors) => {
+            fail(errors);
+            return Exit::Config;
+        }
     };
     let log = match start_log(&config) {
         Ok(log) => log,
@@ -104,10 +107,9 @@ fn run_agent(flags: &AgentFlags, service_manager: &ServiceManager) -> Exit {
             // Also print the agent's fatal error to standard error, because a user who started the
             // agent by hand looks there and not in the log file.
             if config.log_file.value.is_some() {
-                fail(vec![error.to_string()])
-            } else {
-                Exit::Failure
+                fail(vec![error.to_string()]);
             }
+            if error.is_version_mismatch() { Exit::Config } else { Exit::Failure }
         }
     };
     log.stop();

@@ -88,6 +88,14 @@ pub enum AgentError {
     CoordinatorExited,
 }
 
+impl AgentError {
+    /// Returns true if the data directory can only be read by another version of bargee.
+    pub fn is_version_mismatch(&self) -> bool {
+        use store::error::StoreError::{Incompatible, TooNew};
+        matches!(self, Self::Store(TooNew { .. } | Incompatible { .. }))
+    }
+}
+
 /// Returns the current time on both the boot clock and the wall clock.
 pub fn now() -> Now {
     Now { instant: BootInstant(clock::boot_ms()), wall_ms: clock::wall_ms() }

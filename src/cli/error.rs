@@ -24,6 +24,9 @@ pub enum Exit {
     Conflict,
     /// Exit code 10: no connection to the agent.
     Unreachable,
+    /// Exit code 78, `EX_CONFIG` in `sysexits.h`: the agent cannot use its configuration or the
+    /// format of its data directory, so a service manager should not restart it.
+    Config,
     /// The exit code of the process that `exec` or `run` started.
     Process(u8),
 }
@@ -39,6 +42,7 @@ impl Exit {
             Self::NotFound => 4,
             Self::Conflict => 5,
             Self::Unreachable => 10,
+            Self::Config => 78,
             Self::Process(code) => code,
         }
     }

@@ -1,9 +1,25 @@
-//! Tests the notifications that the agent sends to systemd.
+//! Tests the notifications and exit codes that a service manager gets from the agent.
 
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use crate::support::device::Device;
+
+#[test]
+fn exits_with_78_on_the_config_or_data_directory_of_a_newer_version() {
+    let device = Device::new();
+    std::fs::create_dir_all(device.path("data")).unwrap();
+    let database = rusqlite::Connection::open(device.data("bargee.db")).unwrap();
+    let sql = "CREATE TABLE t (x); PRAGMA application_id = 0x62726765; PRAGMA user_version = 9999";
+    database.execute_batch(sql).unwrap();
+    drop(database);
+    let output = device.fail_to_start();
+    assert!(output.code == 78 && output.err.contains("schema version 9999"), "{output:?}");
+
+    device.configure("future: true\n");
+    let output = device.fail_to_start();
+    assert!(output.code == 78 && output.err.contains("future: is unknown"), "{output:?}");
+}
 
 #[test]
 fn reports_ready_without_an_engine_and_stopping_on_sigterm() {
