@@ -279,10 +279,10 @@ mod tests {
     }
 
     /// The hash of a secret value is part of the workload's spec hash, so computing it differently
-    /// would recreate containers after a bargee upgrade. The expected value is the one stored for
-    /// `hash/process` in the test fixture.
+    /// would recreate containers after a bargee upgrade. The expected values are the ones stored
+    /// for `hash/process` in the test fixtures.
     #[test]
-    fn secret_digest_is_unchanged() {
+    fn secret_digests_are_unchanged() {
         let data_dir = tempfile::tempdir().unwrap();
         let key = include_bytes!("../../../tests/fixtures/data-dir-v10/secret-key");
         let key_file = data_dir.path().join("secret-key");
@@ -299,6 +299,19 @@ mod tests {
         assert_eq!(
             secret.unwrap().secret_digest.as_deref(),
             Some("01f176efd08a5d9d6eac087051dc58a4")
+        );
+
+        let dotenv_file = data_dir.path().join("web.env");
+        write(&dotenv_file, "A=b\n");
+        let text = include_str!("../../../tests/fixtures/release-0.1/manifests.yaml")
+            .replace("/tmp/bargee-fixture/web.env", dotenv_file.to_str().unwrap());
+        let parsed =
+            Secrets::new(data_dir.path()).parse_manifests(&[("fixture".into(), text)], None, &[]);
+        let workloads = parsed.unwrap().workloads;
+        let dotenv = workloads.iter().find_map(|workload| workload.spec.dotenv_files.first());
+        assert_eq!(
+            dotenv.unwrap().secret_digest.as_deref(),
+            Some("ceb96cbfd2f98a5d2d30146bd75dabdd")
         );
     }
 }

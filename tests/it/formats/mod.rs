@@ -9,6 +9,7 @@ mod history;
 mod iofog_node;
 mod json_schema;
 mod labels;
+mod release_0_1;
 mod round_trip;
 mod spec_hash;
 
