@@ -4,6 +4,7 @@
 #   scripts/test.sh                    the default tier, which every change must pass
 #   scripts/test.sh --full             the default tier, then the full tier
 #   scripts/test.sh [--full] PART...   only these parts, of either tier
+#   scripts/test.sh --list-full        print the names of the parts of the full tier
 #
 # Parts of the default tier:
 #   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
@@ -350,6 +351,7 @@ TIER=("${DEFAULT_PARTS[@]}")
 for argument in "$@"; do
     case $argument in
         -h | --help) usage && exit ;;
+        --list-full) printf '%s\n' "${FULL_PARTS[@]}" && exit ;;
         --full) TIER=("${DEFAULT_PARTS[@]}" "${FULL_PARTS[@]}") ;;
         *)
             contains "$argument" "${DEFAULT_PARTS[@]}" "${FULL_PARTS[@]}" \
