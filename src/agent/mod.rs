@@ -14,6 +14,7 @@ use engine::migration::commit_migration;
 use reload::ConfigLoader;
 use shutdown::signals::{self, ShutdownSignals};
 use startup::Agent;
+use watchdog::Watchdog;
 
 use crate::config::Config;
 use crate::domain::engine::migration_planner::EngineSwitch;
@@ -44,6 +45,7 @@ mod sources;
 mod startup;
 mod stats;
 mod status_cache;
+mod watchdog;
 mod workers;
 
 /// An error that prevents the agent from starting or makes it exit.
@@ -113,6 +115,7 @@ pub fn run(
     let mut stop_signals = vec![SIGTERM, SIGINT];
     stop_signals.extend(config.cluster.is_coordinator().then_some(SIGQUIT));
     let (stops, reloads) = signal::stop_and_reload_signals(&stop_signals)?;
+    let watchdog = Watchdog::start(service_manager)?;
     alerts::check_files(config).map_err(AgentError::Config)?;
     let _lock = startup::lock_data_dir(&config.data_dir.value)?;
     if !config.cluster.runs_workloads() {
@@ -128,6 +131,7 @@ pub fn run(
     let (api, tokens) = server::listeners::listen(config)?;
     let plan = startup::EnginePlan { active, switch, previous };
     let outcome = startup::start(config, opened, plan, api, tokens).and_then(|mut agent| {
+        watchdog.watch(&agent.services.backend);
         service_manager.notify_ready();
         let signals = ShutdownSignals {
             service_manager,

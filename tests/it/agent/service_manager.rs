@@ -22,7 +22,7 @@ fn exits_with_78_on_the_config_or_data_directory_of_a_newer_version() {
 }
 
 #[test]
-fn reports_ready_without_an_engine_and_stopping_on_sigterm() {
+fn reports_ready_and_feeds_watchdog_without_an_engine_and_reports_stopping_on_sigterm() {
     let mut device = Device::new();
     let systemd = UnixDatagram::bind(device.path("notify")).unwrap();
     systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
@@ -33,8 +33,12 @@ fn reports_ready_without_an_engine_and_stopping_on_sigterm() {
     };
     device.set_env("NOTIFY_SOCKET", device.path("notify").display().to_string());
     device.set_env("BARGEE_ENGINE_URL", format!("unix://{}", device.path("absent").display()));
+    // With a timeout of one hour, the watchdog is fed only once, at startup.
+    device.set_env("WATCHDOG_USEC", "3600000000");
     device.launch();
-    assert_eq!(receive(), "READY=1");
+    let mut messages = [receive(), receive()];
+    messages.sort();
+    assert_eq!(messages, ["READY=1", "WATCHDOG=1"]);
     assert_eq!(device.get("/health/live").unwrap().0, 200);
     assert_eq!(device.get("/health/ready").unwrap().0, 503);
     device.sigterm();
