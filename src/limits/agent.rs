@@ -19,7 +19,7 @@ pub const PULLERS: usize = 2;
 /// block pulls from the others.
 pub const MAX_PULLS_PER_REGISTRY: usize = PULLERS - 1;
 /// The open file limit that the agent requests from the system.
-pub const OPEN_FILES: u64 = 65_536;
+pub const OPEN_FILES: u32 = 65_536;
 /// Capacity of the message queue of the monitor thread, which runs the reconciler.
 pub const INBOX_CAPACITY: usize = 4_096;
 /// Maximum number of messages that the reconciler's thread handles before it dispatches the

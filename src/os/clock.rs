@@ -1,7 +1,7 @@
 //! Reads the boot clock and the wall clock. The rest of the program gets the time only through this
 //! module.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::time::{ClockId, clock_gettime};
 
@@ -29,8 +29,12 @@ pub fn monotonic_ms() -> u64 {
 
 /// Returns the Unix time in milliseconds. The wall clock can jump at any moment, so use it for
 /// display and never to measure durations.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "on 32-bit ARM, `clock_gettime` fails if the clock is set to a date after 2038"
+)]
 pub fn wall_ms() -> u64 {
-    millis(read(ClockId::CLOCK_REALTIME))
+    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -21,8 +21,8 @@ pub struct Space {
 pub fn space(path: &Path) -> io::Result<Space> {
     let stats = statvfs(path)?;
     Ok(Space {
-        free_bytes: stats.blocks_available().saturating_mul(stats.fragment_size()),
-        free_inodes: (stats.files() > 0).then(|| stats.files_available()),
+        free_bytes: widen(stats.blocks_available()).saturating_mul(widen(stats.fragment_size())),
+        free_inodes: (stats.files() > 0).then(|| widen(stats.files_available())),
         is_read_only: stats.flags().contains(FsFlags::ST_RDONLY),
     })
 }
@@ -36,7 +36,12 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
 /// Returns the size of the file system that contains `path`, in bytes.
 pub fn total_bytes(path: &Path) -> io::Result<u64> {
     let stats = statvfs(path)?;
-    Ok(stats.blocks().saturating_mul(stats.fragment_size()))
+    Ok(widen(stats.blocks()).saturating_mul(widen(stats.fragment_size())))
+}
+
+/// Converts a field of `statvfs`, whose width depends on the architecture and the C library.
+fn widen(field: impl Into<u64>) -> u64 {
+    field.into()
 }
 
 /// Returns how full the file system that contains `path` is, in percent. As in the kubelet, space
