@@ -48,6 +48,11 @@ pub enum Outcome {
     Agent(Box<AgentFlags>),
 }
 
+/// Returns all commands with their options and help, for completion scripts and man pages.
+pub fn definition() -> clap::Command {
+    <Cli as clap::CommandFactory>::command()
+}
+
 /// Runs one command line. `args` excludes the program name.
 pub fn run(args: Vec<OsString>, io: &mut Io) -> Outcome {
     let result = match args::parse(args, io.stdout_width) {
@@ -76,7 +81,7 @@ fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcom
         Command::Config(command) => command.run(global, io)?,
         Command::Alerts(command) => command.run(global, io)?,
         Command::Doctor(args) => args.run(global, io)?,
-        Command::Completion(args) => args.run(<Cli as clap::CommandFactory>::command(), io)?,
+        Command::Completion(args) => args.run(definition(), io)?,
         Command::Client(command) => run_client_command(global, command, io)?,
     }
     Ok(Outcome::Exit(Exit::Success))
