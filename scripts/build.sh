@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Builds the release binary: one static, stripped file and its checksum.
 #
-#   scripts/build.sh [x86_64|aarch64]...     default: the host architecture
-#   scripts/build.sh --check ARCH            only run `cargo check` for ARCH; warnings are errors
-#   scripts/build.sh --packages ARCH         only install the toolchain for ARCH
+#   scripts/build.sh [ARCH]...          default: the host architecture
+#   scripts/build.sh --check ARCH       only run `cargo check` for ARCH; warnings are errors
+#   scripts/build.sh --packages ARCH    only install the toolchain for ARCH
+#
+# ARCH is x86_64, aarch64 or armv7 (32-bit ARM with hardware floating point).
 #
 # Writes bargee-ARCH, bargee-ARCH.sha256 (for `sha256sum -c`) and bargee-ARCH.debug to target/dist.
 # The .debug file keeps the symbols, for `bargee debug` and for error reports.
@@ -23,7 +25,8 @@ host_arch() {
     case $(uname -m) in
         x86_64 | amd64) echo x86_64 ;;
         aarch64 | arm64) echo aarch64 ;;
-        *) die "unsupported architecture $(uname -m): expected x86_64 or aarch64" ;;
+        armv7l) echo armv7 ;;
+        *) die "unsupported architecture $(uname -m): expected x86_64, aarch64 or armv7l" ;;
     esac
 }
 
@@ -36,28 +39,26 @@ rust_has_std() {
 
 # choose_toolchain ARCH : sets TRIPLE, CROSS (the prefix of the C tools) and cargo's TARGET_DIR.
 choose_toolchain() {
-    local arch=$1
+    local arch=$1 cpu=$1 abi=
+    [ "$arch" != armv7 ] || cpu=arm abi=eabihf
+    local musl=$arch-unknown-linux-musl$abi
     need_cargo
     CROSS=
     TARGET_DIR=${CARGO_TARGET_DIR:-$TOP/target}
-    if rust_has_std "$arch-unknown-linux-musl" && have "$arch-linux-musl-gcc"; then
-        TRIPLE=$arch-unknown-linux-musl CROSS=$arch-linux-musl-
-    elif [ "$arch" = "$(host_arch)" ] && rust_has_std "$arch-unknown-linux-musl" \
-        && have musl-gcc; then
-        TRIPLE=$arch-unknown-linux-musl
+    if rust_has_std "$musl" && have "$cpu-linux-musl$abi-gcc"; then
+        TRIPLE=$musl CROSS=$cpu-linux-musl$abi-
+    elif [ "$arch" = "$(host_arch)" ] && rust_has_std "$musl" && have musl-gcc; then
+        TRIPLE=$musl
     else
-        TRIPLE=$arch-unknown-linux-gnu
-        [ "$arch" = "$(host_arch)" ] || choose_cross_toolchain "$arch"
+        TRIPLE=$arch-unknown-linux-gnu$abi
+        [ "$arch" = "$(host_arch)" ] || choose_cross_toolchain "$arch" "$cpu-linux-gnu$abi"
     fi
 }
 
-# choose_cross_toolchain ARCH : sets up a cross build against glibc.
+# choose_cross_toolchain ARCH GCC_TARGET : sets up a cross build against glibc.
 choose_cross_toolchain() {
-    CROSS=$1-linux-gnu-
-    case $1 in
-        aarch64) need_commands aarch64-linux-gnu-gcc=gcc-aarch64-linux-gnu ;;
-        x86_64) need_commands x86_64-linux-gnu-gcc=gcc-x86-64-linux-gnu ;;
-    esac
+    CROSS=$2-
+    need_commands "${CROSS}gcc=gcc-${2//_/-}"
     need_cross_libc "$1"
     rust_has_std "$TRIPLE" && return
     # Two Rust versions that share a target directory invalidate each other's artifacts.
@@ -65,13 +66,6 @@ choose_cross_toolchain() {
     use_debian_rust
     need_cross_std "$1"
     rust_has_std "$TRIPLE" || die "no standard library for $TRIPLE found"
-}
-
-debian_arch() {
-    case $1 in
-        aarch64) echo arm64 ;;
-        x86_64) echo amd64 ;;
-    esac
 }
 
 # need_cross_libc ARCH : installs Debian's static C library for ARCH if static linking fails.
@@ -101,6 +95,8 @@ use_toolchain() {
     if [ -n "$CROSS" ]; then
         export "CARGO_TARGET_${key^^}_LINKER=${CROSS}gcc" "CC_$key=${CROSS}gcc" "AR_$key=${CROSS}ar"
     fi
+    # With a 32-bit time_t, SQLite cannot open a file whose modification time is after 2038.
+    [ "$1" != armv7 ] || export "CFLAGS_$key=-D_FILE_OFFSET_BITS=64 -D_TIME_BITS=64"
 }
 
 # check ARCH
@@ -157,7 +153,7 @@ esac
 [ $# -gt 0 ] || set -- "$(host_arch)"
 for arch in "$@"; do
     case $arch in
-        x86_64 | aarch64) ("$action" "$arch") ;;
-        *) die "usage: scripts/build.sh [--check|--packages] [x86_64|aarch64]..." ;;
+        x86_64 | aarch64 | armv7) ("$action" "$arch") ;;
+        *) die "usage: scripts/build.sh [--check|--packages] [x86_64|aarch64|armv7]..." ;;
     esac
 done

@@ -24,6 +24,15 @@ have_package() {
     [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null || true)" = installed ]
 }
 
+# debian_arch ARCH : prints Debian's name for an architecture that scripts/build.sh supports.
+debian_arch() {
+    case $1 in
+        x86_64) echo amd64 ;;
+        aarch64) echo arm64 ;;
+        armv7) echo armhf ;;
+    esac
+}
+
 # apt_get ARGS... : runs apt-get non-interactively, waiting for the dpkg lock if necessary.
 apt_get() {
     DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 "$@"
