@@ -96,7 +96,7 @@ def measure_idle(tools, results, seconds):
 
 
 def measure_steady_state(engine, tools, results, count, rounds, idle_seconds):
-    """Runs all tools side by side. Each crash and update hits a workload that is still untouched."""
+    """Runs all tools side by side. Each crash and update hits a different workload."""
     workloads = {tool: make_workloads(count) for tool in tools}
     with started(engine, *tools):
         for tool in tools:

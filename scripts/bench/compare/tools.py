@@ -36,7 +36,8 @@ def find_program(name):
         return Path(found).resolve()
     if not shutil.which("micromamba"):
         raise BenchError(f"{name} not found: add it to the PATH, or install micromamba")
-    run("micromamba", "create", "-y", "-p", prefix, "--override-channels", "-c", "conda-forge", name)
+    channel = ["--override-channels", "-c", "conda-forge"]
+    run("micromamba", "create", "-y", "-p", prefix, *channel, name)
     return prefix / "bin" / name
 
 
@@ -167,7 +168,7 @@ class Compose(Tool):
     def version(self):
         version = run(self.program, "version", "--short", env=self.env).strip()
         if version.startswith("1."):
-            raise BenchError(f"{self.program} is the obsolete Compose 1: install version 2 or later")
+            raise BenchError(f"{self.program} is Compose 1: install version 2 or later")
         # The conda-forge build reports "dev", so prefer the version in its package metadata.
         packages = self.program.parent.parent.glob("conda-meta/docker-compose-*.json")
         return next((json.loads(file.read_text())["version"] for file in packages), version)
@@ -245,6 +246,7 @@ class Nomad(Tool):
     def __init__(self, program, engine, directory):
         super().__init__(program, engine, directory)
         self._may_restart = True
+        self._started_at = None
         self._existing_cgroups = self._cgroups()
 
     @staticmethod
@@ -271,21 +273,33 @@ class Nomad(Tool):
         config = self.directory / "agent.hcl"
         config.write_text(NOMAD_CONFIG % {"directory": self.directory, "url": self.engine.url})
         script = 'ip link set lo up && exec "$0" agent -config "$1"'
+        self._started_at = time.time()
         self.launch("unshare", "--net", "sh", "-c", script, self.program, config)
 
     def is_ready(self):
         # Until unshare has run, a request would go to the host's network namespace.
         if os.path.samefile(f"/proc/{self.agent.pid}/ns/net", "/proc/self/ns/net"):
             return False
-        nodes = json.loads(self.cli("operator", "api", "/v1/nodes"))
         # A client that registers before the new server has created its keyring is rejected, and
         # retries only after 15 to 30 s. A restart is faster. Neither is part of a measurement.
-        if not nodes and self._may_restart:
-            if json.loads(self.cli("operator", "api", "/v1/operator/keyring/keys")):
-                self._may_restart = False
+        if self._may_restart and self._get("/v1/operator/keyring/keys"):
+            self._may_restart = False
+            time.sleep(1)  # Let a registration that is in progress finish.
+            if not self._get("/v1/nodes"):
                 self.kill()
                 self.start()
-        return any(n["Status"] == "ready" and n["Drivers"]["docker"]["Healthy"] for n in nodes)
+                return False
+        nodes = [self._get(f"/v1/node/{node['ID']}") for node in self._get("/v1/nodes")]
+        # A status from before a restart does not show that the client is connected.
+        return any(
+            node["Status"] == "ready"
+            and node["StatusUpdatedAt"] > self._started_at
+            and node["Drivers"]["docker"]["Healthy"]
+            for node in nodes
+        )
+
+    def _get(self, path):
+        return json.loads(self.cli("operator", "api", path))
 
     def render(self, workloads):
         # Nomad orders only the tasks of one group, so dependents join their dependency's group.
