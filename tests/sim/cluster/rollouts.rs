@@ -29,7 +29,8 @@ const BAD_IMAGES: [&str; 4] = ["snap:0", "brief:0", "inert:0", "unpullable:0"];
 /// The number of steps to simulate when `BARGEE_SIM_STEPS` is not set.
 const DEFAULT_STEPS: u64 = 3_000;
 
-/// How far each bad version of [`CANARY`] has spread, and how far it may.
+/// Records which nodes each crashing version of the workload [`CANARY`] has reached, to check that
+/// it stays within its first batch.
 #[derive(Default)]
 pub struct Exposure {
     /// The number of versions deployed so far, which is also the latest version.

@@ -43,7 +43,8 @@ impl DownTimers {
         due
     }
 
-    /// Starts or stops a node's timer, and sets the deadlines of its instances.
+    /// Records since when a node has been down, or forgets that if it is connected. For a node that
+    /// is down, also computes when its instances count as stopped and when they are rescheduled.
     pub fn update(&mut self, view: &ClusterView, name: &NodeName) {
         let Some(node) = view.nodes().get(name).filter(|node| !node.is_connected()) else {
             return self.reset(name);

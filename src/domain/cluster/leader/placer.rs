@@ -142,7 +142,8 @@ impl Placer {
         self.reserved.retain(|_, keys| !keys.is_empty());
     }
 
-    /// Marks the workloads as due whose slots on the node have changed.
+    /// Records the state of each replica on a node. If a replica's state has changed, queues its
+    /// workload for the next round of placement.
     fn update_slots(&mut self, view: &ClusterView, name: &NodeName) {
         let (old, mut new) = (self.slots.remove(name).unwrap_or_default(), BTreeMap::new());
         if let Some(node) = view.nodes().get(name) {

@@ -10,7 +10,8 @@ use crate::domain::ids::NodeName;
 #[cfg(feature = "testkit")]
 thread_local!(static VISITS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
 
-/// Returns the number of entries that this thread has visited since the previous call.
+/// Returns how many nodes, instances and keys of a cluster view this thread has iterated over since
+/// the previous call. Tests use this to measure the cost of an operation without a clock.
 #[cfg(feature = "testkit")]
 pub fn take_visits() -> u64 {
     VISITS.take()
