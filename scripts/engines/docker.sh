@@ -87,6 +87,8 @@ need_docker_packages() {
     # Docker's embedded DNS server needs iptables inside each container's network namespace.
     need_commands dockerd=docker.io containerd=containerd runc=runc iptables=iptables ip=iproute2 \
         curl=curl
+    # Debian 13 has the CLI in a separate package.
+    if have_package docker.io; then need_commands docker=docker-cli; fi
 }
 
 # Removes the PID files and sockets of a killed engine. dockerd refuses to start while the PID in
