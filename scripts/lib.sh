@@ -58,7 +58,7 @@ need_packages() {
     done
     [ ${#missing[@]} -eq 0 ] && return
     have apt-get || die "apt-get not found; install these manually (Debian names): ${missing[*]}"
-    [ "$(id -u)" = 0 ] || die "run as root, or first run: apt-get install ${missing[*]}"
+    [ "$(id -u)" = 0 ] || die "run as root or with sudo, or first run: apt-get install ${missing[*]}"
     update_package_lists
     say "installing ${missing[*]}"
     apt_get -o DPkg::Path="$TOP/scripts/no-services:/usr/sbin:/usr/bin:/sbin:/bin" \

@@ -17,6 +17,8 @@ STATE_DIR=$TOP/target/quickstart
 BARGEE=$TOP/target/dist/bargee-$(uname -m | sed 's/arm64/aarch64/;s/amd64/x86_64/')
 HOST_SOCKET=/var/run/docker.sock
 EXAMPLE_VOLUME=bargee-demo.pages
+# The prefix for printed commands that need root.
+SUDO=${SUDO_UID:+sudo }
 
 # shellcheck source=scripts/quickstart/cluster.sh
 . scripts/quickstart/cluster.sh
@@ -89,7 +91,11 @@ start_agent() {
         echo "$pid" >"$AGENT_DIR/agent.pid"
     fi
     for ((n = 0; n < 600; n++)); do
-        agent_is_ready && return
+        if agent_is_ready; then
+            # Let the user who ran this script with sudo run the CLI without it.
+            [ -z "${SUDO_UID:-}" ] || chown "$SUDO_UID" "$BARGEE_API_SOCKET"
+            return
+        fi
         alive "$pid" || break
         sleep 0.1
     done
@@ -143,14 +149,14 @@ Then try:
 TEXT
     if engine_is_private; then
         echo "The containers run on a private Docker engine. To reach it with the Docker CLI:"
-        printf '\n  export DOCKER_HOST=%q\n' "unix://$SOCKET"
     else
-        printf "The containers run on this host's Docker engine (%s):\n\n" "unix://$SOCKET"
+        echo "The containers run on this host's Docker engine:"
     fi
     cat <<TEXT
-  docker ps --filter label=bargee.uid
 
-To stop and remove everything: scripts/quickstart.sh stop
+  ${SUDO}docker -H $(printf %q "unix://$SOCKET") ps --filter label=bargee.uid
+
+To stop and remove everything: ${SUDO}scripts/quickstart.sh stop
 TEXT
     mkdir -p "$STATE_DIR/bin"
     ln -sfn "$BARGEE" "$STATE_DIR/bin/bargee"

@@ -62,11 +62,11 @@ Then try:
   bargee cluster info                              # show the leader and the conditions
   bargee logs --cluster --node node-2 kiosk        # read the log of one instance
   bargee node label node-1 role=kiosk              # node-1 gets an instance too
-  kill -9 \$(cat $CLUSTER_DIR/node-3/agent.pid)
+  ${SUDO}kill -9 \$(cat $CLUSTER_DIR/node-3/agent.pid)
   bargee events --cluster -f                       # node-3 is AgentDisconnected after 30 seconds
 
-To start a killed agent again: scripts/quickstart.sh cluster
-To stop and remove everything: scripts/quickstart.sh stop
+To start a killed agent again: ${SUDO}scripts/quickstart.sh cluster
+To stop and remove everything: ${SUDO}scripts/quickstart.sh stop
 TEXT
 }
 
