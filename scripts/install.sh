@@ -1,12 +1,13 @@
 #!/bin/sh
 # Installs or uninstalls bargee on this device. Requires only a POSIX shell and busybox.
 #
-#   install.sh [--binary FILE] [--init systemd|sysv] [--root DIR] [--no-start]
+#   install.sh [--binary FILE] [--init systemd|openrc|procd|sysv] [--root DIR] [--no-start]
 #   install.sh --uninstall [--purge] [--root DIR]
 #
 # FILE defaults to bargee-ARCH next to this script, then to target/dist/bargee-ARCH. It is verified
 # against FILE.sha256 if that exists. --root DIR installs under DIR and starts nothing, which is
-# useful for OS images and tests.
+# useful for OS images and tests. The init system is detected; `sysv` includes busybox init. Unless
+# --no-start or --root is given, the script returns once the agent serves its API.
 #
 # Reinstalling replaces the binary and restarts the agent while the workloads keep running.
 # --uninstall keeps the configuration, data and containers; --purge also deletes configuration and
@@ -21,6 +22,10 @@ ACTION=install
 START=yes
 PURGE=
 DROP_INS=/etc/systemd/system/bargee.service.d
+# The data directory on OpenWrt, where /var is in memory.
+OPENWRT_DATA_DIR=/opt/bargee
+# Long enough for the agent to recover a damaged database on a slow device.
+START_SECONDS=300
 
 die() {
     echo "error: $*" >&2
@@ -51,6 +56,10 @@ parse_arguments() {
         esac
         shift
     done
+    case $INIT in
+        '' | systemd | openrc | procd | sysv) ;;
+        *) die "--init must be systemd, openrc, procd or sysv, not '$INIT'" ;;
+    esac
     # A service installed under --root cannot be started.
     [ -z "$ROOT" ] || START=
 }
@@ -83,17 +92,21 @@ install_file() {
     mv -f "$ROOT$2.new" "$ROOT$2"
 }
 
-# Sets INIT, unless --init was given. With --root, looks for systemd in that directory.
+# Prints the init system that is running or, with --root, the one that is installed there.
 detect_init() {
-    if [ -n "$INIT" ]; then
-        case $INIT in systemd | sysv) return 0 ;; esac
-        die "--init must be systemd or sysv, not '$INIT'"
-    fi
-    INIT=sysv
-    if [ -z "$ROOT" ]; then
-        [ ! -d /run/systemd/system ] || INIT=systemd
+    if [ -n "$ROOT" ]; then
+        systemd=$ROOT/lib/systemd/systemd openrc=$ROOT/sbin/openrc-run
     else
-        [ ! -x "$ROOT/lib/systemd/systemd" ] || INIT=systemd
+        systemd=/run/systemd/system openrc=/run/openrc/softlevel
+    fi
+    if [ -e "$systemd" ]; then
+        echo systemd
+    elif [ -e "$openrc" ]; then
+        echo openrc
+    elif [ -e "$ROOT/sbin/procd" ]; then
+        echo procd
+    else
+        echo sysv
     fi
 }
 
@@ -133,50 +146,114 @@ uses_podman() {
     is_installed podman && ! is_installed dockerd
 }
 
+# Moves the data directory out of /var, which OpenWrt loses at every reboot.
+configure_openwrt_data_dir() {
+    [ -z "$(setting dataDir BARGEE_DATA_DIR)" ] || return 0
+    config=$ROOT/etc/bargee/config.yaml
+    [ ! -s "$config" ] \
+        || die "OpenWrt loses /var at every reboot: add 'dataDir: $OPENWRT_DATA_DIR' to $config"
+    mkdir -p "$ROOT/etc/bargee"
+    echo "dataDir: $OPENWRT_DATA_DIR" >"$config"
+}
+
 install_files() {
+    if [ "$INIT" = procd ]; then
+        configure_openwrt_data_dir
+    else
+        mkdir -p "$ROOT/var/lib/bargee"
+        chmod 700 "$ROOT/var/lib/bargee"
+    fi
     install_file "$BINARY" /usr/local/bin/bargee 755
     mkdir -p "$ROOT/etc/bargee"
     # The configuration may contain secrets.
     chmod 750 "$ROOT/etc/bargee"
-    mkdir -p "$ROOT/var/lib/bargee"
-    chmod 700 "$ROOT/var/lib/bargee"
-    if [ "$INIT" = systemd ]; then
-        install_file "$HERE/service/bargee.service" /etc/systemd/system/bargee.service 644
-        if uses_podman; then
-            install_file "$HERE/service/podman.conf" "$DROP_INS/podman.conf" 644
-        else
-            rm -f "$ROOT$DROP_INS/podman.conf"
-        fi
-    else
-        install_file "$HERE/service/bargee.init" /etc/init.d/bargee 755
-    fi
+    case $INIT in
+        systemd)
+            install_file "$HERE/service/bargee.service" /etc/systemd/system/bargee.service 644
+            if uses_podman; then
+                install_file "$HERE/service/podman.conf" "$DROP_INS/podman.conf" 644
+            else
+                rm -f "$ROOT$DROP_INS/podman.conf"
+            fi
+            ;;
+        sysv) install_file "$HERE/service/bargee.init" /etc/init.d/bargee 755 ;;
+        *) install_file "$HERE/service/bargee.$INIT" /etc/init.d/bargee 755 ;;
+    esac
 }
 
-# Enables the service at boot.
+# link TARGET PATH...
+link() {
+    target=$1
+    shift
+    for path in "$@"; do
+        mkdir -p "$(dirname "$ROOT$path")"
+        ln -sf "$target" "$ROOT$path"
+    done
+}
+
+# Enables the service at boot. Unlike the init systems' own commands, links also work with --root.
 enable_service() {
-    if [ "$INIT" = systemd ]; then
-        # Equivalent to `systemctl enable`, but also works when systemd is not running.
-        mkdir -p "$ROOT/etc/systemd/system/multi-user.target.wants"
-        ln -sf ../bargee.service "$ROOT/etc/systemd/system/multi-user.target.wants/bargee.service"
-        [ -n "$ROOT" ] || ! have systemctl || systemctl daemon-reload || true
-    elif [ -z "$ROOT" ] && have update-rc.d; then
+    case $INIT in
+        systemd)
+            link ../bargee.service /etc/systemd/system/multi-user.target.wants/bargee.service
+            [ -n "$ROOT" ] || ! have systemctl || systemctl daemon-reload || true
+            ;;
+        openrc) link /etc/init.d/bargee /etc/runlevels/default/bargee ;;
+        procd) link ../init.d/bargee /etc/rc.d/S99bargee /etc/rc.d/K01bargee ;;
+        sysv) enable_sysv_service ;;
+    esac
+}
+
+enable_sysv_service() {
+    if [ -z "$ROOT" ] && have update-rc.d; then
         update-rc.d bargee defaults >/dev/null
-    elif [ -e "$ROOT/etc/init.d/rcS" ]; then
-        # busybox init, as Buildroot sets it up, runs all S?? files in order.
-        ln -sf bargee "$ROOT/etc/init.d/S95bargee"
+    elif [ -e "$ROOT/etc/init.d/rcS" ] && [ ! -d "$ROOT/etc/rc2.d" ]; then
+        # busybox init, as Buildroot sets it up, has no runlevels and runs all S?? files in order.
+        link bargee /etc/init.d/S95bargee
     else
         echo "To start bargee at boot, add /etc/init.d/bargee to this device's boot scripts." >&2
     fi
 }
 
-# Restarts the agent, and returns once it serves its API.
+# `bargee status` succeeds once the agent serves its API, even if the engine is unreachable.
+api_responds() {
+    sh -ac '[ ! -r /etc/default/bargee ] || . /etc/default/bargee
+        exec /usr/local/bin/bargee status' >/dev/null 2>&1
+}
+
+# wait_until_ready PID_FILE : waits for the API. Fails as soon as the process in PID_FILE has exited.
+wait_until_ready() {
+    seconds=0
+    pid=
+    until api_responds; do
+        [ -n "$pid" ] || pid=$(cat "$1" 2>/dev/null) || true
+        [ -z "$pid" ] || [ -d "/proc/$pid" ] || return 1
+        [ "$seconds" -lt "$START_SECONDS" ] || return 1
+        sleep 1
+        seconds=$((seconds + 1))
+    done
+}
+
+# Restarts the agent, and returns once it serves its API. OpenRC and procd do not wait for that.
 start_service() {
     [ -n "$START" ] || return 0
-    if [ "$INIT" = systemd ]; then
-        systemctl restart bargee.service || die "bargee did not start: see 'journalctl -u bargee'"
-    else
-        /etc/init.d/bargee restart
-    fi
+    case $INIT in
+        systemd)
+            systemctl restart bargee.service \
+                || die "bargee did not start: see 'journalctl -u bargee'"
+            ;;
+        openrc)
+            rc-service bargee restart
+            wait_until_ready /run/openrc/options/bargee/child_pid \
+                || die "bargee did not start: see /var/log/bargee.log"
+            ;;
+        procd)
+            /etc/init.d/bargee restart
+            wait_until_ready /var/run/bargee.pid \
+                || die "bargee did not start: see 'logread -e bargee'"
+            ;;
+        sysv) /etc/init.d/bargee restart ;;
+    esac
 }
 
 stop_service() {
@@ -187,36 +264,46 @@ stop_service() {
     [ ! -x /etc/init.d/bargee ] || /etc/init.d/bargee stop || true
 }
 
+# delete_data_dir DIR : deletes DIR, or only its contents if it is a mount point.
+delete_data_dir() {
+    rm -rf "$ROOT$1" 2>/dev/null || [ -z "$(ls -A "$ROOT$1")" ] || die "failed to delete $ROOT$1"
+}
+
 uninstall() {
     stop_service
     rm -f "$ROOT/etc/systemd/system/multi-user.target.wants/bargee.service" \
         "$ROOT/etc/systemd/system/bargee.service" \
-        "$ROOT$DROP_INS/podman.conf" \
+        "$ROOT$DROP_INS/podman.conf" "$ROOT/etc/runlevels/default/bargee" \
+        "$ROOT/etc/rc.d/S99bargee" "$ROOT/etc/rc.d/K01bargee" \
         "$ROOT/etc/init.d/bargee" "$ROOT/etc/init.d/S95bargee" "$ROOT/usr/local/bin/bargee"
     if [ -z "$ROOT" ]; then
         ! have update-rc.d || update-rc.d bargee remove >/dev/null 2>&1 || true
         ! have systemctl || systemctl daemon-reload 2>/dev/null || true
     fi
     if [ -n "$PURGE" ]; then
-        rm -rf "$ROOT/etc/bargee" "$ROOT/etc/default/bargee" "$ROOT/var/lib/bargee" \
+        if [ "$(setting dataDir BARGEE_DATA_DIR)" = "$OPENWRT_DATA_DIR" ]; then
+            delete_data_dir "$OPENWRT_DATA_DIR"
+        fi
+        delete_data_dir /var/lib/bargee
+        rm -rf "$ROOT/etc/bargee" "$ROOT/etc/default/bargee" \
             "$ROOT/var/log/bargee.log" "$ROOT/var/log/bargee.log.1"
         echo "Uninstalled bargee and deleted its configuration and data."
     else
-        echo "Uninstalled bargee. Kept /etc/bargee and /var/lib/bargee."
+        echo "Uninstalled bargee. Kept /etc/bargee and the data directory."
         echo "If you reinstall bargee, it adopts its existing containers."
     fi
     echo "Its containers were not removed. List them with: docker ps --filter label=bargee.uid"
 }
 
 parse_arguments "$@"
+[ -n "$ROOT" ] || [ "$(id -u)" = 0 ] || die "run as root or with sudo, or pass --root DIR"
 if [ "$ACTION" = uninstall ]; then
     uninstall
     exit 0
 fi
-[ -n "$ROOT" ] || [ "$(id -u)" = 0 ] || die "run as root, or with --root DIR"
 find_binary
 verify_checksum
-detect_init
+[ -n "$INIT" ] || INIT=$(detect_init)
 install_files
 enable_service
 start_service
