@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # Tests the scripts: shellcheck, the service files, the installer and the private engines.
 #
-#   scripts/selftest.sh [shell|service|install|engines]...     default: all
+#   scripts/selftest.sh [shell|service|install|engines]...     default: all of these
+#   scripts/selftest.sh [systemd|sysvinit|openrc|busybox]...   boot that init; run build.sh first
 #
 # Cleans up after itself. The only lasting change to the host is installing missing packages.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
+# shellcheck source=scripts/selftest/inits.sh
+. "$TOP/scripts/selftest/inits.sh"
 cd "$TOP"
 
 PASSED=0
@@ -20,6 +23,7 @@ cleanup() {
     scripts/engines.sh remove podman "$WORK/c" || true
     scripts/engines.sh remove podman "$WORK/d" || true
     scripts/engines.sh remove podman "$WORK/e" || true
+    remove_guests || true
     test_pids | while read -r pid; do kill -9 "$pid" || true; done
     rm -rf "$WORK"
 }
@@ -53,14 +57,14 @@ exits_with() {
     [ "$code" = "$expected" ] || { echo "exited with $code, expected $expected: $*"; return 1; }
 }
 
-# eventually COMMAND... : retries COMMAND for up to five seconds until it succeeds.
+# eventually COMMAND... : retries COMMAND until it succeeds, for WAIT_S seconds or else five.
 eventually() {
     local n
-    for ((n = 0; n < 50; n++)); do
+    for ((n = 0; n < ${WAIT_S:-5} * 10; n++)); do
         "$@" >/dev/null 2>&1 && return
         sleep 0.1
     done
-    echo "timed out after 5s: $*"
+    echo "timed out after ${WAIT_S:-5}s: $*"
     return 1
 }
 
@@ -69,7 +73,7 @@ eventually() {
 test_shell() {
     need_commands shellcheck=shellcheck
     check "shellcheck" shellcheck -x scripts/*.sh scripts/*/*.sh scripts/bench/run \
-        scripts/service/bargee.init .ci/run
+        scripts/service/bargee.{init,openrc,procd} .ci/run
 }
 
 # ---- the service files ---------------------------------------------------------------------------
@@ -252,6 +256,19 @@ test_install() {
     rm "$WORK/bin.sha256"
     check "install again" install_into --init sysv
     check "install: the new binary is there" grep -q two "$WORK/root/usr/local/bin/bargee"
+    check "install, openrc" install_into --init openrc
+    check "install: OpenRC starts it at boot" test -L "$WORK/root/etc/runlevels/default/bargee"
+    mkdir "$WORK/root/sbin"
+    touch "$WORK/root/sbin/procd"
+    check "install, procd: a configuration without dataDir is refused" exits_with 1 install_into
+    rm "$WORK/root/etc/bargee/config.yaml"
+    check "install, procd" install_into
+    check "install: procd starts it at boot" grep -q USE_PROCD "$WORK/root/etc/rc.d/S99bargee"
+    check "install: the data directory is not in OpenWrt's volatile /var" \
+        grep -qx 'dataDir: /opt/bargee' "$WORK/root/etc/bargee/config.yaml"
+    rm "$WORK/root/sbin/procd"
+    # Stands for the agent's data, which --purge must delete.
+    install -D /dev/null "$WORK/root/opt/bargee/lock"
     check "uninstall" install_into --uninstall
     check "uninstall: no binary" exits_with 1 test -e "$WORK/root/usr/local/bin/bargee"
     check "uninstall: data is kept" test -d "$WORK/root/var/lib/bargee"

@@ -30,6 +30,7 @@
 #   schemathesis  generated requests against the OpenAPI description
 #   arm           the aarch64 release binary under qemu
 #   scripts       the service files, the installer and scripts/engines.sh
+#   init          the installed service under systemd, sysvinit, OpenRC and busybox init
 #   systemd       Debian 13's systemd and engines in a container: conformance, restarts, a reboot
 #   vm            Debian 13 under qemu: the same, cgroup v2 limits, and ten power cuts per engine
 #
@@ -42,7 +43,7 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts
-    cluster-full browser crash-pairs systemd vm)
+    cluster-full browser crash-pairs init systemd vm)
 ENGINES=(docker podman containerd)
 STORES=(etcd redis)
 
@@ -253,7 +254,7 @@ set_up() {
             need_commands qemu-aarch64-static=qemu-user-static
             scripts/build.sh --packages aarch64
             ;;
-        systemd | vm) scripts/testbed.sh build ;;
+        init | systemd | vm) scripts/testbed.sh build ;;
     esac
 }
 
@@ -336,6 +337,11 @@ run_part() {
             done
             ;;
         scripts) step scripts scripts/selftest.sh service install engines ;;
+        init)
+            # The busybox guest has no C library, so it needs the static binary.
+            step "build static" scripts/build.sh x86_64
+            step init scripts/selftest.sh systemd sysvinit openrc busybox
+            ;;
     esac
 }
 
