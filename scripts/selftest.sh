@@ -89,7 +89,7 @@ make_fake_agent() {
 [ "$1" = agent ] || exit 2
 [ -n "$IGNORE_SIGTERM" ] && trap '' TERM || trap 'exit 0' TERM
 sleep "${STARTUP_SECONDS:-0}"
-[ -z "$FAIL_AT_STARTUP" ] || exit 1
+[ -z "$FAIL_AT_STARTUP" ] || exit "$FAIL_AT_STARTUP"
 : >"$RUN_DIR/api"
 while :; do sleep 0.1; done
 AGENT
@@ -155,7 +155,9 @@ start_waits_for_api() {
     start_slow_agent FAIL_AT_STARTUP= && [ -e "$AGENT_DIR/run/api" ] && init stop
 }
 
-start_reports_failure() { exits_with 1 start_slow_agent FAIL_AT_STARTUP=yes && init stop; }
+start_reports_failure() { exits_with 1 start_slow_agent FAIL_AT_STARTUP=1 && init stop; }
+
+gives_up_after_exit_78() { exits_with 1 start_slow_agent FAIL_AT_STARTUP=78 && eventually no_agent; }
 
 kills_agent_that_ignores_sigterm() {
     printf '%s\n' IGNORE_SIGTERM=yes STOP_SECONDS=1 >>"$AGENT_DIR/defaults"
@@ -187,6 +189,7 @@ test_init() {
     check "init, $1: stale pid files" ignores_stale_pid_files
     check "init, $1: start waits for the API" start_waits_for_api
     check "init, $1: start fails if the agent exits" start_reports_failure
+    check "init, $1: no restart after exit code 78" gives_up_after_exit_78
     check "init, $1: output is rotated" rotates_output
     check "init, $1: an agent that ignores SIGTERM is killed" kills_agent_that_ignores_sigterm
     check "init, $1: usage" exits_with 2 init nonsense
