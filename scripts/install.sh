@@ -66,13 +66,14 @@ parse_arguments() {
 
 find_binary() {
     [ -z "$BINARY" ] || return 0
-    for file in "$HERE/bargee-$(uname -m)" "$HERE/../target/dist/bargee-$(uname -m)"; do
+    name=bargee-$(uname -m | sed 's/^armv[78]l$/armv7/')
+    for file in "$HERE/$name" "$HERE/../target/dist/$name"; do
         if [ -f "$file" ]; then
             BINARY=$file
             return 0
         fi
     done
-    die "no bargee-$(uname -m) found: run scripts/build.sh first, or pass --binary FILE"
+    die "no $name found: run scripts/build.sh first, or pass --binary FILE"
 }
 
 verify_checksum() {
@@ -297,6 +298,9 @@ uninstall() {
 
 parse_arguments "$@"
 [ -n "$ROOT" ] || [ "$(id -u)" = 0 ] || die "run as root or with sudo, or pass --root DIR"
+if grep -qsx /usr/bin/bargee "$ROOT/var/lib/dpkg/info/bargee.list"; then
+    die "bargee is installed as a Debian package: use apt to upgrade or remove it"
+fi
 if [ "$ACTION" = uninstall ]; then
     uninstall
     exit 0

@@ -277,6 +277,8 @@ test_install() {
     check "uninstall: data is kept" test -d "$WORK/root/var/lib/bargee"
     check "uninstall twice, and purge" install_into --uninstall --purge
     check "purge: nothing is left" no_files_in "$WORK/root"
+    install -D /dev/stdin "$WORK/root/var/lib/dpkg/info/bargee.list" <<</usr/bin/bargee
+    check "install: refused next to the Debian package" exits_with 1 install_into
     check "install: usage" exits_with 2 install_into --nonsense
 }
 
