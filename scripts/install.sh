@@ -127,11 +127,17 @@ is_installed() {
     return 1
 }
 
+# cli ARGS... : runs the CLI with the service's settings. The caller's variables are dropped,
+# because they could select the agent of another device.
+cli() {
+    env -i /bin/sh -ac '[ ! -r /etc/default/bargee ] || . /etc/default/bargee
+        exec /usr/local/bin/bargee "$@"' sh "$@" 2>/dev/null
+}
+
 # Prints the engine that a running agent is connected to, if any.
 running_engine() {
     [ -z "$ROOT" ] || return 0
-    /usr/local/bin/bargee status 2>/dev/null \
-        | sed -n 's/^engine  *\([A-Za-z]*\) [0-9].*/\1/p' | tr '[:upper:]' '[:lower:]'
+    cli status | sed -n 's/^engine  *\([A-Za-z]*\) [0-9].*/\1/p' | tr '[:upper:]' '[:lower:]'
 }
 
 # Succeeds if the agent will use Podman. With `engine: auto`, the agent keeps the engine that it
@@ -216,17 +222,12 @@ enable_sysv_service() {
     fi
 }
 
-# `bargee status` succeeds once the agent serves its API, even if the engine is unreachable.
-api_responds() {
-    sh -ac '[ ! -r /etc/default/bargee ] || . /etc/default/bargee
-        exec /usr/local/bin/bargee status' >/dev/null 2>&1
-}
-
-# wait_until_ready PID_FILE : waits for the API. Fails as soon as the process in PID_FILE has exited.
+# wait_until_ready PID_FILE : waits for the API. Fails once the process in PID_FILE has exited.
 wait_until_ready() {
     seconds=0
     pid=
-    until api_responds; do
+    # `bargee status` succeeds even if the engine is unreachable.
+    until cli status >/dev/null; do
         [ -n "$pid" ] || pid=$(cat "$1" 2>/dev/null) || true
         [ -z "$pid" ] || [ -d "/proc/$pid" ] || return 1
         [ "$seconds" -lt "$START_SECONDS" ] || return 1
@@ -236,8 +237,7 @@ wait_until_ready() {
 }
 
 # Restarts the agent, and returns once it serves its API. OpenRC and procd do not wait for that.
-start_service() {
-    [ -n "$START" ] || return 0
+restart_service() {
     case $INIT in
         systemd)
             systemctl restart bargee.service \
@@ -249,12 +249,31 @@ start_service() {
                 || die "bargee did not start: see /var/log/bargee.log"
             ;;
         procd)
-            /etc/init.d/bargee restart
+            # Stopping prints an error if procd does not know the service yet.
+            /etc/init.d/bargee stop 2>/dev/null || true
+            /etc/init.d/bargee start
             wait_until_ready /var/run/bargee.pid \
                 || die "bargee did not start: see 'logread -e bargee'"
             ;;
         sysv) /etc/init.d/bargee restart ;;
     esac
+}
+
+# Succeeds if stopping the agent would stop its workloads. A paused agent does not drain.
+would_drain() {
+    cli config show | grep -q '^shutdown\.policy  *drain ' && status=$(cli status) \
+        && ! echo "$status" | grep -q '^quiesced '
+}
+
+# Starts the new agent while the workloads keep running.
+start_service() {
+    [ -n "$START" ] || return 0
+    if would_drain && cli quiesce --for 10m >/dev/null; then
+        restart_service
+        cli resume >/dev/null || die "reconciliation is still paused: run 'bargee resume'"
+    else
+        restart_service
+    fi
 }
 
 stop_service() {

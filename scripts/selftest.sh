@@ -157,7 +157,9 @@ start_waits_for_api() {
 
 start_reports_failure() { exits_with 1 start_slow_agent FAIL_AT_STARTUP=1 && init stop; }
 
-gives_up_after_exit_78() { exits_with 1 start_slow_agent FAIL_AT_STARTUP=78 && eventually no_agent; }
+gives_up_after_exit_78() {
+    exits_with 1 start_slow_agent FAIL_AT_STARTUP=78 && eventually no_agent
+}
 
 kills_agent_that_ignores_sigterm() {
     printf '%s\n' IGNORE_SIGTERM=yes STOP_SECONDS=1 >>"$AGENT_DIR/defaults"

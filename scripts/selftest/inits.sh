@@ -208,13 +208,21 @@ outlives_watchdog() {
         && [ "$(guest "$PRINT_AGENT")" = "$pid" ]
 }
 
-drain_outlives_watchdog() {
+deploy_with_drain_policy() {
     install_with_watchdog BARGEE_SHUTDOWN_POLICY=drain && guest 'bargee deploy --wait -f - <<END
 apiVersion: bargee/v1
 kind: Workload
 metadata: {name: ignores-sigterm}
 spec: {image: "localtest/busybox:1", command: [sleep, "1000"], stop: {grace: 8s}}
-END' && guest 'SECONDS=0; systemctl stop bargee && [ $SECONDS -ge 7 ] && [ -z "$(docker ps -q)" ] \
+END'
+}
+
+reinstall_does_not_drain() {
+    guest "pid=\$(pidof sleep) && $INSTALL && kill -0 \$pid && ! bargee status | grep ^quiesced"
+}
+
+drain_outlives_watchdog() {
+    guest 'SECONDS=0; systemctl stop bargee && [ $SECONDS -ge 7 ] && [ -z "$(docker ps -q)" ] \
         && systemctl show -p Result bargee | grep -x Result=success'
 }
 
@@ -237,6 +245,8 @@ test_systemd() {
     check "systemd: a coordinator without its store does not trip the watchdog" outlives_watchdog \
         BARGEE_CLUSTER_ROLES=coordinator BARGEE_CLUSTER_STORE=etcd://127.0.0.1:1
     check "systemd: start Docker" scripts/testbed.sh engine "$WORK/systemd" docker
+    check "systemd: deploy with shutdown.policy drain" deploy_with_drain_policy
+    check "systemd: reinstalling does not drain" reinstall_does_not_drain
     check "systemd: a long drain does not trip the watchdog" drain_outlives_watchdog
     check "systemd: a stuck monitor thread trips the watchdog" restarts_when_monitor_is_stuck
     check "systemd: power off" scripts/testbed.sh remove "$WORK/systemd"
