@@ -120,7 +120,8 @@ runs_other_than() {
 
 restarts_after_sigkill() {
     local pid
-    pid=$(guest "$PRINT_AGENT") && guest "kill -9 $pid" && WAIT_S=30 eventually runs_other_than "$pid"
+    pid=$(guest "$PRINT_AGENT") && guest "kill -9 $pid" \
+        && WAIT_S=30 eventually runs_other_than "$pid"
 }
 
 reinstall_restarts() {
