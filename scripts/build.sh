@@ -4,6 +4,7 @@
 #   scripts/build.sh [ARCH]...          default: the host architecture
 #   scripts/build.sh --check ARCH       only run `cargo check` for ARCH; warnings are errors
 #   scripts/build.sh --packages ARCH    only install the toolchain for ARCH
+#   scripts/build.sh --describe ARCH    only print the target, compiler and C library for ARCH
 #
 # ARCH is x86_64, aarch64 or armv7 (32-bit ARM with hardware floating point).
 #
@@ -99,6 +100,17 @@ use_toolchain() {
     [ "$1" != armv7 ] || export "CFLAGS_$key=-D_FILE_OFFSET_BITS=64 -D_TIME_BITS=64"
 }
 
+# describe ARCH : prints what goes into the binary besides the crates, for the license notices.
+describe() {
+    local package
+    use_toolchain "$1"
+    echo "Target: $TRIPLE"
+    echo "Compiler: $("$RUSTC" --version)"
+    [[ $TRIPLE == *-gnu* ]] || return 0
+    package=$(dpkg-query -S "$(realpath "$("${CROSS}gcc" -print-file-name=libc.a)")")
+    dpkg-query -W -f 'C library: glibc, from the package ${Package} ${Version}\n' "${package%%: *}"
+}
+
 # check ARCH
 check() {
     use_toolchain "$1"
@@ -148,12 +160,13 @@ package() {
 action=build
 case ${1:-} in
     --check) action=check && shift ;;
+    --describe) action=describe && shift ;;
     --packages) action=use_toolchain && shift ;;
 esac
 [ $# -gt 0 ] || set -- "$(host_arch)"
 for arch in "$@"; do
     case $arch in
         x86_64 | aarch64 | armv7) ("$action" "$arch") ;;
-        *) die "usage: scripts/build.sh [--check|--packages] [x86_64|aarch64|armv7]..." ;;
+        *) die "usage: scripts/build.sh [OPTION] [x86_64|aarch64|armv7]..." ;;
     esac
 done
