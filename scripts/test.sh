@@ -28,10 +28,11 @@
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
-#   arm           the aarch64 release binary under qemu
+#   arm           the aarch64 release binary under qemu, and `cargo check` for armv7
 #   scripts       the service files, the installer and scripts/engines.sh
 #   init          the installed service under systemd, sysvinit, OpenRC and busybox init
 #   systemd       Debian 13's systemd and engines in a container: conformance, restarts, a reboot
+#   package       the x86_64 release, and its Debian package from installation to purge
 #   vm            Debian 13 under qemu: the same, cgroup v2 limits, and ten power cuts per engine
 #
 # A test that `cargo test` skips names its parts in its attribute, for example
@@ -43,7 +44,7 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts
-    cluster-full browser crash-pairs init systemd vm)
+    cluster-full browser crash-pairs init systemd package vm)
 ENGINES=(docker podman containerd)
 STORES=(etcd redis)
 
@@ -252,9 +253,9 @@ set_up() {
         arm)
             need_engines docker
             need_commands qemu-aarch64-static=qemu-user-static
-            scripts/build.sh --packages aarch64
+            scripts/build.sh --packages aarch64 armv7
             ;;
-        init | systemd | vm) scripts/testbed.sh build ;;
+        init | systemd | package | vm) scripts/testbed.sh build ;;
     esac
 }
 
@@ -318,6 +319,7 @@ run_part() {
             ;;
         schemathesis) run_marked schemathesis 1 schemathesis ;;
         arm)
+            step "check armv7" scripts/build.sh --check armv7
             step "build aarch64" scripts/build.sh aarch64
             BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static \
                 run_marked arm 1 arm
@@ -326,6 +328,10 @@ run_part() {
             for kind in "${ENGINES[@]}"; do
                 BARGEE_TEST_ENGINE=$kind run_marked "systemd $kind" 3 systemd
             done
+            ;;
+        package)
+            step "release x86_64" scripts/release.sh x86_64
+            step package scripts/release/test.sh target/dist
             ;;
         vm)
             # A debug build is too slow under emulation.
