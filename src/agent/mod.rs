@@ -91,10 +91,9 @@ pub enum AgentError {
 }
 
 impl AgentError {
-    /// Returns true if the data directory can only be read by another version of bargee.
+    /// Returns true if the data directory can only be read by a newer version of bargee.
     pub fn is_version_mismatch(&self) -> bool {
-        use store::error::StoreError::{Incompatible, TooNew};
-        matches!(self, Self::Store(TooNew { .. } | Incompatible { .. }))
+        matches!(self, Self::Store(store::error::StoreError::TooNew { .. }))
     }
 }
 

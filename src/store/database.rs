@@ -143,8 +143,9 @@ pub fn text(row: &Row<'_>, column: usize) -> rusqlite::Result<String> {
 /// Stored data that could not be decoded as a workload, with the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DamagedRow {
-    /// The rowid of the damaged row in the `workloads` table.
-    pub row: i64,
+    /// The rowid of the damaged row in the `workloads` table, or `None` if the damaged data came
+    /// from `workloads.json`.
+    pub row: Option<i64>,
     /// The workload's UID as stored, which may itself be corrupt.
     pub uid: String,
     /// The stored text that could not be decoded as a workload.
@@ -183,8 +184,6 @@ pub enum WriteError {
     /// A journal entry cannot be written because it already exists, belongs to another process or
     /// is unreadable.
     Entry(Seq, EntryProblem),
-    /// The named object has a valid checksum but cannot be decoded, so no repair may replace it.
-    Incompatible(String),
 }
 
 impl From<rusqlite::Error> for WriteError {

@@ -44,18 +44,6 @@ pub enum StoreError {
         /// The newest schema version that this build supports.
         known: i64,
     },
-    /// Stored data has a valid checksum but cannot be decoded, so another version of bargee wrote
-    /// it. Treating it as damage would discard it, so the store is left untouched.
-    #[error(
-        "failed to open {}: this version of bargee cannot read {cause}; nothing was changed, so \
-         install the version that wrote it",
-        file.display()
-    )]
-    Incompatible {
-        file: PathBuf,
-        /// The object that cannot be decoded, followed by the reason if there is one.
-        cause: String,
-    },
     /// The workload to insert already has a row in the database.
     #[error("workload {0} is already in the store")]
     Exists(Uid),

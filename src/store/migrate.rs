@@ -13,8 +13,8 @@ pub const APPLICATION_ID: i64 = 0x6272_6765;
 /// The schema migrations. Append only: never change a step that has been released.
 ///
 /// Adding a manifest or row field that older agents do not know also needs a step, even an empty
-/// one, because they drop unknown row fields when they rewrite a row. `CONTRIBUTING.md` has the
-/// rules.
+/// one. Older agents treat a workload that they cannot parse as lost, so the version bump makes
+/// them reject the whole database instead.
 const STEPS: &[&str] = &[
     // Workload rows are looked up by UID and replaced as a whole. The table keeps SQLite's rowid
     // for two reasons: the rows are too large for a `WITHOUT ROWID` table, and the rowid identifies

@@ -431,9 +431,6 @@ fn to_store_error(call: &'static str, file: &Path, error: WriteError) -> StoreEr
         WriteError::Exists(uid) => StoreError::Exists(uid),
         WriteError::Row(uid, message) => StoreError::Row { uid, message },
         WriteError::Entry(seq, problem) => StoreError::Entry { seq, problem },
-        WriteError::Incompatible(cause) => {
-            StoreError::Incompatible { file: file.to_owned(), cause }
-        }
     }
 }
 

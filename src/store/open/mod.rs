@@ -34,8 +34,8 @@ const MAX_NAMES_LISTED: usize = 8;
 /// Opens the store, creating it if necessary. Damaged files are moved aside and rebuilt.
 ///
 /// # Errors
-/// Fails if the disk is full, read-only or failing, or if another version of bargee wrote data that
-/// this one cannot read.
+/// Fails if the disk is full, read-only or failing, or if a newer version of bargee wrote the
+/// database.
 pub fn open(settings: Settings<'_>) -> Result<OpenedStore, StoreError> {
     let Settings { directory, address, token, wall_ms, parse, random } = settings;
     let files = Files::new(directory)?;
@@ -137,11 +137,6 @@ impl Opener<'_> {
     }
 
     fn rebuild(&mut self, reason: &str) -> Result<(Connection, Loaded), StoreError> {
-        // Check that the rebuild can succeed before moving any file.
-        if let SnapshotFile::Valid(snapshot) = &self.sidecars.snapshot {
-            RepairPlan::new(Rows::default(), Some(snapshot), self.parse)
-                .map_err(|error| to_store_error("read", &self.files.snapshot, error))?;
-        }
         let aside = self.files.set_database_aside(self.wall_ms)?;
         let (connection, loaded) = self.create_database()?;
         let recovery = match &self.sidecars.snapshot {
@@ -174,7 +169,7 @@ impl Opener<'_> {
         let rows = Rows::read(connection, self.parse)?;
         let stored_revision = rows.revision;
         let snapshot = self.snapshot_for(&id);
-        let plan = RepairPlan::new(rows, snapshot, self.parse)?;
+        let plan = RepairPlan::new(rows, snapshot, self.parse);
         let revision =
             stored_revision.unwrap_or(0).max(snapshot.map_or(0, |snapshot| snapshot.revision));
         if stored_revision != Some(revision) {
@@ -388,10 +383,8 @@ fn load_with_backup<T: Default + PartialEq>(
     is_behind: bool,
     decode: fn(&str) -> Option<T>,
     encode: fn(&T) -> String,
-) -> Result<Arc<T>, WriteError> {
-    let incompatible = || WriteError::Incompatible(format!("the stored {}", key.key()));
-    let text = get_meta(connection, key)?;
-    let stored = text.map(|text| decode(&text).ok_or_else(incompatible)).transpose()?;
+) -> rusqlite::Result<Arc<T>> {
+    let stored = get_meta(connection, key)?.as_deref().and_then(decode);
     let Some(backup) = backup.filter(|_| is_behind || stored.is_none()) else {
         return Ok(stored.unwrap_or_default().into());
     };

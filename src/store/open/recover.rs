@@ -11,7 +11,7 @@ use rusqlite::config::DbConfig;
 use super::files::{Files, Sidecars, file_size};
 use crate::domain::ids::Uid;
 use crate::domain::record::{Desired, WorkloadRecord};
-use crate::store::database::{self, DamagedRow, WriteError};
+use crate::store::database::{self, DamagedRow};
 use crate::store::error::{StoreError, is_corruption};
 use crate::store::rows::meta::Meta;
 use crate::store::rows::workload;
@@ -137,7 +137,7 @@ fn check_contents(connection: &Connection, store_existed: bool) -> rusqlite::Res
 pub struct Rows {
     /// The workload records decoded from the valid database rows.
     pub records: Vec<WorkloadRecord>,
-    /// The workload rows that failed their checksum.
+    /// The workload rows that failed their checksum or could not be decoded.
     pub damaged: Vec<DamagedRow>,
     /// The number of desired-state changes that the database has recorded, or `None` if unknown, as
     /// in a newly created database.
@@ -145,33 +145,23 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Reads and decodes all workload rows. Fails if an intact row cannot be decoded.
+    /// Reads and decodes all workload rows.
     pub fn read(
         connection: &Connection,
         parse: StoredManifestParser<'_>,
-    ) -> Result<Self, WriteError> {
-        let (mut all, mut undecodable) = (Self::default(), None);
+    ) -> rusqlite::Result<Self> {
+        let mut all = Self::default();
         database::scan(connection, &mut |row| match workload::decode(&row, parse) {
             Ok(record) => all.records.push(record),
-            Err(reason) if workload::has_valid_checksum(&row) => {
-                undecodable = Some(incompatible(&Uid::new(row.uid), &reason));
-            }
             Err(reason) => {
-                let (row, uid, body) = (row.id, row.uid, row.body);
+                let (row, uid, body) = (Some(row.id), row.uid, row.body);
                 all.damaged.push(DamagedRow { row, uid, body, reason });
             }
         })?;
-        if let Some(error) = undecodable {
-            return Err(error);
-        }
         let revision = database::get_meta(connection, Meta::Revision)?;
         all.revision = revision.and_then(|text| text.parse().ok());
         Ok(all)
     }
-}
-
-fn incompatible(uid: &Uid, reason: &str) -> WriteError {
-    WriteError::Incompatible(format!("workload {uid} ({reason})"))
 }
 
 /// The writes that repair the database, and the records that it holds afterwards.
@@ -190,21 +180,17 @@ pub struct RepairPlan {
 impl RepairPlan {
     /// Plans a database repair by comparing the rows with the backup file `workloads.json`. The
     /// file's data is used only if the database lost data, because a row is damaged or the file has
-    /// newer changes. Fails if a workload that is needed from the file cannot be decoded.
-    pub fn new(
-        rows: Rows,
-        snapshot: Option<&Snapshot>,
-        parse: StoredManifestParser<'_>,
-    ) -> Result<Self, WriteError> {
+    /// newer changes.
+    pub fn new(rows: Rows, snapshot: Option<&Snapshot>, parse: StoredManifestParser<'_>) -> Self {
         let Rows { records, damaged, revision } = rows;
         let mut plan = Self { records, quarantine: damaged, ..Self::default() };
         if let Some(snapshot) = snapshot {
             if revision.is_some_and(|stored| stored < snapshot.revision) {
-                plan.catch_up_to(snapshot, parse)?;
+                plan.catch_up_to(snapshot, parse);
             }
-            plan.restore_missing(snapshot, revision, parse)?;
+            plan.restore_missing(snapshot, revision, parse);
         }
-        Ok(plan)
+        plan
     }
 
     /// Returns true if the database lost data, in which case containers may exist that no row
@@ -219,7 +205,7 @@ impl RepairPlan {
         snapshot: &Snapshot,
         revision: Option<u64>,
         parse: StoredManifestParser<'_>,
-    ) -> Result<(), WriteError> {
+    ) {
         let existing: HashSet<Uid> = self.records.iter().map(|record| record.uid.clone()).collect();
         // The UID in a damaged database row cannot be trusted, so that row might belong to any
         // workload that has no valid row.
@@ -231,21 +217,28 @@ impl RepairPlan {
             let lost =
                 may_have_lost_rows || (is_snapshot_current && entry.desired != Desired::Deleted);
             if lost && !existing.contains(uid) {
-                let record =
-                    entry.to_record(uid, parse).map_err(|reason| incompatible(uid, &reason))?;
+                self.restore_entry(uid, entry, parse);
+            }
+        }
+    }
+
+    fn restore_entry(&mut self, uid: &Uid, entry: &Entry, parse: StoredManifestParser<'_>) {
+        match entry.to_record(uid, parse) {
+            Ok(record) => {
                 self.put.push(record.clone());
                 self.records.push(record);
             }
+            Err(reason) => self.quarantine_entry(uid, entry, reason),
         }
-        Ok(())
+    }
+
+    fn quarantine_entry(&mut self, uid: &Uid, entry: &Entry, reason: String) {
+        let (uid, body) = (uid.to_string(), entry.manifest.to_string());
+        self.quarantine.push(DamagedRow { row: None, uid, body, reason });
     }
 
     /// Updates rows from `workloads.json` when the database has lost its latest changes.
-    fn catch_up_to(
-        &mut self,
-        snapshot: &Snapshot,
-        parse: StoredManifestParser<'_>,
-    ) -> Result<(), WriteError> {
+    fn catch_up_to(&mut self, snapshot: &Snapshot, parse: StoredManifestParser<'_>) {
         for mut record in std::mem::take(&mut self.records) {
             let Some(entry) = snapshot.entries.get(&record.uid) else {
                 self.delete.push(record.uid);
@@ -254,11 +247,10 @@ impl RepairPlan {
             match apply_entry(&mut record, entry, parse) {
                 Ok(false) => {}
                 Ok(true) => self.put.push(record.clone()),
-                Err(reason) => return Err(incompatible(&record.uid, &reason)),
+                Err(reason) => self.quarantine_entry(&record.uid, entry, reason),
             }
             self.records.push(record);
         }
-        Ok(())
     }
 }
 

@@ -3,8 +3,8 @@
 use std::fs;
 
 use super::*;
-use crate::store::Meta;
 use crate::store::database::{header_number, put_meta};
+use crate::store::{Meta, migrate};
 
 fn records() -> Vec<WorkloadRecord> {
     (1..=5).map(full_record).collect()
@@ -80,6 +80,23 @@ fn rebuilds_when_schema_version_differs_from_checksummed_copy() {
 }
 
 #[test]
+fn newer_database_is_rejected_and_left_unchanged() {
+    let test_dir = store_with(&records());
+    let newer = migrate::latest_version() + 1;
+    test_dir.sql(&format!("PRAGMA user_version = {newer}; DROP TABLE meta;"));
+    let before = fs::read(test_dir.file("bargee.db")).unwrap();
+    let error = test_dir.try_open().unwrap_err();
+    let known = migrate::latest_version();
+    assert!(
+        matches!(error, StoreError::TooNew { found, known: k, .. } if (found, k) == (newer, known)),
+        "{error}"
+    );
+    assert!(error.to_string().contains("install"), "{error}");
+    assert_eq!(fs::read(test_dir.file("bargee.db")).unwrap(), before);
+    assert!(test_dir.damaged_files().is_empty());
+}
+
+#[test]
 fn damaged_database_without_sidecars_becomes_new_store() {
     let test_dir = store_with(&records());
     let id = test_dir.open().store_id;
@@ -142,6 +159,23 @@ fn interrupted_rebuild_is_restarted() {
 }
 
 #[test]
+fn manifest_that_no_longer_validates_is_quarantined_and_reported() {
+    let test_dir = store_with(&records());
+    fs::remove_file(test_dir.file("bargee.db")).unwrap();
+    let strict = |text: &str| match text.contains("\"w2\"") {
+        true => Err("image: not today".to_owned()),
+        false => parse(text),
+    };
+    let opened = open_with(&test_dir.dir(), ADDRESS, TOKEN, &strict).unwrap();
+    assert_eq!(opened.records.len(), 4);
+    let is_reported =
+        opened.notices.iter().any(|n| n.contains("not today") && n.contains("damaged_rows"));
+    assert!(is_reported, "{:?}", opened.notices);
+    drop(opened);
+    assert_eq!(test_dir.count("damaged_rows"), 1);
+}
+
+#[test]
 fn read_only_directory_fails_open_without_rebuild() {
     use nix::unistd::{Uid as User, chown, setfsuid};
     use std::os::unix::fs::PermissionsExt;
@@ -198,7 +232,7 @@ fn disk_errors_are_not_classified_as_corruption() {
 }
 
 /// Opening an older database must raise its schema version. New manifests may use fields that older
-/// agents do not know.
+/// agents reject, and those agents would treat such workloads as lost.
 #[test]
 fn older_database_is_read_and_its_schema_version_is_raised() {
     let test_dir = store_with(&[full_record(1), minimal_record(2)]);
@@ -212,5 +246,5 @@ fn older_database_is_read_and_its_schema_version_is_raised() {
     drop(opened);
     let connection = rusqlite::Connection::open(test_dir.file("bargee.db")).unwrap();
     let version = header_number(&connection, "user_version").unwrap();
-    assert!(version > 2, "an older agent would open the database");
+    assert!(version > 2, "an older agent would open the database and lose workloads");
 }
