@@ -10,7 +10,7 @@ use crate::domain::cluster::desired::{ClusterDocuments, Placement, WorkloadDocum
 use crate::domain::ids::EngineKind;
 use crate::domain::spec::{CatalogItem, Registry, ValidationError, WorkloadManifest};
 use crate::domain::status::RegistryStatus;
-use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_NODES, STORED_MANIFEST_BYTES};
+use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, STORED_MANIFEST_BYTES};
 use crate::yaml::field::Field;
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
@@ -42,9 +42,9 @@ mod tests;
 /// because defaults are filled in.
 const STORED: Bounds = Bounds {
     bytes: STORED_MANIFEST_BYTES,
-    nodes: 2 * MANIFEST_NODES,
-    // A stored manifest was already checked when it was applied, so its YAML indicator characters,
-    // such as `,` and `[`, are only limited by its size in bytes.
+    // A stored manifest was already checked when it was applied, so its YAML nodes and indicator
+    // characters, such as `,` and `[`, are only limited by its size in bytes.
+    nodes: STORED_MANIFEST_BYTES,
     indicators: STORED_MANIFEST_BYTES,
 };
 

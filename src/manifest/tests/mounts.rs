@@ -97,3 +97,11 @@ fn rejects_contradictory_mounts() {
         assert!(matches!(&errors[..], [found] if found.contains(error)), "{line:.80}: {errors:?}");
     }
 }
+
+/// A mount in the short form is one YAML node, but about ten when it is stored.
+#[test]
+fn manifest_with_many_short_mounts_can_be_read_back() {
+    let mounts: Vec<_> = (0..10_000).map(|number| format!("'a:/{number}:z'")).collect();
+    let manifest = with(&format!("volumes: [{}]", mounts.join(",")));
+    assert_eq!(crate::manifest::parse_stored(&manifest.json).unwrap().spec.mounts.len(), 10_000);
+}
