@@ -1782,8 +1782,8 @@ paths:
         Lists the instances of cluster workloads. A workload without an instance has one item with
         an empty `node`. All instances of a workload share its `uid`. An instance's `generation`
         is the workload's, unless a rollout keeps the instance on an earlier one. Without `name`,
-        the response is streamed and counts as an open stream. A list of more than 500 instances
-        is not one snapshot: each workload is shown as it was when it was read.
+        the response is chunked. A list of more than 500 instances is not one snapshot:
+        each workload is shown as it was when it was read.
       parameters:
         - name: source
           in: query

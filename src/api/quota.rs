@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::auth::{Listener, Principal};
 use super::backend::role::Role;
 use super::error::{ApiError, ApiResult};
+use super::route::coordinator::ClusterStream::ListAllInstances;
 use super::route::{Route, StreamingRoute};
 use crate::limits::{
     MAX_ADMIN_REQUESTS, MAX_ANONYMOUS_REQUESTS, MAX_COMBINED_LOGS, MAX_LOCAL_REQUESTS,
@@ -104,6 +105,11 @@ impl Quotas {
 
     /// Acquires the permits that `client` needs for `route`. Fails if a quota is exhausted.
     pub fn acquire(&self, client: &Principal, route: Option<&Route>) -> ApiResult<Permits> {
+        // The list of instances ends by itself, so it counts as a request and not as a stream.
+        let route = match route {
+            Some(Route::Streaming(StreamingRoute::CoordinatorStream(ListAllInstances(..)))) => None,
+            route => route,
+        };
         let quotas: &[&Quota] = match (route, client.role) {
             (Some(Route::Streaming(StreamingRoute::Output { .. })), _) => &[&self.outputs],
             (Some(Route::Streaming(_)), _) if client.session.is_some() => {
@@ -146,6 +152,11 @@ mod tests {
             acquire_all(Role::Admin, Listener::Unix, Some(&events)),
         ];
         assert_eq!(permits.iter().map(Vec::len).collect::<Vec<_>>(), [4, 8, 16, 64, 4, 12]);
+        let list = StreamingRoute::CoordinatorStream(ListAllInstances(Default::default(), None));
+        let list = Route::Streaming(list);
+        // Free the quota of ordinary read-only requests, but keep all streams open.
+        permits[1].clear();
+        assert_eq!(acquire_all(Role::ReadOnly, Listener::Tcp, Some(&list)).len(), 8);
         permits.clear();
         assert_eq!(acquire_all(Role::Admin, Listener::Unix, Some(&events)).len(), MAX_STREAMS);
     }
