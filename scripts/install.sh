@@ -268,6 +268,9 @@ would_drain() {
 # Starts the new agent while the workloads keep running.
 start_service() {
     [ -n "$START" ] || return 0
+    # A restart would stop a working agent, and possibly drain it, for one that cannot start.
+    cli config show >/dev/null \
+        || die "the configuration is invalid: fix what 'bargee config check' reports, then install again"
     if would_drain && cli quiesce --for 10m >/dev/null; then
         restart_service
         cli resume >/dev/null || die "reconciliation is still paused: run 'bargee resume'"

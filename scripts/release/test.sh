@@ -162,6 +162,7 @@ upgrade_does_not_drain() {
 upgrade_fails_if_agent_does_not_start() {
     guest 'echo "engine: nonsense" >/etc/bargee/config.yaml
         if dpkg -i /srv/2.deb; then exit 1; fi
+        systemctl is-active --quiet bargee || exit 1
         : >/etc/bargee/config.yaml; dpkg --configure bargee; bargee status >/dev/null'
 }
 
