@@ -221,6 +221,12 @@ impl Agent {
         self.timing = timing::effective(timing);
     }
 
+    /// Like [`Self::set_timing`], but also in real-time mode. For tests that would otherwise wait
+    /// for several minutes.
+    pub fn force_timing(&mut self, timing: Timing) {
+        self.timing = timing;
+    }
+
     pub fn data_dir(&self) -> PathBuf {
         self.data.clone()
     }

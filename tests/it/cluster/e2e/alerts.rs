@@ -21,7 +21,7 @@ fn only_the_leader_reports_a_dead_node_and_the_next_leader_takes_over() {
         let mut agent = cluster.agent("coordinator");
         agent.set_env("BARGEE_ALERTS_URL", format!("http://127.0.0.1:{port}/"));
         let (alert_pending, alert_resolve, alert_group) = (SHORT, SHORT, SHORT);
-        agent.set_timing(Timing { alert_pending, alert_resolve, alert_group, ..Timing::DEFAULT });
+        agent.force_timing(Timing { alert_pending, alert_resolve, alert_group, ..Timing::DEFAULT });
         agent.start();
         agent
     };
