@@ -180,7 +180,8 @@ api_enum! {
 }
 
 api_enum! {
-    /// Why a cluster workload's rollout was paused or rolled back, cannot advance, or lacks nodes.
+    /// Why a cluster workload's rollout was paused or rolled back or cannot advance, or that a
+    /// replica cannot be scheduled.
     RolloutReason from rollout::Reason {
         PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
         WaitingForNodes, WaitingForStart,

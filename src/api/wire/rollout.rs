@@ -26,7 +26,8 @@ pub struct ClusterRollout {
     pub failed_generation: u64,
     /// The phase of the rollout.
     pub phase: ClusterRolloutPhase,
-    /// Why the rollout was paused or rolled back, cannot advance, or lacks nodes.
+    /// Why the rollout was paused or rolled back or cannot advance, or that a replica cannot be
+    /// scheduled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<RolloutReason>,
     /// Human-readable description of the phase and the reason.

@@ -1,4 +1,4 @@
-//! Which rollouts fire an alert.
+//! Tests which rollouts fire an alert.
 
 use super::*;
 use crate::domain::alerts::{Alert, Alerts};
