@@ -139,7 +139,6 @@ need_commands dpkg-deb=dpkg
 [[ -n ${SOURCE_DATE_EPOCH:-} && -n ${MAINTAINER:-} ]] || need_commands git=git
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 MAINTAINER=${MAINTAINER:-$(git log -1 --format='%cn <%ce>')}
-export SOURCE_DATE_EPOCH
 VERSION=$(sed -n 's/^version *= *"\(.*\)".*/\1/p' Cargo.toml | head -n 1)
 # dpkg sorts 1.0.0~rc.1 before 1.0.0.
 DEB_VERSION=${VERSION/-/\~}-1
@@ -149,6 +148,9 @@ if [ -z "$FROM" ]; then
     build
 fi
 
+# dpkg-deb reads this variable. Exporting it before the build would make cargo recompile the C
+# dependencies, although they embed no date.
+export SOURCE_DATE_EPOCH
 WORK=$(mktemp -d)
 trap 'rm -rf "$WORK"' EXIT
 mkdir -p "$TO"
