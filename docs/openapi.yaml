@@ -4377,6 +4377,11 @@ components:
           enum: [PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
             WaitingForNodes, WaitingForStart, NotScheduled]
         message: {type: string, description: "Describes the phase and the reason in a sentence."}
+        canResume:
+          type: boolean
+          description: >-
+            Whether the rollout is paused and the cluster would accept a request to resume it.
+            Omitted if false.
         batch:
           type: integer
           description: The number of the current batch, starting at 1. Omitted if there is none.

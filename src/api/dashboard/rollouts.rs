@@ -130,7 +130,7 @@ fn actions(rollout: &ClusterRollout, viewer: Viewer) -> Markup {
     html! {
         @if viewer.is_admin() && is_active {
             div.actions {
-                @if rollout.can_resume() { (action("resume", "Resume", None)) }
+                @if rollout.can_resume { (action("resume", "Resume", None)) }
                 @if rollout.phase == Phase::Progressing {
                     (action("pause", "Pause", Some(pause_warning)))
                 }

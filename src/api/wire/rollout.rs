@@ -32,6 +32,9 @@ pub struct ClusterRollout {
     pub reason: Option<RolloutReason>,
     /// Human-readable description of the phase and the reason.
     pub message: String,
+    /// Whether the rollout is paused and the cluster would accept a request to resume it.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub can_resume: bool,
     /// The number of the current batch, starting at 1. Omitted if no batch is in progress.
     #[serde(skip_serializing_if = "is_zero")]
     pub batch: u32,
@@ -68,16 +71,6 @@ impl ClusterRollout {
     /// Returns true if the leader is releasing a generation, or waits to do so.
     pub fn is_in_progress(&self) -> bool {
         matches!(self.phase, ClusterRolloutPhase::Progressing | ClusterRolloutPhase::RollingBack)
-    }
-
-    /// Returns true if the rollout is paused, unless the update has failed on every reachable node.
-    /// The cluster refuses to resume such a rollout.
-    pub fn can_resume(&self) -> bool {
-        let has_only_failed = self.reason != Some(RolloutReason::PausedByOperator)
-            && self.stable_generation != 0
-            && self.failed > 0
-            && self.failed + self.unreachable == self.total;
-        self.phase == ClusterRolloutPhase::Paused && !has_only_failed
     }
 }
 

@@ -221,7 +221,7 @@ fn paused_error(rollout: &ClusterRollout) -> CliError {
         _ => Exit::Failure,
     };
     let undo = format!("run `bargee rollout undo {key}` to restore the previous version");
-    let needs_fix = exit == Exit::Failure && (rollout.total <= 1 || !rollout.can_resume());
+    let needs_fix = exit == Exit::Failure && !rollout.can_resume;
     CliError::new(exit, message).with_hint(match needs_fix {
         true => format!("deploy a fixed manifest, or {undo}"),
         false => format!("{undo}, or `bargee rollout resume {key}` to continue"),

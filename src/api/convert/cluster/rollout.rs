@@ -60,6 +60,7 @@ pub fn rollout_with_instances(
         phase: status.phase.into(),
         reason,
         message,
+        can_resume: status.can_resume,
         batch: status.batch,
         progress_deadline_ms: workload.stored.policy.rollout.progress_deadline.0,
         total: counts.total,

@@ -40,14 +40,9 @@ pub(super) fn act(
         let text = format!("the rollout of {key} cannot be {verb}, because {obstacle}");
         return Err(Rejection::Conflict(text));
     }
-    // Resuming would complete the rollout, and `undo` would then restore the failing generation.
-    let has_only_failed = |status: rollout::RolloutStatus| {
-        let rollout::Counts { failed, unreachable, total, .. } = status.counts;
-        status.stable_generation.is_some() && failed > 0 && failed + unreachable == total
-    };
     if matches!(action, RolloutAction::Resume)
         && failure.is_some()
-        && rollout::status(view, key).is_some_and(has_only_failed)
+        && rollout::status(view, key).is_some_and(|status| !status.can_resume)
     {
         return Err(Rejection::Conflict(format!(
             "the rollout of {key} cannot be resumed, because the update has failed on every \

@@ -24,6 +24,8 @@ pub struct RolloutStatus {
     pub message: String,
     /// The generation whose failure paused the rollout or rolled it back.
     pub failed_generation: Option<u64>,
+    /// True if an operator or a failure has stopped the rollout, and a resume would be accepted.
+    pub can_resume: bool,
     /// The number of the current batch, or 0 if there is none.
     pub batch: u32,
     /// The numbers of the workload's nodes by their progress.
@@ -206,18 +208,30 @@ pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
     let failures =
         stored.iter().cloned().chain(later).take(limits::ROLLOUT_FAILURES_LISTED).collect();
     let batch = view.staged_rollout(key).and_then(|rollout| rollout.batch.as_ref());
+    let stable_generation = match view.rollout(key) {
+        Some(_) => stable_generation(&revisions(view, workload, None)),
+        None => Some(generation),
+    };
+    let counts = count(&nodes);
+    // Resuming would complete such a rollout, and `undo` would then restore the failing generation.
+    let has_only_failed = stable_generation.is_some()
+        && counts.failed > 0
+        && counts.failed + counts.unreachable == counts.total;
+    let can_resume = view.staged_rollout(key).is_some()
+        && match open_failure(view, workload) {
+            Some(_) => !has_only_failed,
+            None => workload.stored.rollout.paused,
+        };
     Some(RolloutStatus {
         generation,
-        stable_generation: match view.rollout(key) {
-            Some(_) => stable_generation(&revisions(view, workload, None)),
-            None => Some(generation),
-        },
+        stable_generation,
         phase,
         reason,
         message,
         failed_generation: failure.map(|failure| failure.generation),
+        can_resume,
         batch: batch.map_or(0, |batch| batch.number),
-        counts: count(&nodes),
+        counts,
         failures,
         nodes,
     })

@@ -64,9 +64,11 @@ fn generation_that_failed_on_every_reachable_node_cannot_be_resumed() {
     let mut cluster = rolling_out(IN_PAIRS);
     cluster.report_update("a", crashed());
     cluster.report_update("b", crashed());
+    assert!(cluster.rollout().can_resume);
     cluster.request_rollout(RolloutAction::Resume).unwrap();
     cluster.report_update("c", crashed());
     cluster.take_down("d");
+    assert!(!cluster.rollout().can_resume);
     assert!(matches!(cluster.request_rollout(RolloutAction::Resume), Err(Rejection::Conflict(_))));
     cluster.assert_rollout("2222", Phase::Paused, Some(Reason::NodeFailed));
 }
@@ -94,7 +96,9 @@ fn deadline_restarts_with_a_new_leader_and_after_a_pause() {
     cluster.request_rollout(RolloutAction::Pause).unwrap();
     cluster.wait_minutes(60);
     cluster.assert_rollout("2111", Phase::Paused, Some(Reason::PausedByOperator));
+    assert!(cluster.rollout().can_resume);
     cluster.request_rollout(RolloutAction::Resume).unwrap();
+    assert!(!cluster.rollout().can_resume);
     assert_eq!(cluster.plan().deadline, Some(cluster.now + Millis(600_000)));
     cluster.wait_minutes(10);
     cluster.assert_rollout("2111", Phase::Paused, Some(Reason::DeadlineExceeded));
