@@ -72,6 +72,19 @@ impl ClusterWorkload {
         self.placement.as_ref()?.replicas()
     }
 
+    /// Returns the placement for an earlier manifest, whose `stop.grace` is `grace`. If
+    /// `rescheduleAfter` is too short for it, it is raised to one second above the limit.
+    pub fn placement_for_grace(&self, grace: Millis) -> Option<Placement> {
+        let mut placement = self.placement.clone();
+        if self.policy.check_reschedule_after(self.replicas(), grace).is_err()
+            && let Some(stop_after) = self.policy.stop_after_disconnect
+            && let Some(Placement::Selector { replicas: Some(replicas), .. }) = &mut placement
+        {
+            replicas.reschedule_after = Some(Millis(stop_after.0 + grace.0 + 1_000));
+        }
+        placement
+    }
+
     /// Returns the start, stop, restart and rebuild requests for the workload's instance on `node`.
     pub fn controls_on(&self, node: &NodeName) -> Controls {
         self.node_controls.get(node).copied().unwrap_or(self.controls)

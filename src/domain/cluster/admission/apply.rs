@@ -344,10 +344,10 @@ pub fn export(view: &ClusterView) -> ClusterDocuments {
     });
     ClusterDocuments {
         workloads: workloads
-            .map(|workload| WorkloadDocument {
-                manifest: (*rollout::exported_manifest(view, workload)).clone(),
-                placement: workload.stored.placement.clone(),
-                policy: workload.stored.policy,
+            .map(|workload| {
+                let manifest = (*rollout::exported_manifest(view, workload)).clone();
+                let placement = workload.stored.placement_for_grace(manifest.spec.stop.grace);
+                WorkloadDocument { manifest, placement, policy: workload.stored.policy }
             })
             .collect(),
         registries: view.registries().values().cloned().collect(),

@@ -123,6 +123,7 @@ impl<'a> Rollout<'a> {
         };
         cycle::find([key], depends_on).is_none().then(|| ClusterWorkload {
             generation: stored.generation + 1,
+            placement: stored.placement_for_grace(stable.manifest.spec.stop.grace),
             rollout: RolloutControls { rolled_back: Some(failure.clone()), ..Default::default() },
             ..stable.stored.clone()
         })

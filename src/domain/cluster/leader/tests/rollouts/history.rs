@@ -85,6 +85,25 @@ fn undo_is_refused_if_the_earlier_stop_grace_outlasts_reschedule_after() {
 }
 
 #[test]
+fn export_and_automatic_rollback_raise_reschedule_after_for_the_stable_stop_grace() {
+    let reschedule_after = |placement: Option<Placement>| placement?.replicas()?.reschedule_after;
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.deploy_web(1, "placement: {replicas: 1}, stop: {grace: 60s}");
+    cluster.sync("a");
+    cluster.deploy_web(
+        2,
+        "placement: {replicas: 1, rescheduleAfter: 40s, stopAfterDisconnect: 20s}, \
+         rollout: {onFailure: rollback}",
+    );
+    let exported = export(&cluster.view).workloads.remove(0);
+    assert_eq!(reschedule_after(exported.placement), Some(Millis::seconds(81)));
+    cluster.report_update("a", crashed());
+    assert_eq!(image(&cluster), "web:1");
+    let stored = cluster.view.workloads()[&key("web")].stored.placement.clone();
+    assert_eq!(reschedule_after(stored), Some(Millis::seconds(81)));
+}
+
+#[test]
 fn history_is_bounded_keeps_the_stable_revision_and_goes_with_the_workload() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     (3..20).for_each(|tag| cluster.deploy_web(tag, ONE_BY_ONE));
