@@ -86,6 +86,12 @@ pub fn node_report(
         kind: condition.kind.to_string(),
         message: condition.message.clone(),
     });
+    // The cause is left out, so that the report is not written again whenever the cause changes.
+    let engine = (!node.engine_up && !node.is_connecting()).then(|| ReportedCondition {
+        kind: "EngineUnreachable".to_owned(),
+        message: "container engine is unreachable; run `bargee status` on the node for the cause"
+            .to_owned(),
+    });
     NodeReport {
         version: version.to_owned(),
         architecture: architecture.to_owned(),
@@ -95,7 +101,7 @@ pub fn node_report(
         other_sources: other_sources(workloads),
         api,
         applied_change: node.cluster.applied.as_ref().map(|applied| applied.change.clone()),
-        conditions: conditions.collect(),
+        conditions: engine.into_iter().chain(conditions).collect(),
     }
 }
 

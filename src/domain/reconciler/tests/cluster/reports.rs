@@ -1,6 +1,7 @@
 //! Tests the reports that a node builds from its published status.
 
 use super::*;
+use crate::domain::reconciler::tests::engine::{kill_engine, revive_engine};
 use crate::limits::CLUSTER_STARTUP_WAIT_MS;
 
 fn met(world: &World, instance: &str) -> Vec<Condition> {
@@ -95,6 +96,21 @@ fn agent_restart_does_not_change_the_reports() {
     assert_eq!((world.instance_reports(), world.node_report()), before);
     cluster.remote("db", &[]).send(&mut world);
     assert_eq!((world.instance_reports(), world.node_report()), before);
+}
+
+#[test]
+fn unreachable_engine_is_reported_as_a_condition() {
+    let is_reported = |world: &World| {
+        world.node_report().conditions.iter().any(|condition| condition.kind == "EngineUnreachable")
+    };
+    let (mut world, _) = node_with(&[&plain("web")]);
+    world.start_agent();
+    assert!(!is_reported(&world), "the agent is still connecting");
+    world.connect_engine();
+    kill_engine(&mut world);
+    assert!(is_reported(&world));
+    revive_engine(&mut world);
+    assert!(!is_reported(&world));
 }
 
 #[test]
