@@ -21,7 +21,7 @@ use crate::domain::engine::migration_planner::EngineSwitch;
 use crate::domain::time::{BootInstant, Now};
 use crate::os::service_manager::ServiceManager;
 use crate::os::signal::{SIGINT, SIGQUIT, SIGTERM};
-use crate::os::{clock, descriptors, signal};
+use crate::os::{clock, descriptors, signal, umask};
 use crate::{limits, store};
 
 pub use config_files::check_config_files;
@@ -110,6 +110,7 @@ pub fn run(
     load_config: ConfigLoader,
     service_manager: &ServiceManager,
 ) -> Result<ExitReason, AgentError> {
+    umask::deny_write_by_others();
     descriptors::raise_limit(limits::OPEN_FILES);
     let mut stop_signals = vec![SIGTERM, SIGINT];
     stop_signals.extend(config.cluster.is_coordinator().then_some(SIGQUIT));

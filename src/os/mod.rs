@@ -32,5 +32,6 @@ pub(crate) mod tcp;
 pub mod terminal;
 pub mod thread;
 pub mod tls;
+pub(crate) mod umask;
 pub(crate) mod unix_socket;
 pub(crate) mod write_watch;

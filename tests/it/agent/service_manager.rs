@@ -1,5 +1,7 @@
-//! Tests the notifications and exit codes that a service manager gets from the agent.
+//! Tests the notifications and exit codes that a service manager gets from the agent, and the umask
+//! that the agent inherits from it.
 
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
@@ -43,4 +45,14 @@ fn reports_ready_and_feeds_watchdog_without_an_engine_and_reports_stopping_on_si
     assert_eq!(device.get("/health/ready").unwrap().0, 503);
     device.sigterm();
     assert_eq!(receive(), "STOPPING=1");
+}
+
+#[test]
+fn empty_umask_does_not_make_directories_writable_by_others() {
+    let mut device = Device::new();
+    device.set_env("BARGEE_DATA_DIR", device.path("var/data").display().to_string());
+    device.clear_umask();
+    device.start();
+    let mode = |name: &str| std::fs::metadata(device.path(name)).unwrap().mode() & 0o777;
+    assert_eq!(["run", "var", "var/data"].map(mode), [0o755, 0o755, 0o700]);
 }

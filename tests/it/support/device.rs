@@ -39,6 +39,8 @@ pub struct Device {
     user: Option<u32>,
     /// True if the agent sees a fake `/proc` that lists the containers' processes.
     has_fake_proc: bool,
+    /// True if the agent is started with the umask 000.
+    has_empty_umask: bool,
     /// Extra environment variables for the agent.
     settings: Vec<(String, String)>,
     /// The intervals and timeouts that the agent runs with.
@@ -69,6 +71,7 @@ impl Device {
             temp_dir,
             user: None,
             has_fake_proc: false,
+            has_empty_umask: false,
             settings: Vec::new(),
             timing: timing::effective(TIMING),
             agent: None,
@@ -192,6 +195,12 @@ impl Device {
                 command.arg(env!("CARGO_BIN_EXE_bargee"));
                 command
             }
+            None if self.has_empty_umask => {
+                let mut command = Command::new("sh");
+                command.args(["-c", r#"umask 000 && exec "$0" "$@""#]);
+                command.arg(env!("CARGO_BIN_EXE_bargee"));
+                command
+            }
             None => Command::new(env!("CARGO_BIN_EXE_bargee")),
             Some(user) => {
                 let mut command = Command::new(self.path("bargee"));
@@ -214,6 +223,11 @@ impl Device {
             command.arg("--config").arg(self.path("config.yaml"));
         }
         command
+    }
+
+    /// Sets the umask to 000 for the agent's next start.
+    pub fn clear_umask(&mut self) {
+        self.has_empty_umask = true;
     }
 
     /// Mounts a fake `/proc` for the agent's next start, with an entry for each running container.
