@@ -50,6 +50,8 @@ pub struct Timing {
     pub old_engine_cleanup: Millis,
     /// How long a message or deadline may wait for the monitor thread before `/health/live` fails.
     pub monitor_stall: Millis,
+    /// How long the monitor thread may take to handle one event before it logs a warning.
+    pub slow_event: Millis,
     /// Timeout for one request to the ioFog Controller.
     pub controller_request: Millis,
     /// The real duration of one second on the clock that times the synchronization with an ioFog
@@ -77,6 +79,7 @@ impl Timing {
         old_engine_wait: Millis(limits::OLD_ENGINE_WAIT_MS),
         old_engine_cleanup: Millis(limits::OLD_ENGINE_POLL_INTERVAL_MS),
         monitor_stall: Millis(limits::MONITOR_STALL_MS),
+        slow_event: Millis(limits::SLOW_BATCH_WARN_MS),
         controller_request: Millis(limits::CONTROLLER_REQUEST_TIMEOUT_MS),
         controller_second: Millis::seconds(1),
     };

@@ -14,7 +14,7 @@ pub const CLUSTER_VARIABLE: &str = "_BARGEE_CLUSTER_TIMING";
 
 /// Returns each interval and timeout in `timing`, with the name it has in the `_BARGEE_TIMING`
 /// environment variable.
-fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 18] {
+fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 19] {
     let Timing {
         stable,
         full_compare,
@@ -32,6 +32,7 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 18] {
         old_engine_wait,
         old_engine_cleanup,
         monitor_stall,
+        slow_event,
         controller_request,
         controller_second,
     } = timing;
@@ -52,6 +53,7 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 18] {
         ("old_engine_wait", old_engine_wait),
         ("old_engine_cleanup", old_engine_cleanup),
         ("monitor_stall", monitor_stall),
+        ("slow_event", slow_event),
         ("controller_request", controller_request),
         ("controller_second", controller_second),
     ]

@@ -191,7 +191,7 @@ impl Monitor {
         }
         self.apply(effects);
         let elapsed_ms = clock::boot_us().saturating_sub(started_at) / 1_000;
-        if elapsed_ms >= limits::SLOW_BATCH_WARN_MS {
+        if elapsed_ms >= self.context.timing.slow_event.0 {
             log::warn!("the agent's main loop is slow: handling one event took {elapsed_ms} ms");
         }
     }

@@ -208,13 +208,15 @@ impl Device {
                 command
             }
         };
+        // Whether the agent warns about a slow main loop would depend on the load of the machine.
+        let periods = Timing { slow_event: timing::NEVER, ..self.timing };
         super::clear_settings(&mut command)
             .envs([super::NO_IMAGE_GC])
             .env("BARGEE_NODE", "device")
             .env("BARGEE_ENGINE_URL", self.engine.url())
             .env("BARGEE_DATA_DIR", self.path("data"))
             .env("BARGEE_API_SOCKET", self.socket())
-            .env(testkit::timing::VARIABLE, testkit::timing::encode(self.timing))
+            .env(testkit::timing::VARIABLE, testkit::timing::encode(periods))
             .envs(self.settings.clone());
         if self.path("etc").exists() {
             command.env("BARGEE_MANIFESTS_DIR", self.manifests(""));
@@ -348,11 +350,9 @@ impl Device {
         super::files(&self.path("data"))
     }
 
-    /// Returns the agent's log so far. The most recent lines may not have been written yet. Leaves
-    /// out the warnings about a slow main loop, which depend on the load of the machine.
+    /// Returns the agent's log so far. The most recent lines may not have been written yet.
     pub fn log(&self) -> String {
-        let log = fs::read_to_string(self.log_file()).unwrap_or_default();
-        log.split_inclusive('\n').filter(|line| !line.contains("main loop is slow")).collect()
+        fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
     /// Waits for the agent's log thread to catch up, and returns the log lines that contain `text`.
