@@ -127,23 +127,10 @@ is_installed() {
     return 1
 }
 
-# cli ARGS... : runs the CLI with the service's settings. The caller's variables are dropped,
-# because they could select the agent of another device.
-cli() {
-    env -i /bin/sh -ac '[ ! -r /etc/default/bargee ] || . /etc/default/bargee
-        exec /usr/local/bin/bargee "$@"' sh "$@" 2>/dev/null
-}
-
-# Prints the engine that a running agent is connected to, if any.
-running_engine() {
-    [ -z "$ROOT" ] || return 0
-    cli status | sed -n 's/^engine  *\([A-Za-z]*\) [0-9].*/\1/p' | tr '[:upper:]' '[:lower:]'
-}
-
 # Succeeds if the agent will use Podman. With `engine: auto`, the agent keeps the engine that it
 # already uses, and otherwise prefers Docker.
 uses_podman() {
-    for hint in "$(setting engine BARGEE_ENGINE)" "$(running_engine)" \
+    for hint in "$(setting engine BARGEE_ENGINE)" "$([ -n "$ROOT" ] || running_engine)" \
         "$(setting engineUrl BARGEE_ENGINE_URL)"; do
         case $hint in
             *podman*) return 0 ;;
@@ -259,12 +246,6 @@ restart_service() {
     esac
 }
 
-# Succeeds if stopping the agent would stop its workloads. A paused agent does not drain.
-would_drain() {
-    cli config show | grep -q '^shutdown\.policy  *drain ' && status=$(cli status) \
-        && ! echo "$status" | grep -q '^quiesced '
-}
-
 # Starts the new agent while the workloads keep running.
 start_service() {
     [ -n "$START" ] || return 0
@@ -327,6 +308,8 @@ if [ "$ACTION" = uninstall ]; then
     uninstall
     exit 0
 fi
+# shellcheck source=scripts/service/functions.sh
+. "$HERE/service/functions.sh"
 find_binary
 verify_checksum
 [ -n "$INIT" ] || INIT=$(detect_init)

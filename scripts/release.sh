@@ -107,6 +107,7 @@ make_deb() {
     install_service_file bargee.init "$root/etc/init.d/bargee" 755
     # If systemd is running, this line forwards the init script's actions to the unit.
     sed -i '/^### END INIT INFO/a . /lib/lsb/init-functions' "$root/etc/init.d/bargee"
+    install_service_file functions.sh "$root/usr/share/bargee/functions.sh" 644
     install_service_file podman.conf "$root/usr/share/bargee/podman.conf" 644
     install -D -m 644 scripts/release/debian/lintian-overrides \
         "$root/usr/share/lintian/overrides/bargee"

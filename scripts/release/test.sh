@@ -71,7 +71,7 @@ release_is_reproducible() {
 }
 
 package_passes_linters() {
-    shellcheck scripts/release/debian/{pre,post}{inst,rm}
+    shellcheck -x scripts/release/debian/{pre,post}{inst,rm}
     local options=(--allow-root --fail-on "error,warning")
     [ -d "$FROM/share/man" ] || options+=(--suppress-tags no-manual-page)
     lintian "${options[@]}" "$WORK"/a/*.deb
@@ -155,7 +155,7 @@ upgrade_does_not_drain() {
     guest 'echo "shutdown: {policy: drain}" >/etc/bargee/config.yaml; systemctl restart bargee'
     wait_until_running
     restarts_only_agent install --reinstall /srv/2.deb
-    guest 'bargee status >status; ! grep ^quiesced status'
+    guest 'bargee status -o yaml >status; ! grep ^quiesced: status'
     guest 'bargee quiesce; : >/etc/bargee/config.yaml; systemctl restart bargee; bargee resume'
 }
 

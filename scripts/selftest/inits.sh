@@ -219,7 +219,8 @@ END'
 }
 
 reinstall_does_not_drain() {
-    guest "pid=\$(pidof sleep) && $INSTALL && kill -0 \$pid && ! bargee status | grep ^quiesced"
+    guest "pid=\$(pidof sleep) && $INSTALL && kill -0 \$pid \
+        && ! bargee status -o yaml | grep ^quiesced:"
 }
 
 drain_outlives_watchdog() {
