@@ -31,7 +31,7 @@ pub struct StatusCache {
     /// Notifies the store writer of new state transitions. The writer needs a channel instead of
     /// the condition variable because it also waits for other inputs.
     transition_signal: (Sender<()>, Receiver<()>),
-    /// The channels that are notified of a new workload status or node status.
+    /// The channels that are notified of a new workload status, node status or state transition.
     subscribers: Mutex<Vec<Sender<()>>>,
     /// Shows whether the monitor thread is still responsive and keeps the status cache up to date.
     pub heartbeat: Heartbeat,
@@ -74,7 +74,10 @@ impl StatusCache {
     /// Applies the reconciler's `effect` to the status cache if it is a status update. Returns any
     /// other effect unchanged.
     pub fn apply_effect(&self, effect: Effect) -> Option<Effect> {
-        let is_status = matches!(effect, Effect::Publish(..) | Effect::PublishStatus(_));
+        let is_status = matches!(
+            effect,
+            Effect::Publish(..) | Effect::PublishStatus(_) | Effect::Transition(_)
+        );
         match effect {
             Effect::Publish(uid, Some(status)) => self.set_workload(uid, status),
             Effect::Publish(uid, None) => drop(self.published.write().workloads.remove(&uid)),
@@ -87,10 +90,14 @@ impl StatusCache {
             other => return Some(other),
         }
         if is_status {
-            let is_gone = |to: &Sender<()>| to.try_send(()).is_err_and(|e| e.is_disconnected());
-            self.subscribers.lock().retain(|subscriber| !is_gone(subscriber));
+            self.notify_subscribers();
         }
         None
+    }
+
+    fn notify_subscribers(&self) {
+        let is_gone = |to: &Sender<()>| to.try_send(()).is_err_and(|e| e.is_disconnected());
+        self.subscribers.lock().retain(|subscriber| !is_gone(subscriber));
     }
 
     fn set_workload(&self, uid: Uid, status: Arc<WorkloadStatus>) {
@@ -178,8 +185,11 @@ impl StatusCache {
     }
 
     /// Returns a new channel that becomes ready when the status of the node or of a workload has
-    /// changed since the channel was last read. Drop the channel to unsubscribe.
+    /// changed, or a state transition has been added, since the channel was last read. The channel
+    /// may also become ready without a change. Drop the channel to unsubscribe.
     pub fn subscribe(&self) -> Receiver<()> {
+        // Only a send detects a dropped channel. Without one, closed API streams would accumulate.
+        self.notify_subscribers();
         let (sender, changes) = bounded(1);
         self.subscribers.lock().push(sender);
         changes

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crossbeam_channel::{Receiver, select};
 use parking_lot::Mutex;
 
 use super::auth::{Listener, Principal};
@@ -14,6 +15,7 @@ use super::http::response::{self, Reply};
 use super::quota::Permits;
 use super::state::ApiState;
 use crate::limits;
+use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;
 
 /// The content type of a response that consists of multiplexed stdout and stderr frames.
@@ -21,6 +23,17 @@ pub const FRAMES_CONTENT_TYPE: &str = "application/vnd.docker.multiplexed-stream
 
 /// How long a stream waits for data before it checks whether it has been canceled.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS);
+
+/// Waits until the subscription `changes` is ready, `cancel` is canceled, or `timeout_ms` has
+/// passed. Subscribe before reading the state, so that no change is missed.
+pub fn wait_for_change(changes: &Receiver<()>, cancel: &Cancel, timeout_ms: u64) {
+    let canceled = cancel.receiver();
+    select! {
+        recv(changes) -> _ => {}
+        recv(canceled) -> _ => {}
+        default(Duration::from_millis(timeout_ms)) => {}
+    }
+}
 
 /// The connection, client and shared state of a request that is served on its own thread.
 pub struct RequestContext<'a> {

@@ -112,8 +112,8 @@ pub const MAX_COMBINED_LOGS: usize = 128;
 /// How long the agent waits for the container of an interactive `bargee run` to exit after its
 /// output has ended.
 pub const ATTACHED_EXIT_MS: u64 = 30_000;
-/// Interval for checking whether a client that is waiting for events has disconnected.
-pub const EVENT_POLL_INTERVAL_MS: u64 = 1_000;
+/// Interval at which an idle stream checks its source, in case a change did not wake it.
+pub const IDLE_STREAM_CHECK_MS: u64 = 15_000;
 /// Interval between heartbeats on an idle event stream. They reassure the client and keep routers
 /// from dropping the connection.
 pub const EVENT_HEARTBEAT_MS: u64 = 15_000;

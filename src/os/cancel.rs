@@ -4,6 +4,7 @@ use std::fmt;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::OnceLock;
 
+use crossbeam_channel::{Receiver, Sender, bounded};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use parking_lot::Mutex;
 
@@ -14,6 +15,8 @@ pub struct Cancel {
     state: Mutex<State>,
     /// Created by the first call to [`Cancel::poll_fd`]. Holds `None` if that failed.
     event: OnceLock<Option<EventFd>>,
+    /// Created by the first call to [`Cancel::receiver`], and dropped on cancellation.
+    channel: Mutex<Option<(Sender<()>, Receiver<()>)>>,
 }
 
 #[derive(Default)]
@@ -30,6 +33,7 @@ impl Cancel {
     pub fn cancel(&self) {
         let previous = std::mem::replace(&mut *self.state.lock(), State::Cancelled);
         self.signal_event();
+        self.channel.lock().take();
         if let State::InProgress(abort) = previous {
             abort();
         }
@@ -50,6 +54,15 @@ impl Cancel {
         }
         *state = State::InProgress(Box::new(abort));
         true
+    }
+
+    /// Returns a channel for `select!` that disconnects once this token has been canceled.
+    pub fn receiver(&self) -> Receiver<()> {
+        let mut channel = self.channel.lock();
+        if self.is_cancelled() {
+            return bounded(0).1;
+        }
+        channel.get_or_insert_with(|| bounded(0)).1.clone()
     }
 
     /// Returns a file descriptor that is readable once this token has been canceled, or `None` if
@@ -98,6 +111,16 @@ mod tests {
         late.cancel();
         assert!(is_readable(fd));
         assert!(is_readable(late.poll_fd().unwrap()));
+    }
+
+    #[test]
+    fn receiver_disconnects_once_canceled_even_if_created_later() {
+        let cancel = Cancel::default();
+        let early = cancel.receiver();
+        assert!(early.try_recv().unwrap_err().is_empty());
+        cancel.cancel();
+        assert!(early.try_recv().unwrap_err().is_disconnected());
+        assert!(cancel.receiver().try_recv().unwrap_err().is_disconnected());
     }
 
     #[test]

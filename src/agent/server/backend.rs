@@ -5,7 +5,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::{RecvTimeoutError, TrySendError, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, TrySendError, bounded};
 use parking_lot::Mutex;
 
 use super::tokens::Tokens;
@@ -347,6 +347,10 @@ impl Streams for AgentBackend {
     fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {
         let transitions = self.context.status_cache.transitions(since, wait).into_iter();
         transitions.map(|(seq, transition)| NumberedTransition { seq, transition }).collect()
+    }
+
+    fn subscribe(&self) -> Receiver<()> {
+        self.context.status_cache.subscribe()
     }
 
     fn last_transition(&self) -> u64 {

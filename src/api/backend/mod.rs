@@ -10,6 +10,8 @@ use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crossbeam_channel::Receiver;
+
 use self::counters::Counters;
 use self::role::Role;
 use self::usage_history::UsageHistory;
@@ -158,6 +160,9 @@ pub trait Streams {
     /// Waits up to `wait` for the first one, and returns an empty list early if the agent is
     /// stopping.
     fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition>;
+    /// Returns a new channel that becomes ready when a status has changed or a state transition has
+    /// been added since the channel was last read. Drop the channel to unsubscribe.
+    fn subscribe(&self) -> Receiver<()>;
     /// Returns an upper bound on the sequence numbers given to state transitions so far.
     fn last_transition(&self) -> u64;
     /// Returns true once the agent is shutting down, at which point streaming responses must end.

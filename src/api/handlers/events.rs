@@ -3,35 +3,38 @@
 use std::io;
 use std::time::Duration;
 
-use crate::api::context::{BodyWriter, RequestContext};
+use crossbeam_channel::Receiver;
+
+use crate::api::context::{BodyWriter, RequestContext, wait_for_change};
 use crate::api::convert::event;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::EventsQuery;
 use crate::api::wire;
 use crate::domain::ids::NodeName;
 use crate::domain::time::{BootInstant, Now};
-use crate::limits::{CLOCK_JUMP_MS, EVENT_HEARTBEAT_MS, EVENT_POLL_INTERVAL_MS};
+use crate::limits::{CLOCK_JUMP_MS, EVENT_HEARTBEAT_MS};
 
 /// Streams the retained workload state transitions to the client and, with `follow`, new ones as
 /// they happen. Fails if `since` is higher than any sequence number issued so far.
 pub fn send(context: &RequestContext, events: EventsQuery) -> ApiResult<()> {
     let (backend, role) = (context.backend(), context.principal.role);
-    stream(context, events, backend.last_transition(), None, &|since, wait| {
-        let transitions = backend.transitions(since, wait).into_iter();
+    stream(context, events, backend.last_transition(), None, &backend.subscribe(), &|since| {
+        let transitions = backend.transitions(since, Duration::ZERO).into_iter();
         transitions.map(|one| event::transition(one.seq, &one.transition, role)).collect()
     })
 }
 
-/// Returns the events after a sequence number, and waits for the first one up to the given time.
-type EventSource<'a> = &'a dyn Fn(u64, Duration) -> Vec<wire::Transition>;
+/// Returns the events after a sequence number, without waiting.
+type EventSource<'a> = &'a dyn Fn(u64) -> Vec<wire::Transition>;
 
 /// Streams the events from `source`, whose latest sequence number is `last`. With `node`, streams
-/// only the events of that node.
+/// only the events of that node. `changes` must become ready when `source` has new events.
 pub(super) fn stream(
     context: &RequestContext,
     events: EventsQuery,
     last: u64,
     node: Option<&NodeName>,
+    changes: &Receiver<()>,
     source: EventSource,
 ) -> ApiResult<()> {
     let since = events.since;
@@ -43,8 +46,9 @@ pub(super) fn stream(
         return Err(ApiError::conflict(text));
     }
     let events = EventsQuery { since: skip_old_events(context, events, source), ..events };
-    context
-        .stream_response("application/x-ndjson", |body| write_events(body, events, node, source));
+    context.stream_response("application/x-ndjson", |body| {
+        write_events(body, events, node, changes, source)
+    });
     Ok(())
 }
 
@@ -55,7 +59,7 @@ fn skip_old_events(context: &RequestContext, query: EventsQuery, source: EventSo
         return query.since;
     }
     let (now, boot_id) = (context.backend().now(), &context.backend().identity().boot_id);
-    let retained = source(query.since, Duration::ZERO);
+    let retained = source(query.since);
     let last_old = retained.iter().rfind(|event| is_too_old(event, query, now, boot_id));
     last_old.map_or(query.since, |event| event.seq)
 }
@@ -81,12 +85,13 @@ fn write_events(
     body: &BodyWriter,
     events: EventsQuery,
     node: Option<&NodeName>,
+    changes: &Receiver<()>,
     source: EventSource,
 ) -> io::Result<()> {
-    let tick = Duration::from_millis(if events.follow { EVENT_POLL_INTERVAL_MS } else { 0 });
-    let (mut since, mut idle_ms) = (events.since, 0);
+    let now_ms = || body.context.backend().now().instant.0;
+    let (mut since, mut heartbeat_at_ms) = (events.since, now_ms() + EVENT_HEARTBEAT_MS);
     loop {
-        let transitions = source(since, tick);
+        let transitions = source(since);
         if !events.follow && transitions.is_empty() {
             return Ok(());
         }
@@ -99,11 +104,15 @@ fn write_events(
                 lines.push(b'\n');
             }
         }
-        idle_ms = if lines.is_empty() { idle_ms + EVENT_POLL_INTERVAL_MS } else { 0 };
-        if idle_ms >= EVENT_HEARTBEAT_MS {
-            idle_ms = 0;
+        let until_heartbeat_ms = heartbeat_at_ms.saturating_sub(now_ms());
+        if lines.is_empty() && until_heartbeat_ms == 0 {
             lines.push(b'\n');
         }
-        body.write_chunk(&lines)?;
+        if !lines.is_empty() {
+            body.write_chunk(&lines)?;
+            heartbeat_at_ms = now_ms() + EVENT_HEARTBEAT_MS;
+        } else if transitions.is_empty() {
+            wait_for_change(changes, &body.context.connection.cancel, until_heartbeat_ms);
+        }
     }
 }

@@ -111,10 +111,14 @@ impl Coordinator {
     }
 
     /// Returns a new channel that becomes ready when the cluster has changed, or this coordinator
-    /// has started or stopped leading or serving. Drop the channel to unsubscribe.
+    /// has started or stopped leading or serving. The channel may also become ready without a
+    /// change. Drop the channel to unsubscribe.
     pub fn subscribe(&self) -> Receiver<()> {
         let (sender, changes) = bounded(1);
-        self.shared.lock().subscribers.push(sender);
+        let mut state = self.shared.lock();
+        // Only a send detects a dropped channel. Without one, closed API streams would accumulate.
+        state.notify_subscribers();
+        state.subscribers.push(sender);
         changes
     }
 

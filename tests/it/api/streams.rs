@@ -115,7 +115,7 @@ fn followed_events_are_streamed_as_they_happen() {
 fn idle_event_stream_sends_heartbeats() {
     let test_server = serve(FakeBackend::new());
     test_server.fake.set(|state| {
-        state.empty_polls = 30;
+        state.empty_polls = 2;
         state.transitions.push(transition(None, State::PendingInitial, ""));
     });
     let (mut stream, _) = open(&test_server, "/v1/events?follow=true");

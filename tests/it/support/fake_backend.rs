@@ -38,7 +38,8 @@ use bargee::domain::status::{
     ItemStatus, NodeStatus, Task, TaskAction, TaskState, Transition, WorkloadStatus,
 };
 use bargee::domain::time::{BootInstant, Millis, Now};
-use crossbeam_channel::Receiver;
+use bargee::limits;
+use crossbeam_channel::{Receiver, Sender};
 use parking_lot::{Condvar, Mutex};
 
 use super::certificates::Certificates;
@@ -105,9 +106,13 @@ pub struct FakeState {
     /// The requests that the fake backend accepted through `submit`, such as adopting containers.
     pub requests: Vec<Request>,
     pub inventory: FakeInventory,
-    /// The number of polls for workload state transitions that the fake backend answers at once
-    /// with nothing, as if their wait had timed out.
+    /// The number of reads of workload state transitions that the fake backend answers with
+    /// nothing. Each one advances the boot clock by the heartbeat interval of an event stream.
     pub empty_polls: usize,
+    /// How far `empty_polls` has advanced the boot clock, in milliseconds.
+    pub elapsed_ms: u64,
+    /// The channels that [`FakeBackend::set`] makes ready.
+    pub subscribers: Vec<Sender<()>>,
     pub stopping: bool,
     /// Whether the fake backend panics when asked to list the workloads.
     pub panics: bool,
@@ -211,10 +216,13 @@ impl FakeBackend {
     }
 
     /// Runs `change` on the fake backend's state, then wakes any call that is waiting for workload
-    /// state transitions.
+    /// state transitions, and all subscribers.
     pub fn set<T>(&self, change: impl FnOnce(&mut FakeState) -> T) -> T {
         let changed = change(&mut self.state.lock());
         self.changed.notify_all();
+        for subscriber in &self.state.lock().subscribers {
+            let _ = subscriber.try_send(());
+        }
         changed
     }
 
@@ -320,7 +328,7 @@ impl StatusReader for FakeBackend {
     }
 
     fn now(&self) -> Now {
-        NOW
+        Now { instant: BootInstant(NOW.instant.0 + self.state.lock().elapsed_ms), ..NOW }
     }
 
     fn monitor_stall(&self) -> Option<Millis> {
@@ -579,11 +587,18 @@ impl Streams for FakeBackend {
         };
         if let Some(left) = state.empty_polls.checked_sub(1) {
             state.empty_polls = left;
+            state.elapsed_ms += limits::EVENT_HEARTBEAT_MS;
             return Vec::new();
         }
         let quiet = |state: &mut FakeState| new_transitions(state).is_empty() && !state.stopping;
         self.changed.wait_while_for(&mut state, quiet, wait);
         if state.stopping { Vec::new() } else { new_transitions(&state) }
+    }
+
+    fn subscribe(&self) -> Receiver<()> {
+        let (sender, changes) = crossbeam_channel::bounded(1);
+        self.state.lock().subscribers.push(sender);
+        changes
     }
 
     fn last_transition(&self) -> u64 {

@@ -11,10 +11,12 @@ mod rollouts;
 mod select;
 mod workloads;
 
+use std::time::Duration;
+
 use super::{events, registries};
 use crate::api::backend::role::Role;
 use crate::api::cluster::ClusterOptions;
-use crate::api::context::{POLL_INTERVAL, RequestContext};
+use crate::api::context::RequestContext;
 use crate::api::convert::cluster::{event, node, rollout};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::body::{BodyReader, TimedReader};
@@ -99,10 +101,9 @@ pub fn streaming(
             return workloads::list_all(context, coordinator, &filter, node.as_ref());
         }
         Events(query, node) => {
-            let last = coordinator.last_event();
-            return events::stream(context, query, last, node.as_ref(), &|since, wait| {
-                // The API's shutdown does not interrupt this wait.
-                let events = coordinator.events(since, wait.min(POLL_INTERVAL));
+            let (last, changes) = (coordinator.last_event(), coordinator.subscribe());
+            return events::stream(context, query, last, node.as_ref(), &changes, &|since| {
+                let events = coordinator.events(since, Duration::ZERO);
                 events.into_iter().map(event::transition).collect()
             });
         }

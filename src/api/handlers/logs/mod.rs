@@ -14,14 +14,14 @@ use self::cursor::{CursorGenerator, LogCursor};
 use self::printer::Printer;
 pub(super) use self::printer::TEXT_CONTENT_TYPE;
 use crate::api::backend::{LogEntries, LogRequest};
-use crate::api::context::{POLL_INTERVAL, RequestContext};
+use crate::api::context::{POLL_INTERVAL, RequestContext, wait_for_change};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::LogsQuery;
 use crate::api::select::find_visible;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, LogItem};
 use crate::domain::status::{State, WorkloadStatus};
-use crate::limits::{MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
+use crate::limits::{IDLE_STREAM_CHECK_MS, MAX_LOG_CURSORS, MAX_LOG_READ_ATTEMPTS};
 use crate::os::cancel::Cancel;
 
 const REMOVED_NOTE: &str =
@@ -130,6 +130,7 @@ impl Follower<'_> {
         // intervals to skip before the next read.
         let (mut empty_reads, mut failed_reads, mut ticks_to_skip) = (0_u32, 0, 0_u32);
         let mut wait = Duration::ZERO;
+        let changes = self.context.backend().subscribe();
         loop {
             self.printer.body.check_not_canceled()?;
             self.catch_up(uid, std::mem::replace(&mut wait, POLL_INTERVAL))?;
@@ -149,6 +150,8 @@ impl Follower<'_> {
                 if has_finished(&workload) {
                     return self.finish();
                 }
+                wait_for_change(&changes, self.cancel, IDLE_STREAM_CHECK_MS);
+                wait = Duration::ZERO;
                 continue;
             };
             // Read the log of a newly started or restarted container without delay, because it may
@@ -156,8 +159,12 @@ impl Follower<'_> {
             if position.completed_run != run && failed_reads == 0 {
                 ticks_to_skip = 0;
             }
-            if ticks_to_skip > 0 || !self.context.backend().status().engine_up {
-                ticks_to_skip = ticks_to_skip.saturating_sub(1);
+            if ticks_to_skip > 0 {
+                ticks_to_skip -= 1;
+                continue;
+            }
+            if !self.context.backend().status().engine_up {
+                wait_for_change(&changes, self.cancel, IDLE_STREAM_CHECK_MS);
                 continue;
             }
             let before = position.last;
