@@ -14,7 +14,8 @@ use super::cri_format::{LineSplitter, parse_entry};
 use crate::engine::LogRequest;
 use crate::engine::cancel_set::{CancelSet, Cancelable};
 use crate::limits::{
-    ENGINE_LINE_BYTES, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, LOG_CHUNK_BYTES,
+    ENGINE_LINE_BYTES, ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS,
+    IDLE_STREAM_CHECK_MS, LOG_CHUNK_BYTES,
 };
 use crate::os::cancel::Cancel;
 use crate::os::clock;
@@ -22,7 +23,10 @@ use crate::os::directory_watch::{Change, DirectoryWatch, WakeReason};
 use crate::os::http::stdcopy;
 
 /// Interval for inspecting a container whose log is being followed, in case its exit was missed.
+/// With inotify, which reports the close of the log, the interval grows to `IDLE_STREAM_CHECK_MS`.
 const LOG_FOLLOW_MS: u64 = 2_000;
+/// The interval for those inspects after a log was opened or closed. It doubles each time.
+const LOG_FOLLOW_FIRST_MS: u64 = LOG_FOLLOW_MS / 16;
 
 /// A function that opens a container's current and rotated log files, newest first, given the log's
 /// path.
@@ -325,7 +329,7 @@ impl Follower {
             _stopper: stopper,
             has_exited,
             fast_poll_until_ms: 0,
-            wait_ms: LOG_FOLLOW_MS / 16,
+            wait_ms: LOG_FOLLOW_FIRST_MS,
             temp_name: None,
             unread_files: 0,
         })
@@ -383,6 +387,7 @@ impl Follower {
         }
         if changes.iter().any(|change| matches!(change, Change::Closed(_))) {
             self.fast_poll_until_ms = clock::boot_ms() + ENGINE_STATE_LAG_MS;
+            self.wait_ms = LOG_FOLLOW_FIRST_MS;
         }
     }
 
@@ -403,7 +408,11 @@ impl Follower {
                 Ok(true)
             }
             WakeReason::TimedOut | WakeReason::MountsChanged => {
-                self.wait_ms = (2 * self.wait_ms).min(LOG_FOLLOW_MS);
+                if !is_closed {
+                    let max_ms =
+                        if self.watch.is_watching() { IDLE_STREAM_CHECK_MS } else { LOG_FOLLOW_MS };
+                    self.wait_ms = (2 * self.wait_ms).min(max_ms);
+                }
                 self.has_exited = (self.check_exited)()?;
                 Ok(true)
             }
@@ -463,6 +472,9 @@ mod tests {
         assert!(!sees_close());
         drop(writer);
         assert!(sees_close());
+        // The engine may report the exit late, so the close also ends the long idle interval.
+        assert!(follower.wait().unwrap());
+        assert!(follower.wait_ms < LOG_FOLLOW_MS);
     }
 
     #[test]
