@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::EngineErrorKind::{Timeout, Transient};
 use crate::domain::runtime::{EngineError, EngineResult, Input, Output};
 use crate::limits::LOG_CHUNK_BYTES;
+use crate::os::cancel::Cancel;
 use crate::os::{cgroup, clock, process_tree};
 
 /// The operation name that appears in exec error messages.
@@ -43,6 +44,11 @@ pub trait Exec: Send {
     /// Fails if the connection to the engine fails. The state of the command is then unknown.
     fn next(&mut self, wait: Duration) -> EngineResult<Option<Output>>;
 
+    /// Waits without polling until [`Exec::next`] may have a result, `cancel` is canceled, or
+    /// `timeout` has passed. Call this only after `next` has returned `None`. Returns at once if
+    /// the command's exit can be detected only by polling.
+    fn wait_until_ready(&mut self, cancel: &Cancel, timeout: Duration);
+
     /// Kills the exec command and all processes that it started, unless it has already exited.
     ///
     /// Fails if the process cannot be killed, or the engine cannot report the command's state.
@@ -63,6 +69,13 @@ impl OutputPipes {
     /// Returns true if the exec command's stdout and stderr pipes are both closed.
     pub fn is_closed(&self) -> bool {
         self.0.iter().all(Option::is_none)
+    }
+
+    /// Waits until a pipe or `exit` is readable, `cancel` is canceled, or `timeout` has passed.
+    pub fn wait_readable(&self, exit: BorrowedFd<'_>, cancel: &Cancel, timeout: Duration) {
+        let mut fds: Vec<_> = self.0.iter().flatten().map(|pipe| pipe.as_fd()).collect();
+        fds.push(exit);
+        cancel.wait_readable(&fds, timeout);
     }
 
     /// Reads the next chunk from the exec command's stdout or stderr. Returns `None` if nothing

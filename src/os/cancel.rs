@@ -3,10 +3,14 @@
 use std::fmt;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use parking_lot::Mutex;
+
+use crate::limits::CLIENT_POLL_INTERVAL_MS;
 
 /// A cancellation token for one blocking call. It works whether or not the call has already
 /// started.
@@ -76,6 +80,19 @@ impl Cancel {
         Some(event.as_fd())
     }
 
+    /// Waits until one of `sources` is readable or closed, this token is canceled, or `timeout` has
+    /// passed. May return earlier, so the caller must check what has happened.
+    pub fn wait_readable(&self, sources: &[BorrowedFd<'_>], mut timeout: Duration) {
+        let mut fds: Vec<_> =
+            sources.iter().map(|fd| PollFd::new(*fd, PollFlags::POLLIN)).collect();
+        match self.poll_fd() {
+            Some(fd) => fds.push(PollFd::new(fd, PollFlags::POLLIN)),
+            None => timeout = timeout.min(Duration::from_millis(CLIENT_POLL_INTERVAL_MS)),
+        }
+        // A failed or interrupted poll is an early return.
+        let _ = poll(&mut fds, PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX));
+    }
+
     fn signal_event(&self) {
         if let Some(Some(event)) = self.event.get() {
             // The write fails only if the counter is full, and then the eventfd is readable anyway.
@@ -94,8 +111,6 @@ impl fmt::Debug for Cancel {
 mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
     use super::*;
 

@@ -1,11 +1,11 @@
 //! Operations that have no safe Rust API: allocator settings, the terminal size, the clock's NTP
-//! status, the sender of socket data, and capturing another thread's stack. This is the only file
-//! in which `unsafe` is allowed.
+//! status, the sender of socket data, process descriptors, and capturing another thread's stack.
+//! This is the only file in which `unsafe` is allowed.
 #![allow(unsafe_code)]
 
 use std::env;
 use std::ffi::{OsString, c_int, c_void};
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -96,6 +96,16 @@ pub(crate) fn sender_pid(socket: BorrowedFd<'_>) -> Option<u32> {
     let amount = unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut message, libc::MSG_PEEK) };
     let has_sender = amount > 0 && control.header.cmsg_type == libc::SCM_CREDENTIALS;
     u32::try_from(control.credentials.pid).ok().filter(|pid| has_sender && *pid != 0)
+}
+
+/// Returns a descriptor that becomes readable when the process `pid` exits. Returns `None` if there
+/// is no such process, or before Linux 5.3.
+pub(crate) fn open_process(pid: u32) -> Option<OwnedFd> {
+    let pid = libc::pid_t::try_from(pid).ok()?;
+    // SAFETY: `pidfd_open` takes two integers and accesses no memory.
+    let result = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0_u32) };
+    // SAFETY: on success, the result is a new descriptor that has no other owner.
+    (result >= 0).then(|| unsafe { OwnedFd::from_raw_fd(result as c_int) })
 }
 
 /// Returns the executable's load offset. Subtract it from a runtime address to get the

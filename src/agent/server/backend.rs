@@ -37,6 +37,7 @@ use crate::engine::LogOptions;
 use crate::engine::host::ports;
 use crate::limits;
 use crate::manifest::{self, Documents};
+use crate::os::cancel::Cancel;
 use crate::store::Store;
 use crate::store::error::StoreError;
 
@@ -341,7 +342,14 @@ impl Streams for AgentBackend {
     fn exec(&self, id: &ContainerId, command: &ExecCommand, attach: Attach) -> EngineResult<Exec> {
         let mut exec = self.context.engine.get()?.exec_with(id, command, attach)?;
         let input = exec.take_input();
-        Ok(Exec { output: Box::new(move |wait| exec.next(wait)), input })
+        let output = move |cancel: &Cancel| {
+            let output = exec.next(Duration::from_millis(limits::EXEC_POLL_INTERVAL_MS));
+            if matches!(output, Ok(None)) {
+                exec.wait_until_ready(cancel, Duration::MAX);
+            }
+            output
+        };
+        Ok(Exec { output: Box::new(output), input })
     }
 
     fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {

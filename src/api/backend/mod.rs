@@ -230,9 +230,9 @@ pub struct Attached {
     pub close: Box<dyn FnOnce() + Send>,
 }
 
-/// Reads the output of a command running in a container. Each call returns the next output, or
-/// `None` if none arrives within the given timeout. Dropping the reader kills the command.
-pub type ExecOutput = Box<dyn FnMut(Duration) -> EngineResult<Option<Output>> + Send>;
+/// Reads the output of a command running in a container. Each call waits for the next output, and
+/// returns `None` if it is canceled or should be repeated. Dropping the reader kills the command.
+pub type ExecOutput = Box<dyn FnMut(&Cancel) -> EngineResult<Option<Output>> + Send>;
 
 /// Sends input to a command running in a container. Blocks until the command reads the input or
 /// exits.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::api::backend::role::Role;
 use crate::api::backend::{Exec, ExecInput, ExecOutput};
-use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL, RequestContext};
+use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, RequestContext};
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::exec_sessions::OpenSession;
 use crate::api::http::body::{BodyReader, TimedReader};
@@ -151,7 +151,7 @@ fn stream_output(body: &BodyWriter, mut command: ExecOutput) -> io::Result<()> {
         } else if body.context.is_canceled() {
             break (None, "the session was terminated".to_owned());
         }
-        match command(POLL_INTERVAL) {
+        match command(&body.context.connection.cancel) {
             Ok(None) => {}
             Ok(Some(Output::Out(bytes))) => body.write_frame(stdcopy::OUT, &bytes)?,
             Ok(Some(Output::Err(bytes))) => body.write_frame(stdcopy::ERR, &bytes)?,

@@ -6,6 +6,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +25,8 @@ use crate::domain::runtime::EngineErrorKind::{
 };
 use crate::domain::runtime::{Attach, EngineError, EngineResult, ExecCommand, Input, Output, Size};
 use crate::engine::exec::{self, CALL, ExecInput, OutputPipes};
-use crate::os::{cgroup, clock, random};
+use crate::os::cancel::Cancel;
+use crate::os::{cgroup, clock, ffi, random};
 
 const EXEC: &str = "/containerd.services.tasks.v1.Tasks/Exec";
 const START: &str = "/containerd.services.tasks.v1.Tasks/Start";
@@ -311,6 +313,16 @@ impl exec::Exec for Exec {
         let Some(code) = self.exit_code else { return Ok(None) };
         self.delete()?;
         Ok(Some(Output::Exited(code)))
+    }
+
+    fn wait_until_ready(&mut self, cancel: &Cancel, timeout: Duration) {
+        // Check the process after opening it, because its PID may have been reused.
+        if let Some(process) = ffi::open_process(self.pid)
+            && self.exit_code.is_none()
+            && self.is_running()
+        {
+            self.outputs.wait_readable(process.as_fd(), cancel, timeout);
+        }
     }
 
     fn take_input(&mut self) -> Option<ExecInput> {

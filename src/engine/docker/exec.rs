@@ -4,6 +4,7 @@
 use std::io::ErrorKind::{ConnectionReset, Interrupted, WouldBlock};
 use std::io::{self, Chain, Cursor, Read, Write};
 use std::net::Shutdown;
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::thread;
@@ -24,6 +25,7 @@ use crate::engine::exec::{self, CALL, ExecInput};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, EXEC_START_MS, LOG_CHUNK_BYTES,
 };
+use crate::os::cancel::Cancel;
 use crate::os::clock;
 use crate::os::http::stdcopy::{self, Frames};
 
@@ -270,6 +272,12 @@ impl exec::Exec for Exec {
             }
             thread::park_timeout(Duration::from_millis(pause_ms.min(remaining_ms)));
             pause_ms *= 2;
+        }
+    }
+
+    fn wait_until_ready(&mut self, cancel: &Cancel, timeout: Duration) {
+        if matches!(self.phase, ExecPhase::NoOutputYet | ExecPhase::Streaming) {
+            cancel.wait_readable(&[self.stream().as_fd()], timeout);
         }
     }
 

@@ -39,6 +39,7 @@ use bargee::domain::status::{
 };
 use bargee::domain::time::{BootInstant, Millis, Now};
 use bargee::limits;
+use bargee::os::cancel::Cancel;
 use crossbeam_channel::{Receiver, Sender};
 use parking_lot::{Condvar, Mutex};
 
@@ -572,10 +573,14 @@ impl Streams for FakeBackend {
             EngineError::new(EngineErrorKind::Conflict, "run a command in", "c-web", "it has ended")
         };
         let output = state.streams.command.clone().ok_or_else(not_running)?;
-        // A timeout on the channel means that the fake exec command produced no output in that
-        // time.
-        let output = Box::new(move |wait| output.recv_timeout(wait).ok().transpose());
-        Ok(Exec { output, input: None })
+        let next = move |cancel: &Cancel| {
+            let canceled = cancel.receiver();
+            crossbeam_channel::select! {
+                recv(output) -> item => item.ok().transpose(),
+                recv(canceled) -> _ => Ok(None),
+            }
+        };
+        Ok(Exec { output: Box::new(next), input: None })
     }
 
     fn transitions(&self, since: u64, wait: Duration) -> Vec<NumberedTransition> {

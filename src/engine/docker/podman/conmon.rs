@@ -23,6 +23,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, Output};
 use crate::engine::exec::{self, CALL, OutputPipes};
 use crate::limits::ENGINE_STATE_LAG_MS;
+use crate::os::cancel::Cancel;
 use crate::os::{clock, random};
 
 /// A command that runs in a Podman container under a conmon process started by the agent.
@@ -253,6 +254,10 @@ impl exec::Exec for Exec {
         let read = self.outputs.read(Duration::ZERO).map_err(io_error)?;
         self.is_finished = read.is_none();
         Ok(read.or(Some(Output::Exited(code))))
+    }
+
+    fn wait_until_ready(&mut self, cancel: &Cancel, timeout: Duration) {
+        self.outputs.wait_readable(self.sync_pipe.0.get_ref().as_fd(), cancel, timeout);
     }
 
     fn kill(&mut self) -> EngineResult<()> {

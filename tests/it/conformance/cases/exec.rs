@@ -6,6 +6,7 @@ use bargee::domain::ids::ContainerId;
 use bargee::domain::protocol::ContainerAction::Died;
 use bargee::domain::runtime::{EngineErrorKind, Output};
 use bargee::engine::exec::Exec;
+use bargee::os::cancel::Cancel;
 use bargee::os::clock;
 
 use crate::conformance::engines::EngineUnderTest;
@@ -35,7 +36,7 @@ fn read_until(
     while !is_enough(&result) {
         assert!(clock::boot_ms() < deadline_ms, "{result:?}");
         match exec.next(POLL_INTERVAL).unwrap() {
-            None => {}
+            None => exec.wait_until_ready(&Cancel::default(), engine.timeout),
             Some(Output::Out(bytes)) => result.out.push_str(&String::from_utf8(bytes).unwrap()),
             Some(Output::Err(bytes)) => result.err.push_str(&String::from_utf8(bytes).unwrap()),
             Some(Output::Exited(code)) => return ExecResult { code, ..result },
@@ -131,8 +132,8 @@ pub fn exec_finishes_when_its_process_exits(engine: &EngineUnderTest) {
     // An exec command that closes its output before it exits must still report its exit code.
     assert_eq!(run_shell(engine, &id, "exec >&- 2>&-; sleep 0.3; exit 4").code, 4);
     // An exec command must finish even if it leaves a background process that keeps its output
-    // open.
-    let result = run_shell(engine, &id, "sleep 1000 & echo left");
+    // open. The pause makes the exit happen while the reader waits for an idle command.
+    let result = run_shell(engine, &id, "sleep 1000 & echo left; sleep 1");
     assert_eq!(result, ExecResult { out: "left\n".into(), ..ExecResult::default() });
 }
 
