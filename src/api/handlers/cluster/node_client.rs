@@ -4,6 +4,7 @@
 //! the node, and none of the node's reach the client.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -216,6 +217,7 @@ impl Drop for NodeResponse<'_> {
 impl Read for NodeReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let NodeClient { context, coordinator, .. } = self.client;
+        let mut wait_ms = limits::CLIENT_POLL_INTERVAL_MS;
         loop {
             // A coordinator that has lost the cluster store does not know whether the node is down.
             let is_down = coordinator
@@ -228,13 +230,14 @@ impl Read for NodeReader<'_> {
             } else if now_ms >= self.deadline_ms {
                 return Err(ErrorKind::TimedOut.into());
             }
-            match self.connection.receive(buffer, now_ms + limits::CLIENT_POLL_INTERVAL_MS) {
-                // An `ETIMEDOUT` from the kernel has an OS error code and means that the connection
-                // is dead. Other timeouts only end one wait for data.
-                Err(error)
-                    if error.kind() == ErrorKind::TimedOut && error.raw_os_error().is_none() => {}
+            match self.connection.try_receive(buffer) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 result => return result,
             }
+            // Only the check for a node that went down needs the timeout.
+            let timeout = Duration::from_millis(wait_ms.min(self.deadline_ms - now_ms));
+            context.connection.cancel.wait_readable(&[self.connection.as_fd()], timeout);
+            wait_ms = (2 * wait_ms).min(limits::IDLE_STREAM_CHECK_MS);
         }
     }
 }
