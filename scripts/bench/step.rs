@@ -1,15 +1,16 @@
 //! Measures the CPU cost of one `Reconciler::step` and of a full compare (checking all workloads
 //! against the container list) with many workloads.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use bargee::domain::ids::{
     BootId, CommitId, ContainerId, ContainerName, DnsLabel, EngineKind, ListId, OperationId,
-    Source, SpecHash, StoreId, Uid, WorkloadKey,
+    RequestId, Source, SpecHash, StoreId, Uid, WorkloadKey,
 };
 use bargee::domain::protocol::{
-    ContainerAction, ContainerEvent, Effect, Event, ManifestDirPath, OperationKind, OperationResult,
+    Apply, ContainerAction, ContainerEvent, Effect, Event, ManifestDirPath, OperationKind,
+    OperationResult, Request,
 };
 use bargee::domain::reconciler::{InitialState, Reconciler};
 use bargee::domain::record::{
@@ -88,7 +89,118 @@ pub fn measure(report: &mut Report) -> Result<()> {
     }
     let [few, .., most] = unblock_costs.as_slice() else { return Ok(()) };
     report.figure("step: cost per unblocked dependent, 1000 / 10", most / few, "x", None);
+    let (few, many) = (measure_update(100)?, measure_update(2_000)?);
+    report.figure("step: update with 100 dependents, per dependent", few, "us", None);
+    report.figure("step: update with 2000 dependents, per dependent", many, "us", None);
+    report.figure("step: update cost per dependent, 2000 / 100", many / few, "x", Some(2.0));
     Ok(())
+}
+
+/// Returns the microseconds spent per dependent on a whole update of a workload whose `count`
+/// dependents are stopped and started again for it.
+fn measure_update(count: usize) -> Result<f64> {
+    let mut records = (0..=count).map(record).collect::<Result<Vec<_>>>()?;
+    let mut updated = workload_manifest(0)?;
+    updated.spec.env.insert("VERSION".to_owned(), "2".to_owned());
+    let condition = Condition::Running;
+    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    for record in &mut records[1..] {
+        Arc::make_mut(&mut record.manifest).spec.depends_on.insert(updated.key.clone(), dependency);
+        record.current.as_mut().ok_or("no container")?.spec_hash = spec_hash(&record.manifest);
+    }
+    let apply = Apply {
+        source: Source::Local,
+        manifests: vec![Arc::new(WorkloadManifest { json: "{\"v\":2}".into(), ..updated })],
+        control_plane: None,
+        registries: Vec::new(),
+        items: Vec::new(),
+        uids: vec![Uid::new("unused")],
+        dry_run: false,
+        prune: false,
+        start: false,
+        overcommit: false,
+        host_listeners: Vec::new(),
+    };
+    let mut costs = Vec::new();
+    for _ in 0..3 {
+        let harness = Harness::from_records(records.clone())?;
+        costs.push(run_update(harness, apply.clone())? * 1e6 / count as f64);
+    }
+    Ok(median(&costs))
+}
+
+/// Applies a new manifest for workload 0, and acts as the store and the engine until every workload
+/// has started once. Returns the CPU seconds spent.
+fn run_update(harness: Harness, apply: Apply) -> Result<f64> {
+    let Harness { mut reconciler, containers, mut now, .. } = harness;
+    let running = |one: &ContainerSummary| container_details(one, ContainerState::Running);
+    let mut engine: HashMap<String, ContainerDetails> =
+        containers.iter().map(|one| (one.id.as_str().to_owned(), running(one))).collect();
+    let mut events = VecDeque::from([Event::Request(RequestId(1), Request::Apply(apply))]);
+    let (mut starts, give_up_at) = (0, now.instant + Millis::seconds(30));
+    let started = thread_cpu_time();
+    while starts < containers.len() || !events.is_empty() {
+        if events.is_empty() {
+            let next = reconciler.next_deadline().filter(|at| *at < give_up_at);
+            let next = next.ok_or_else(|| format!("the update stalled after {starts} starts"))?;
+            now.instant = next.max(now.instant + Millis(1));
+        }
+        for effect in reconciler.step(now, events.pop_front().unwrap_or(Event::Deadline)) {
+            match effect {
+                Effect::Persist(commit) => events.push_back(Event::Committed(commit.id, Ok(()))),
+                Effect::Run(operation) => {
+                    starts += usize::from(matches!(operation.kind, OperationKind::Start(..)));
+                    let (result, event) =
+                        run_operation(&mut engine, &containers[0], operation.kind)?;
+                    events.push_back(Event::OperationDone(operation.id, Ok(result)));
+                    events.extend(event.map(Event::Container));
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok((thread_cpu_time() - started).as_secs_f64())
+}
+
+/// Runs an operation on the containers in `engine`, and returns its result and the event that it
+/// causes. A new container is the replacement of `updated`.
+fn run_operation(
+    engine: &mut HashMap<String, ContainerDetails>,
+    updated: &ContainerSummary,
+    kind: OperationKind,
+) -> Result<(OperationResult, Option<ContainerEvent>)> {
+    let (id, action) = match kind {
+        OperationKind::Start(id, ..) => (id, ContainerAction::Started),
+        OperationKind::Signal(id, _) => (id, ContainerAction::Died),
+        OperationKind::Inspect(target) => {
+            let found = engine.get(target.as_str()).cloned().map(Box::new);
+            return Ok((found.map_or(OperationResult::NotFound, OperationResult::Found), None));
+        }
+        OperationKind::Create(new) => {
+            let mut summary = deep_copy(updated);
+            summary.id = ContainerId::new("new");
+            summary.labels.container_name = new.name.clone();
+            summary.labels.generation = 2;
+            summary.labels.spec_hash = spec_hash(&new.manifest);
+            let details = container_details(&summary, ContainerState::Created);
+            engine
+                .insert("new".to_owned(), ContainerDetails { started_at_ns: 0, pid: 0, ..details });
+            return Ok((OperationResult::Created(summary.id), None));
+        }
+        other => return Err(format!("unexpected operation {other:?}").into()),
+    };
+    let details = engine.get_mut(id.as_str()).ok_or("unknown container")?;
+    let uid = details.labels.as_ref().ok_or("no labels")?.uid.clone();
+    let result = if matches!(action, ContainerAction::Started) {
+        (details.state, details.pid) = (ContainerState::Running, 4_001);
+        (details.started_at_ns, details.ended_at_ns) = (1_796_040_720_000_000_000, 0);
+        OperationResult::Started(Box::new(details.clone()))
+    } else {
+        (details.state, details.pid) = (ContainerState::Exited, 0);
+        details.ended_at_ns = details.started_at_ns + 1_000_000_000;
+        OperationResult::Signaled
+    };
+    Ok((result, Some(ContainerEvent { id, uid, action })))
 }
 
 /// Returns the microseconds spent per dependent when a workload exits and thereby unblocks `count`
