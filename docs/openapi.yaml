@@ -3414,7 +3414,7 @@ components:
         blockedBy:
           type: array
           items: {type: string}
-          description: The dependent workloads that block a removal, as `application/name`.
+          description: The dependent workloads that block a removal, as `application/name`. At most 50 are listed.
         message:
           type: string
           description: >-

@@ -174,6 +174,8 @@ pub const DEPENDENTS_WAIT_MS: u64 = 60_000;
 /// finish. A dependent that has been running for this long is treated as a service instead, and is
 /// not waited for.
 pub const MAX_JOB_RUNTIME_MS: u64 = 10 * 60_000;
+/// Maximum number of blocking dependents that a workload's status names. The rest are counted.
+pub const MAX_BLOCKERS_LISTED: usize = 50;
 /// Limit for detecting an infinite loop in the reconciler: the average number of times that each
 /// workload may be reconciled in one pass over the pending workloads.
 pub const MAX_PASS_ITERATIONS_PER_WORKLOAD: usize = 1_000;

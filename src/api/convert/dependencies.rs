@@ -127,7 +127,8 @@ impl<'a> DependencyIndex<'a> {
                 Desired::Stopped => "stop",
                 Desired::Running => "update",
             };
-            return unmet.and(blocked_by_message(operation, &status.waits.blocking_dependents));
+            let blockers = &status.waits.blocking_dependents;
+            return unmet.and(blocked_by_message(operation, &blockers.listed, blockers.unlisted));
         }
         match status.reason {
             StatusReason::WaitingForDependencies(_) => unmet,
@@ -175,7 +176,7 @@ pub(super) fn to_wall_ms(instant: BootInstant, now: Now) -> u64 {
 }
 
 /// Returns a message saying that `operation` (such as a removal) is blocked by the dependent
-/// workloads in `names`. Only the first few names are listed.
-pub fn blocked_by_message(operation: &str, names: &[impl Display]) -> String {
-    format!("{operation} is waiting for {} on this workload", list_dependents(names))
+/// workloads in `names` and `unlisted` others. Only the first few names are listed.
+pub fn blocked_by_message(operation: &str, names: &[impl Display], unlisted: usize) -> String {
+    format!("{operation} is waiting for {} on this workload", list_dependents(names, unlisted))
 }

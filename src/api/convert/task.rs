@@ -18,9 +18,11 @@ use crate::domain::status::{State, Task, TaskAction, WorkloadStatus};
 pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
     let paused = quiesce_message(&backend.status(), backend.now());
     let paused = paused.filter(|_| task.awaits_reconciliation());
-    let blocked_by = if paused.is_some() { Vec::new() } else { blocking_dependents(backend, task) };
+    let (blocked_by, unlisted) =
+        if paused.is_some() { (Vec::new(), 0) } else { blocking_dependents(backend, task) };
     let blocked_message = paused.or_else(|| {
-        (!blocked_by.is_empty()).then(|| dependencies::blocked_by_message("removal", &blocked_by))
+        (!blocked_by.is_empty())
+            .then(|| dependencies::blocked_by_message("removal", &blocked_by, unlisted))
     });
     wire::Task {
         blocked: blocked_message.is_some(),
@@ -40,23 +42,25 @@ pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
 }
 
 /// Returns the dependent workloads that block a removal task. Dependents that are themselves being
-/// stopped or removed are left out, because they will be gone soon.
-fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> Vec<String> {
+/// stopped or removed are left out, because they will be gone soon. Also returns the
+/// number of blockers that the status does not name.
+fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> (Vec<String>, usize) {
     let Some(uid) = task
         .uid
         .as_ref()
         .filter(|_| task.action == TaskAction::Remove && task.awaits_reconciliation())
     else {
-        return Vec::new();
+        return (Vec::new(), 0);
     };
     let workloads = backend.workloads();
     let is_blocked = |status: &&Arc<WorkloadStatus>| {
         status.uid == *uid && status.state == State::StoppingWaitingToStop
     };
-    let Some(status) = workloads.iter().find(is_blocked) else { return Vec::new() };
-    let keys: BTreeSet<&WorkloadKey> = status.waits.blocking_dependents.iter().collect();
+    let Some(status) = workloads.iter().find(is_blocked) else { return (Vec::new(), 0) };
+    let blockers = &status.waits.blocking_dependents;
+    let keys: BTreeSet<&WorkloadKey> = blockers.listed.iter().collect();
     let remaining = workloads
         .iter()
         .filter(|other| other.desired == Desired::Running && keys.contains(&other.manifest.key));
-    remaining.map(|other| other.manifest.key.to_string()).collect()
+    (remaining.map(|other| other.manifest.key.to_string()).collect(), blockers.unlisted_staying)
 }

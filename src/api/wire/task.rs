@@ -33,7 +33,7 @@ pub struct Task {
     /// dependent workloads listed in `blockedBy`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub blocked: bool,
-    /// The dependent workloads that block a removal, as `application/name`.
+    /// The dependent workloads that block a removal, as `application/name`. At most 50 are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocked_by: Vec<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]

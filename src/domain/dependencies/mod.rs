@@ -10,23 +10,32 @@ use crate::domain::reconcile::plan::DependencyGate;
 use crate::domain::record::Desired;
 use crate::domain::spec::{Dependency, OnUpdate, UnmetDependency};
 use crate::domain::state::Cx;
+use crate::domain::status::BlockingDependents;
 use crate::domain::workload::dependency_state::Readiness;
 use crate::domain::workload::{Deferral, Slot, Workload};
+use blockers::Blockers;
 use network_owners::NetworkOwners;
 use remote::RemoteDependencies;
 use removal::{blocked_dependencies, needs_dependencies, will_start};
 use update::awaited_updates;
+use update_plan::UpdatePlan;
 
+mod blockers;
 pub mod cycle;
 mod network_owners;
 mod remote;
 mod removal;
 pub(crate) mod unsatisfiable;
 mod update;
+mod update_plan;
 pub mod warnings;
 
 pub(crate) use removal::assign_drain_ranks;
 pub(crate) use update::release_affected_dependents;
+
+/// Debug builds compare each incrementally updated result with a full scan, up to this many
+/// dependents.
+const MAX_CHECKED_DEPENDENTS: usize = 64;
 
 /// An index of the dependencies between workloads, so that a change costs only as much as the edges
 /// it touches.
@@ -35,6 +44,10 @@ pub(crate) struct DependencyGraph {
     /// Maps a workload name to the workloads that depend on it, whether or not a workload with that
     /// name exists. Only current manifests count, not earlier versions.
     dependents: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
+    /// The last known blockers of each workload that waits for its dependents.
+    blockers: BTreeMap<Uid, Blockers>,
+    /// The last plan of each update that affects dependents.
+    updates: BTreeMap<Uid, UpdatePlan>,
     pub remote: RemoteDependencies,
     pub network_owners: NetworkOwners,
 }
@@ -57,6 +70,10 @@ impl DependencyGraph {
     pub fn index(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         for key in workload.record().manifest.spec.depends_on.keys() {
+            if !self.dependents.contains_key(key) {
+                // Update plans assume that a workload without dependents still has none.
+                self.updates.clear();
+            }
             self.dependents.entry(key.clone()).or_default().insert(uid.clone());
         }
         let mut due = dependencies_of(cx, workload);
@@ -78,6 +95,8 @@ impl DependencyGraph {
     /// Queues for reconciliation the workloads whose stop or removal it may have blocked.
     pub fn unindex(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
+        self.blockers.remove(uid);
+        self.updates.remove(uid);
         let blocked = blocked_dependencies(cx, workload);
         for key in workload.record().manifest.spec.depends_on.keys() {
             if self.dependents.get_mut(key).is_some_and(|uids| uids.remove(uid) && uids.is_empty())
@@ -121,7 +140,7 @@ impl DependencyGraph {
     /// Returns true if no dependent workload blocks `decision`, the workload's next step. If that
     /// step is a start, also records that the workload's dependencies were met, so that later
     /// restarts do not wait for them again.
-    pub fn allows(&self, cx: &mut Cx, uid: &Uid, decision: &Decision) -> bool {
+    pub fn allows(&mut self, cx: &mut Cx, uid: &Uid, decision: &Decision) -> bool {
         if !self.stop_dependents_for_update(cx, uid, decision) {
             return false;
         }
@@ -141,7 +160,7 @@ impl DependencyGraph {
 
     /// Records which workloads this workload is waiting for, for its status. `is_waiting` is true
     /// if it has work to do but is blocked by dependencies or dependents.
-    pub fn record_waits(&self, cx: &mut Cx, uid: &Uid, is_waiting: bool, engine_ready: bool) {
+    pub fn record_waits(&mut self, cx: &mut Cx, uid: &Uid, is_waiting: bool, engine_ready: bool) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let is_state_known = !workload.is_busy() && engine_ready;
         let is_stopped_for_update =
@@ -165,8 +184,12 @@ impl DependencyGraph {
             true => awaited_updates(cx, workload),
             false => Vec::new(),
         };
-        let blockers =
-            if is_waiting { self.find_blocking_dependents(cx, workload) } else { Vec::new() };
+        let blockers = if is_waiting {
+            self.refresh_blockers(cx, workload)
+        } else {
+            self.blockers.remove(uid);
+            BlockingDependents::default()
+        };
         let should_run = workload.record().desired == Desired::Running;
         // If this workload's update is waiting for a dependency, the workloads that were stopped
         // for the update may start again in the meantime.
@@ -176,6 +199,7 @@ impl DependencyGraph {
                 || workload.is_being_replaced(cx.now()));
         cx.update(uid, |workload, _| workload.wait_for(waits_for, blockers));
         if is_state_known && !is_updating {
+            self.updates.remove(uid);
             release_affected_dependents(cx, uid);
         }
     }
@@ -202,7 +226,7 @@ impl DependencyGraph {
             return;
         };
         // A dependent that is being stopped for an update blocks that update until it exits.
-        // Planning the update visits all dependents, so do not repeat it when one begins to stop.
+        // There is thus no need to plan the update again when one begins to stop.
         let is_stopping = workload.is_stopped_for_update() && workload.is_alive();
         let blocks_differently = readiness.blocks_differently_from(previous);
         let mut to_mark = Vec::new();

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DependencyGraph, dependencies_of};
-use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::ids::Uid;
 use crate::domain::record::Desired;
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
@@ -18,31 +18,7 @@ impl DependencyGraph {
             Desired::Stopped => workload.dependencies().stops_after_dependents,
             Desired::Deleted => !workload.record().removal_unblocked && !has_successor,
         };
-        is_waiting && workload.is_alive() && !self.find_blocking_dependents(cx, workload).is_empty()
-    }
-
-    /// Returns the keys of the dependents that block the workload's update, stop or removal.
-    pub(super) fn find_blocking_dependents(
-        &self,
-        cx: &Cx,
-        workload: &Workload,
-    ) -> Vec<WorkloadKey> {
-        let key = workload.key();
-        if workload.record().desired == Desired::Running {
-            let affected = cx.workloads.select(&workload.dependencies().affected_dependents);
-            let blocking = affected.filter(|other| needs_dependencies(cx, other));
-            return blocking.map(|other| other.key().clone()).collect();
-        }
-        let blocking = self.dependents_of(cx, key).filter(|(other, edge)| {
-            let blocks = match workload.record().desired {
-                // When a workload is stopped together with its dependents, it waits only for the
-                // dependents that are also being stopped.
-                Desired::Stopped => other.is_alive() && other.record().desired != Desired::Running,
-                _ => needs_dependencies(cx, other),
-            };
-            edge.condition.requires_running() && blocks
-        });
-        blocking.map(|(other, _)| other.key().clone()).collect()
+        is_waiting && workload.is_alive() && self.has_blockers(cx, workload)
     }
 
     /// Returns the workloads that need `uid` to be running, directly or transitively.

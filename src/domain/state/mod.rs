@@ -9,10 +9,12 @@ use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::{Context, Timing};
 use crate::domain::workload::Workload;
 
+mod change_log;
 mod outbox;
 mod queue;
 mod table;
 
+pub(crate) use change_log::ChangeCursor;
 pub(crate) use outbox::Outbox;
 pub(crate) use queue::PriorityQueue;
 pub(crate) use table::{QueueKey, Rank, WorkloadTable};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
+use super::change_log::ChangeLog;
 use super::queue::PriorityQueue;
 use crate::domain::ids::{ContainerId, DnsLabel, Uid, WorkloadKey, format_names};
 use crate::domain::record::Desired;
@@ -55,6 +56,8 @@ pub(crate) struct WorkloadTable {
     /// The time at which each workload must be reconciled again.
     requeue_deadlines: PriorityQueue<Uid, BootInstant>,
     activity_seq: u64,
+    /// Every method that can change a workload in `all` records that here.
+    changes: ChangeLog,
 }
 
 impl WorkloadTable {
@@ -63,7 +66,13 @@ impl WorkloadTable {
     }
 
     pub fn get_mut(&mut self, uid: &Uid) -> Option<&mut Workload> {
+        self.changes.record(uid, self.all.len());
         self.all.get_mut(uid).map(Box::as_mut)
+    }
+
+    /// Returns the log of the workloads that may have changed recently.
+    pub fn changes(&self) -> &ChangeLog {
+        &self.changes
     }
 
     pub fn contains(&self, uid: &Uid) -> bool {
@@ -81,6 +90,7 @@ impl WorkloadTable {
 
     /// Iterates mutably over all workloads, in an arbitrary but deterministic order.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Workload> {
+        self.changes.record_all();
         self.all.values_mut().map(Box::as_mut)
     }
 
@@ -136,6 +146,7 @@ impl WorkloadTable {
         for id in workload.record().containers().filter_map(|container| container.id.as_ref()) {
             self.index_container(id, &uid);
         }
+        self.changes.record(&uid, self.all.len());
         self.all.insert(uid.clone(), Box::new(workload));
         self.index_key(&uid);
         self.mark(&uid);
@@ -145,6 +156,7 @@ impl WorkloadTable {
     /// waiting for the removal.
     pub fn remove(&mut self, uid: &Uid) -> Option<Box<Workload>> {
         self.set_requeue(uid, None);
+        self.changes.record(uid, self.all.len());
         let workload = self.all.remove(uid)?;
         self.due.remove(&QueueKey::of(&workload));
         self.by_container.retain(|_, owner| owner != uid);
@@ -218,6 +230,7 @@ impl WorkloadTable {
     /// Calls `visit` on every workload, and queues for reconciliation those for which it returns
     /// true.
     pub fn mark_if(&mut self, mut visit: impl FnMut(&mut Workload) -> bool) {
+        self.changes.record_all();
         for workload in self.all.values_mut() {
             if visit(workload) {
                 self.due.insert(QueueKey::of(workload));

@@ -23,7 +23,9 @@ pub use managed::{
 pub use node::{
     JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
 };
-pub use reason::{PortWait, Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep};
+pub use reason::{
+    BlockingDependents, PortWait, Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep,
+};
 pub use state::{RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};

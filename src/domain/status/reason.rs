@@ -17,6 +17,25 @@ use crate::util::text::join_limited;
 /// Maximum number of dependent workloads that a message lists by name.
 const MAX_DEPENDENTS_LISTED: usize = 5;
 
+/// The dependents that block a workload's update, stop or removal. Only some are named, so that the
+/// cost of publishing a status does not grow with their number.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BlockingDependents {
+    /// The named dependents. Those whose desired state is running are the last to be left out.
+    pub listed: Vec<WorkloadKey>,
+    /// The number of dependents that are not named.
+    pub unlisted: usize,
+    /// The number of dependents that are not named and whose desired state is running.
+    pub unlisted_staying: usize,
+}
+
+impl BlockingDependents {
+    /// Returns true if no dependent blocks the workload.
+    pub fn is_empty(&self) -> bool {
+        self.listed.is_empty()
+    }
+}
+
 /// Explains a workload's state. `docs/states.md` shows the message of each reason.
 #[derive(Clone, PartialEq, Debug)]
 pub enum StatusReason {
@@ -144,7 +163,7 @@ pub enum StatusReason {
         /// True if the workload is being removed, false if it is only being stopped.
         removal: bool,
         /// The dependent workloads that must stop before this workload can be stopped or removed.
-        dependents: Vec<WorkloadKey>,
+        dependents: BlockingDependents,
     },
     /// A stop of the workload was requested, and the stop signal has not been sent yet.
     StopRequested,
@@ -218,7 +237,7 @@ pub enum UpdateStep {
     /// The new container cannot start until these dependencies are met.
     WaitingForDependencies(Vec<UnmetDependency>),
     /// The old container keeps running until these dependents have stopped or finished.
-    WaitingForDependents(Vec<WorkloadKey>),
+    WaitingForDependents(BlockingDependents),
     /// The update waits until another workload has released a host port.
     WaitingForHostPort(PortWait),
     /// The old container keeps running until the new one's models and knowledge bases are mounted.
@@ -430,15 +449,23 @@ fn waiting_for_dependencies(unmet: &[UnmetDependency]) -> String {
     format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
 }
 
-fn after_dependents(participle: &str, dependents: &[WorkloadKey]) -> String {
-    format!("will be {participle} after {} on it", list_dependents(dependents))
+fn after_dependents(participle: &str, dependents: &BlockingDependents) -> String {
+    format!(
+        "will be {participle} after {} on it",
+        list_dependents(&dependents.listed, dependents.unlisted)
+    )
 }
 
 /// Formats a list of dependent workloads for a status message, such as `shop/a, shop/b, which
-/// depend`.
-pub(crate) fn list_dependents(dependents: &[impl fmt::Display]) -> String {
-    let verb = if dependents.len() == 1 { "depends" } else { "depend" };
-    format!("{}, which {verb}", join_limited(dependents, MAX_DEPENDENTS_LISTED))
+/// depend`. `unlisted` is the number of further dependents.
+pub(crate) fn list_dependents(dependents: &[impl fmt::Display], unlisted: usize) -> String {
+    let named = &dependents[..dependents.len().min(MAX_DEPENDENTS_LISTED)];
+    let names = join_limited(named, named.len());
+    match dependents.len() - named.len() + unlisted {
+        0 if named.len() == 1 => format!("{names}, which depends"),
+        0 => format!("{names}, which depend"),
+        more => format!("{names} and {more} more, which depend"),
+    }
 }
 
 fn engine_lost(volumes: &[String], when: &str) -> Message {

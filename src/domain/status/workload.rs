@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::domain::ids::{ContainerId, Source, Uid, WorkloadKey};
+use crate::domain::ids::{ContainerId, Source, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{Desired, Exit};
 use crate::domain::runtime::{Health, PullErrorReason};
 use crate::domain::spec::{HealthCheck, Resources, Test, UnmetDependency, WorkloadManifest};
 use crate::domain::status::cluster::ClusterInstanceStatus;
-use crate::domain::status::reason::StatusReason;
+use crate::domain::status::reason::{BlockingDependents, StatusReason};
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::time::{BootInstant, Now};
 use crate::limits;
@@ -161,7 +161,7 @@ pub struct WaitStatus {
     /// The unmet dependencies that keep the workload from starting.
     pub unmet_dependencies: Vec<UnmetDependency>,
     /// The dependents that keep the workload from being removed.
-    pub blocking_dependents: Vec<WorkloadKey>,
+    pub blocking_dependents: BlockingDependents,
 }
 
 /// A workload's errors, restarts and failed start attempts.

@@ -13,7 +13,7 @@ use crate::limits;
 use crate::domain::record::Desired;
 use crate::domain::runtime::Observation;
 use crate::domain::spec::{Condition, UnmetDependency};
-use crate::domain::status::{State, WorkloadStatus};
+use crate::domain::status::{BlockingDependents, State, WorkloadStatus};
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 
@@ -38,7 +38,7 @@ pub struct DependencyState {
     /// update. Until this time, its restart waits for all its dependencies to be ready.
     pub wait_expires_at: Option<BootInstant>,
     /// The dependents that block this workload's removal or stop.
-    pub blocking_dependents: Vec<WorkloadKey>,
+    pub blocking_dependents: BlockingDependents,
     /// True if the workload must stop only after its dependents have stopped.
     pub stops_after_dependents: bool,
 
@@ -270,7 +270,7 @@ impl Workload {
 
     /// Records the dependencies and dependents that the workload is waiting for, so that its status
     /// can show them.
-    pub fn wait_for(&mut self, unmet: Vec<UnmetDependency>, dependents: Vec<WorkloadKey>) {
+    pub fn wait_for(&mut self, unmet: Vec<UnmetDependency>, dependents: BlockingDependents) {
         self.dependencies.unmet = unmet;
         self.dependencies.blocking_dependents = dependents;
     }
@@ -282,7 +282,7 @@ impl Workload {
 
     /// Records that no dependent blocks the workload's stop or removal.
     pub fn on_dependents_stopped(&mut self) {
-        self.dependencies.blocking_dependents.clear();
+        self.dependencies.blocking_dependents = BlockingDependents::default();
     }
 
     /// Records that the workload may start a container, so that later restarts do not wait for
@@ -317,10 +317,18 @@ impl Workload {
         self.dependencies.stops_after_dependents = cascade;
     }
 
-    /// Records the dependents that the workload's update affects, and when it stops waiting for one
-    /// of them.
-    pub fn on_update_planned(&mut self, dependents: BTreeSet<Uid>, deadline: Option<BootInstant>) {
-        self.dependencies.affected_dependents = dependents;
+    /// Records that the workload's update affects `dependent`.
+    pub fn add_affected_dependent(&mut self, dependent: &Uid) {
+        self.dependencies.affected_dependents.insert(dependent.clone());
+    }
+
+    /// Records that the workload's update no longer affects `dependent`.
+    pub fn remove_affected_dependent(&mut self, dependent: &Uid) {
+        self.dependencies.affected_dependents.remove(dependent);
+    }
+
+    /// Records when the workload's update stops waiting for one of its dependents.
+    pub fn on_update_planned(&mut self, deadline: Option<BootInstant>) {
         self.dependencies.dependents_wait_deadline = deadline;
     }
 

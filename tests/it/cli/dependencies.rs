@@ -194,7 +194,7 @@ fn status_message_names_dependents_that_block_a_removal() {
     let blocked_by = |names: &[&str]| {
         modified(in_state("web", WEB, State::StoppingWaitingToStop), |status| {
             status.desired = Desired::Deleted;
-            status.waits.blocking_dependents = names.iter().map(|name| shop(name)).collect();
+            status.waits.blocking_dependents.listed = names.iter().map(|name| shop(name)).collect();
         })
     };
     let single = status_message([blocked_by(&["a"])]);
@@ -232,7 +232,7 @@ fn graph_terminates_on_a_cycle() {
 fn blocked_removal(web: Desired) -> TestServer {
     let db = modified(in_state("db", DB, State::StoppingWaitingToStop), |status| {
         status.desired = Desired::Deleted;
-        status.waits.blocking_dependents = vec![shop("web")];
+        status.waits.blocking_dependents.listed = vec![shop("web")];
     });
     let server = serve(
         FakeBackend::new().with([db, WorkloadStatus { desired: web, ..view("shop", "web", WEB) }]),

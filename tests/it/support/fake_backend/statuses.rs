@@ -65,7 +65,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         waits: WaitStatus {
             awaits_resume: false,
             unmet_dependencies: Vec::new(),
-            blocking_dependents: Vec::new(),
+            blocking_dependents: Default::default(),
         },
         failures: FailureStatus {
             message: Message::default(),

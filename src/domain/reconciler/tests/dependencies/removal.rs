@@ -18,7 +18,7 @@ fn removal_waits_for_dependents() {
     let mut world = web_and_db();
     let task = world.request_action("db", WorkloadAction::Remove);
     assert_eq!(world.state("db"), State::StoppingWaitingToStop);
-    assert_eq!(world.status_of("db").waits.blocking_dependents, [key("web")]);
+    assert_eq!(world.status_of("db").waits.blocking_dependents.listed, [key("web")]);
     world.advance(600_000);
     assert_eq!((world.task_state(task), world.running_count()), (TaskState::Pending, 2));
     world.request_action("web", WorkloadAction::Remove);
@@ -82,7 +82,7 @@ fn restarting_dependent_blocks_removal_but_failed_one_does_not() {
     world.exit("api", 1);
     world.exit("web", 1);
     assert_eq!(world.state("api"), State::PendingStarting);
-    assert_eq!(world.status_of("db").waits.blocking_dependents, [key("api")]);
+    assert_eq!(world.status_of("db").waits.blocking_dependents.listed, [key("api")]);
     world.request_action("api", WorkloadAction::Stop);
     world.advance(60_000);
     assert_eq!(world.workload_statuses.len(), 2);
@@ -126,7 +126,7 @@ fn forced_removal_ignores_dependents() {
     world.request_action("db", WorkloadAction::RemoveNow);
     let status = world.status_of("db");
     assert_eq!(
-        (status.state, &*status.waits.blocking_dependents),
+        (status.state, &*status.waits.blocking_dependents.listed),
         (State::StoppingRequestedAtRuntime, &[][..])
     );
     world.advance(60_000);

@@ -120,7 +120,7 @@ fn update_waits_for_running_dependent_job() {
         assert_reason!(
             world.status_of("db"),
             StatusReason::Updating(_, UpdateStep::WaitingForDependents(ref keys))
-                if keys.iter().any(|key| key.name.as_str() == "job")
+                if keys.listed.iter().any(|key| key.name.as_str() == "job")
         );
         world.exit("job", 0);
         world.advance(MINUTE);
@@ -162,7 +162,7 @@ fn on_update_setting_overrides_default_behavior() {
     assert_eq!(starts_and_stops(&world(OnUpdate::Ignore)), ["db stops", "db runs"]);
     let mut waits = world(OnUpdate::Wait);
     assert_eq!(starts_and_stops(&waits), [""; 0]);
-    assert_eq!(waits.status_of("db").waits.blocking_dependents, [key("web")]);
+    assert_eq!(waits.status_of("db").waits.blocking_dependents.listed, [key("web")]);
     waits.request_action("web", WorkloadAction::Stop);
     waits.advance(MINUTE);
     assert_eq!(waits.status_of("db").observed_generation, 2);
@@ -448,7 +448,7 @@ fn update_is_not_planned_again_as_each_dependent_begins_to_stop() {
     world.reconciler.take_pass_stats();
     world.apply(&[&with_image(&standalone("db"), 2)]);
     assert_eq!(world.call_count("SIGTERM"), COUNT);
-    assert_eq!(world.status_of("db").waits.blocking_dependents.len(), COUNT);
+    assert_eq!(world.status_of("db").waits.blocking_dependents.listed.len(), COUNT);
     // Each dependent is reconciled twice: to decide its stop, and when that stop is committed.
     let reconciled = world.reconciler.take_pass_stats().due;
     assert!(reconciled < 3 * COUNT as u64, "{reconciled} workloads were reconciled");
