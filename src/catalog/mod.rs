@@ -15,19 +15,10 @@
 //! trash/                 directories that are being deleted
 //! ```
 
-mod archive;
-mod client;
 mod error;
-mod hub;
 mod layout;
-mod listing;
-mod oci;
 mod pull;
-mod rate;
-mod transfer;
 mod tree;
-mod url;
-mod verify;
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};

@@ -2,16 +2,26 @@
 //! verified. Each step ends with a rename, so a download continues from where a crash interrupted
 //! it.
 
+mod archive;
+mod client;
+mod hub;
+mod listing;
+mod oci;
+mod rate;
+mod transfer;
+mod url;
+mod verify;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use super::client::Client;
+use self::client::Client;
+use self::listing::{Listing, Part, Placement};
+use self::transfer::Transfer;
 use super::error::{self, Result};
-use super::listing::{Listing, Part, Placement};
-use super::transfer::Transfer;
-use super::{CONTENTS, Catalog, FILES, PARTS, REPAIR_ID, archive, hub, oci, tree, verify};
+use super::{CONTENTS, Catalog, FILES, PARTS, REPAIR_ID, tree};
 use crate::domain::protocol::catalog::ItemPull;
 use crate::domain::spec::RegistryKind;
 use crate::domain::status::ItemContent;
