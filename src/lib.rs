@@ -4,6 +4,10 @@
 //! `engine` and `store` each handle one kind of input or output, and `agent` and `cli` put them
 //! together. See `docs/architecture.md`.
 
+// Code that only a missing feature uses is still compiled; see `util::feature`. The default build
+// reports the code that is really unused.
+#![cfg_attr(not(feature = "default"), allow(dead_code, unused_imports))]
+
 pub mod agent;
 pub mod api;
 pub mod catalog;
@@ -13,6 +17,7 @@ pub mod compose;
 pub mod config;
 pub mod domain;
 pub mod engine;
+#[cfg(feature = "iofog")]
 mod iofog;
 pub mod limits;
 pub mod manifest;

@@ -15,6 +15,7 @@ use crate::domain::alerts::{Alerts, Delivery, payload};
 use crate::limits;
 use crate::os::thread;
 use crate::telemetry::webhook::{Webhook, WebhookError};
+use crate::util::feature::Feature;
 
 struct Notifier {
     alerts: Alerts,
@@ -74,6 +75,9 @@ impl Notifier {
     fn observe(&mut self) {
         let (now, cache) = (now().instant, &self.status_cache);
         self.alerts.observe_node(now, &cache.status(), &cache.workloads());
+        if !Feature::Cluster.is_enabled() {
+            return;
+        }
         match self.coordinator.as_ref().filter(|coordinator| coordinator.status().is_leader) {
             // A leader that cannot read the cluster store leaves its alerts as they are.
             Some(leader) => drop(leader.read(|view| self.alerts.observe_cluster(now, view))),

@@ -36,6 +36,7 @@ mod context;
 mod credentials;
 mod engine;
 mod images;
+#[cfg_attr(not(feature = "iofog"), path = "iofog/disabled.rs")]
 mod iofog;
 mod monitor;
 mod reload;

@@ -36,7 +36,7 @@ use crate::config::Config;
 use crate::domain::engine::migration::MigrationDecision;
 use crate::domain::engine::migration_planner::EngineSwitch;
 use crate::domain::engine::pid_check;
-use crate::domain::ids::{BootId, EngineKind, StoreId};
+use crate::domain::ids::{BootId, EngineKind, Source, StoreId};
 use crate::domain::protocol::{DrainOutcome, Effect};
 use crate::domain::reconciler::{InitialState, Reconciler};
 use crate::domain::resources::{Capacity, cpuset};
@@ -46,6 +46,7 @@ use crate::os::liveness::LivenessSocket;
 use crate::os::lock_file::LockFile;
 use crate::os::{self, boot, cgroup, clock, random};
 use crate::store::{self, OpenedStore, RemovalReserve};
+use crate::util::feature::Feature;
 use crate::{api, limits, manifest};
 
 /// The container engine that the agent uses, and the work pending on other engines.
@@ -90,6 +91,7 @@ pub fn start(
     for notice in &opened.notices {
         log::warn!("{notice}");
     }
+    warn_about_missing_features(&opened);
     let (transitions, last_transition) = opened.store.load_events();
     let status_cache = StatusCache::new(transitions, last_transition);
     let (context, messages, reads) =
@@ -139,6 +141,20 @@ pub fn start(
     backend.controller.start();
     let services = start_services(config, backend, roles, server_options)?;
     Ok(Agent { threads, services, manifests, drained, engine_switch, _liveness })
+}
+
+/// Logs a warning for stored objects that this build keeps as they are, but cannot update.
+fn warn_about_missing_features(opened: &OpenedStore) {
+    if let Err(error) = Feature::Cluster.require()
+        && opened.records.iter().any(|record| record.source == Source::Cluster)
+    {
+        log::warn!("the cluster's workloads get no updates: {error}");
+    }
+    if let Err(error) = Feature::Catalog.require()
+        && !opened.catalog.is_empty()
+    {
+        log::warn!("models and knowledge bases stay mounted, but get no updates: {error}");
+    }
 }
 
 /// Starts an agent that has only the coordinator role. The API rejects all routes of a node, so its

@@ -13,6 +13,7 @@ use crate::domain::protocol::Rejection;
 use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::spec::ValidationError;
 use crate::domain::status::{ControllerError, ControllerErrorReason};
+use crate::util::feature::NotCompiledIn;
 
 /// The result of an operation whose error is sent to the client.
 pub type ApiResult<T> = Result<T, ApiError>;
@@ -44,6 +45,8 @@ pub enum Code {
     Busy,
     /// The request hit a bug in bargee.
     Internal,
+    /// The request needs a feature that the agent was built without.
+    NotCompiledIn,
     /// Something that the request needs, such as the engine or the store, is unavailable.
     Unavailable,
     /// After a restart, the agent is still replaying its journal of unfinished container
@@ -80,6 +83,7 @@ impl Code {
             Self::Busy => (429, "BUSY"),
             Self::HeadTooLarge => (431, "TOO_LARGE"),
             Self::Internal => (500, "INTERNAL"),
+            Self::NotCompiledIn => (501, "NOT_COMPILED_IN"),
             Self::Unavailable | Self::Recovering => (503, "UNAVAILABLE"),
             Self::DeadlineExceeded => (504, "DEADLINE_EXCEEDED"),
             Self::ExecStartTimeout => (504, "EXEC_START_TIMEOUT"),
@@ -210,6 +214,12 @@ impl From<Rejection> for ApiError {
             Rejection::Busy(text) => Self::new(Code::Busy, text),
             Rejection::Store(text) | Rejection::ShuttingDown(text) => Self::unavailable(text),
         }
+    }
+}
+
+impl From<NotCompiledIn> for ApiError {
+    fn from(error: NotCompiledIn) -> Self {
+        Self::new(Code::NotCompiledIn, error)
     }
 }
 

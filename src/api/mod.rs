@@ -11,6 +11,7 @@ pub mod backend;
 mod cluster;
 mod context;
 pub(crate) mod convert;
+#[cfg(feature = "dashboard")]
 mod dashboard;
 mod dispatch;
 pub(crate) mod error;
@@ -44,6 +45,7 @@ use self::server::tiny_http::TinyHttpServer;
 use self::server::{acceptor, pool};
 use self::state::{ApiState, ThreadGuard};
 use crate::limits;
+use crate::os::tls::ServerConfig;
 use crate::os::{clock, thread};
 
 /// The listeners and access settings with which the API is served.
@@ -53,7 +55,7 @@ pub struct ServerOptions {
     /// The TCP listener, if one is configured.
     pub network: Option<TcpListener>,
     /// If set, the TCP listener serves HTTPS instead of HTTP.
-    pub tls: Option<Arc<rustls::ServerConfig>>,
+    pub tls: Option<Arc<ServerConfig>>,
     /// A directory that only the agent can access, for the socket of the internal tiny_http server.
     pub private_dir: PathBuf,
     /// The tokens and host names that clients may use.

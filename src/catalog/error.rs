@@ -53,6 +53,7 @@ pub(super) fn failed_to(action: impl Display) -> impl FnOnce(ItemError) -> ItemE
 }
 
 /// Converts the error of an HTTP request that got no complete response.
+#[cfg(feature = "catalog")]
 pub(super) fn network(error: ureq::Error) -> ItemError {
     let is_tls = match &error {
         ureq::Error::Io(error) => error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()),

@@ -17,6 +17,7 @@
 
 mod error;
 mod layout;
+#[cfg_attr(not(feature = "catalog"), path = "pull/disabled.rs")]
 mod pull;
 mod tree;
 

@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
     adopt, agent, alerts, catalog, cluster, completion, config, confirm, controlplane, debug,
@@ -17,6 +17,7 @@ use super::error::Result;
 use super::global::GlobalArgs;
 use super::output::Format;
 use crate::domain::spec::ItemKind;
+use crate::util::feature::Feature;
 
 const MAX_HELP_WIDTH: u16 = 100;
 
@@ -144,7 +145,10 @@ impl ClientCommand {
             Self::Diff(args) => args.run(cx),
             Self::Delete(args) => args.run(cx),
             Self::History(command) => command.run(cx),
-            Self::Rollout(args) => args.run(cx),
+            Self::Rollout(args) => {
+                Feature::Cluster.require()?;
+                args.run(cx)
+            }
             Self::Ps(args) => args.run(cx),
             Self::Describe(args) => args.run(cx),
             Self::Stats(args) => args.run(cx),
@@ -157,17 +161,32 @@ impl ClientCommand {
             Self::Set(args) => args.run(cx),
             Self::Events(args) => args.run(cx),
             Self::Status(args) => args.run(cx),
-            Self::Ui(args) => args.run(cx),
+            Self::Ui(args) => {
+                Feature::Dashboard.require()?;
+                args.run(cx)
+            }
             Self::Node(command) => command.run(cx),
-            Self::Pool(command) => command.run(cx),
+            Self::Pool(command) => {
+                Feature::Cluster.require()?;
+                command.run(cx)
+            }
             Self::Cluster(command) => command.run(cx),
-            Self::Provision(command) => command.run(cx),
+            Self::Provision(command) => {
+                Feature::Iofog.require()?;
+                command.run(cx)
+            }
             Self::Controlplane(command) => command.run(cx),
             Self::Image(command) => command.run(cx),
             Self::Volume(command) => command.run(cx),
             Self::Registry(command) => command.run(cx),
-            Self::Model(command) => command.run(cx, ItemKind::Model),
-            Self::Knowledge(command) => command.run(cx, ItemKind::Knowledge),
+            Self::Model(command) => {
+                Feature::Catalog.require()?;
+                command.run(cx, ItemKind::Model)
+            }
+            Self::Knowledge(command) => {
+                Feature::Catalog.require()?;
+                command.run(cx, ItemKind::Knowledge)
+            }
             Self::Quiesce(command) => command.run(cx),
             Self::Confirm(args) => args.run(cx),
             Self::Adopt(args) => args.run(cx),
@@ -197,7 +216,9 @@ pub(crate) fn parse(
     })?;
     let Cli { global, command } = Cli::from_arg_matches(&matches)?;
     let (PrefixedCommand::Plain(command) | PrefixedCommand::Ms(command)) = command;
-    if let Err(message) = validate(&command, global.output) {
+    if let Err(message) =
+        check_cluster_flag(&matches).and_then(|()| validate(&command, global.output))
+    {
         // Show the usage line of the subcommand, as clap does for its own errors.
         let name = matches.subcommand_name().unwrap_or_default();
         let mut usage = definition.find_subcommand(name).unwrap_or(&definition).clone();
@@ -213,6 +234,14 @@ fn compose_equivalent(command: &str) -> Option<&'static str> {
         "down" => Some("delete"),
         _ => None,
     }
+}
+
+/// Rejects the `--cluster` flag of any command in a build without the `cluster` feature.
+fn check_cluster_flag(matches: &ArgMatches) -> Result<(), String> {
+    if matches!(matches.try_get_one::<bool>("cluster"), Ok(Some(true))) {
+        Feature::Cluster.require()?;
+    }
+    matches.subcommand().map_or(Ok(()), |(_, matches)| check_cluster_flag(matches))
 }
 
 /// Checks the rules for command-line arguments that clap's attributes cannot express.

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind, Write};
 
 use super::style::{Color, Style};
 use super::text::sanitize;
+use crate::util::feature::NotCompiledIn;
 
 pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;
 
@@ -105,6 +106,12 @@ impl CliError {
         if let Some(hint) = &self.hint {
             let _ = writeln!(stderr, "hint: {}", sanitize(hint));
         }
+    }
+}
+
+impl From<NotCompiledIn> for CliError {
+    fn from(error: NotCompiledIn) -> Self {
+        Self::new(Exit::Usage, error.problem()).with_hint(error.hint())
     }
 }
 

@@ -9,6 +9,7 @@ use super::error::{CliError, Result};
 use crate::api::http::query::encode;
 use crate::api::wire::{List, NameMatch, Workload};
 use crate::domain::ids::NodeName;
+use crate::util::feature::Feature;
 
 // The workloads that a command addresses: those of one device, which is the default, or those of a
 // cluster. This is not a doc comment, because clap would show that as help text.
@@ -28,8 +29,9 @@ impl Scope {
         Self { cluster, node: None }
     }
 
+    #[inline(always)]
     pub(crate) fn is_cluster(&self) -> bool {
-        self.cluster
+        Feature::Cluster.is_enabled() && self.cluster
     }
 
     pub(crate) fn has_node(&self) -> bool {

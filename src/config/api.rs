@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::values::{absolute_path, list, node, optional};
 use super::{ConfigBuilder, Setting};
+use crate::util::feature::Feature;
 use crate::util::text::must_be;
 
 /// The settings that control who can use the API.
@@ -41,8 +42,8 @@ impl ConfigBuilder {
             public: self.resolve("api.public", Vec::new(), |text| list(text, public)),
             token_file: self.resolve("api.tokenFile", token, absolute_path),
             read_token_file: self.resolve("api.readTokenFile", read_token, absolute_path),
-            cert_file: self.resolve("api.certFile", None, |text| optional(text, absolute_path)),
-            key_file: self.resolve("api.keyFile", None, |text| optional(text, absolute_path)),
+            cert_file: self.resolve("api.certFile", None, |text| optional(text, tls_file)),
+            key_file: self.resolve("api.keyFile", None, |text| optional(text, tls_file)),
         };
         if access.cert_file.value.is_some() != access.key_file.value.is_some() {
             self.errors.push("api.certFile and api.keyFile must be set together".to_owned());
@@ -58,6 +59,11 @@ impl ConfigBuilder {
 fn address(text: &str) -> Result<SocketAddr, String> {
     let expected = "an address and a port, such as 127.0.0.1:7373, 0.0.0.0:7373 or [::]:7373";
     text.parse().map_err(|_| must_be(expected, text))
+}
+
+fn tls_file(text: &str) -> Result<PathBuf, String> {
+    Feature::Tls.require()?;
+    absolute_path(text)
 }
 
 fn public(text: &str) -> Result<&'static str, String> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::values::{self, absolute_path, optional, or_none};
 use super::{ConfigBuilder, Entry, Origin, Setting};
+use crate::util::feature::Feature;
 use crate::util::store_url::{StoreUrl, check_prefix};
 use crate::util::text::{digits, must_be};
 use crate::yaml::field::Field;
@@ -136,6 +137,7 @@ pub(super) fn roles_text(list: &Field<'_>) -> Option<String> {
 }
 
 fn store(text: &str) -> Result<StoreUrl, String> {
+    Feature::Cluster.require()?;
     StoreUrl::parse(text).map_err(str::to_owned)
 }
 

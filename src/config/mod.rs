@@ -17,6 +17,7 @@ use crate::limits::{
 };
 
 use crate::util::duration::format_ms;
+use crate::util::feature::Feature;
 use crate::util::size::format_size;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Schema};
@@ -462,7 +463,11 @@ impl ConfigBuilder {
             telemetry: self.telemetry(),
             alerts: self.alerts(),
             reboot_command: self.resolve(REBOOT_COMMAND_KEY, Vec::new(), |text| {
-                engine_recovery::parse_command(text, r#"["systemctl", "reboot"]"#)
+                let command = engine_recovery::parse_command(text, r#"["systemctl", "reboot"]"#)?;
+                if !command.is_empty() {
+                    Feature::Iofog.require()?;
+                }
+                Ok(command)
             }),
             cluster: self.cluster(access.listen.value),
             access,

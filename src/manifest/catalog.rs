@@ -8,6 +8,7 @@ use super::validate_set::ParseContext;
 use super::workload::decode::label;
 use crate::domain::ids::{DnsLabel, Source};
 use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, ItemSpec};
+use crate::util::feature::Feature;
 use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Decoder, Field, Members};
 
@@ -34,6 +35,7 @@ pub fn item(
     context: &mut ParseContext,
     registry: impl Decoder<DnsLabel>,
 ) -> Option<CatalogItem> {
+    require_feature(&document.get("kind")?)?;
     if context.is_cluster {
         let field = document.get("kind")?;
         return field.reject(format_args!("{} {NOT_IN_CLUSTER}", field.text("a kind")?));
@@ -46,6 +48,11 @@ pub fn item(
     let spec = document.required("spec", |field| spec(field, registry));
     let (key, spec) = (key?, spec?);
     Some(CatalogItem { key, spec, source: Source::Local, origin: None, controller_id: None })
+}
+
+/// Rejects `field` if this build has no models and knowledge bases.
+pub fn require_feature(field: &Field) -> Option<()> {
+    Feature::Catalog.require().map_or_else(|error| field.reject(error), Some)
 }
 
 fn spec(field: &Field, registry: impl Decoder<DnsLabel>) -> Option<ItemSpec> {
@@ -108,10 +115,11 @@ fn file_pattern(text: &str) -> Result<String, String> {
     if text.matches('*').count() > MAX_FILE_PATTERN_STARS {
         return Err(format!("{} has more than {MAX_FILE_PATTERN_STARS} asterisks", quoted(text)));
     }
-    match glob::Pattern::new(text) {
-        Ok(_) => Ok(text.to_owned()),
-        Err(error) => Err(format!("{} is not a valid glob pattern: {}", quoted(text), error.msg)),
+    #[cfg(feature = "catalog")]
+    if let Err(error) = glob::Pattern::new(text) {
+        return Err(format!("{} is not a valid glob pattern: {}", quoted(text), error.msg));
     }
+    Ok(text.to_owned())
 }
 
 /// Parses `spec.format` of a model or knowledge base. An empty string means that it is not set.

@@ -2,7 +2,7 @@
 
 use super::validate_set::ParseContext;
 use super::workload::decode::label;
-use super::{enums, schema, strings};
+use super::{catalog, enums, schema, strings};
 use crate::domain::ids::DnsLabel;
 use crate::domain::spec::image_ref::DOCKER_HUB;
 use crate::domain::spec::{
@@ -54,6 +54,7 @@ fn kind(field: &Field, context: &ParseContext) -> Option<RegistryKind> {
         RegistryKind::HuggingFace if context.is_cluster => {
             field.reject("hf is not supported in a cluster, which has no models or knowledge bases")
         }
+        kind @ RegistryKind::HuggingFace => catalog::require_feature(field).map(|()| kind),
         kind => Some(kind),
     }
 }

@@ -10,6 +10,7 @@ use ureq::http::{StatusCode, Uri};
 use super::client;
 use crate::limits::{WEBHOOK_SECRET_BYTES, WEBHOOK_TIMEOUT_MS};
 use crate::os::{open, tls};
+use crate::util::feature::Feature;
 
 /// The URL of a webhook. `Display` and `Debug` hide its credentials, path and query.
 #[derive(Clone, PartialEq, Eq)]
@@ -23,6 +24,9 @@ impl WebhookUrl {
                 && uri.host().is_some_and(|host| !host.is_empty())
         };
         let url = text.parse().ok().filter(is_valid).map(Self);
+        if url.as_ref().is_some_and(|url| url.0.scheme_str() == Some("https")) {
+            Feature::Tls.require()?;
+        }
         url.ok_or_else(|| "the webhook URL must be http[s]://HOST[:PORT][/PATH]".to_owned())
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod dotenv;
 pub(crate) mod duration;
+pub mod feature;
 pub(crate) mod human;
 pub mod interpolate;
 pub(crate) mod relative_path;

@@ -21,6 +21,7 @@ use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::ids::NodeName;
 use crate::limits;
 use crate::os::{boot, random, thread, tls};
+use crate::util::feature::Feature;
 
 mod node;
 mod platform;
@@ -44,6 +45,9 @@ impl Roles {
     /// Creates the configured roles and adds them to the API's options. Does not contact the
     /// cluster store, but fails if the credentials or certificates cannot be loaded.
     pub fn prepare(config: &Config, server: &mut ServerOptions) -> Result<Self, AgentError> {
+        if !Feature::Cluster.is_enabled() {
+            return Ok(Self::default());
+        }
         let cluster = &config.cluster;
         let Some(options) = store_options(cluster)? else { return Ok(Self::default()) };
         let store = store::connect(&options).map_err(config_error)?;
@@ -87,6 +91,9 @@ impl Roles {
     /// Starts a thread for each role.
     pub fn start(self, context: &AgentContext) -> Result<RoleThreads, AgentError> {
         let (stop, stopped) = bounded(0);
+        if !Feature::Cluster.is_enabled() {
+            return Ok(RoleThreads { stop, coordinator_exited: None });
+        }
         if let Some((link, api)) = self.node {
             node::start(context, link, api, stopped.clone())?;
         }

@@ -7,14 +7,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use rustls::ServerConfig;
-
 use super::tokens::Tokens;
 use crate::agent::AgentError;
 use crate::api::ServerOptions;
 use crate::api::auth::AccessControl;
 use crate::config::{AccessConfig, Config};
-use crate::os::{group, tcp, tls};
+use crate::os::tls::{self, ServerConfig};
+use crate::os::{group, tcp};
 
 /// Binds the API's Unix socket. If `api.listen` is set, also loads the tokens and the TLS
 /// certificate, and binds the TCP port. No requests are served yet.

@@ -9,9 +9,11 @@ use crate::domain::ids::DnsLabel;
 use crate::domain::protocol::Request;
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::spec::{ItemKey, ItemKind};
+use crate::util::feature::Feature;
 
 /// Handles an API request that lists, shows, pulls, removes or prunes models or knowledge bases.
 pub fn handle(backend: &dyn Backend, kind: ItemKind, route: CatalogRoute) -> ApiResult<Reply> {
+    Feature::Catalog.require()?;
     let not_found = |name: &str| ApiError::not_found(format!("{}/{name} not found", kind.as_str()));
     let key = |name: &str| match DnsLabel::parse(name) {
         Ok(name) => Ok(ItemKey { kind, name }),

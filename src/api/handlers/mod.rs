@@ -4,6 +4,7 @@ pub mod attach;
 pub mod catalog;
 pub mod cluster;
 pub mod control_plane;
+#[cfg(feature = "dashboard")]
 pub mod dashboard;
 pub mod debug;
 pub mod deploy;
@@ -18,5 +19,6 @@ pub mod output;
 pub mod provision;
 pub mod registries;
 pub mod system;
+#[cfg(feature = "dashboard")]
 pub mod ui;
 pub mod workloads;

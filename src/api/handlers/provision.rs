@@ -8,8 +8,10 @@ use crate::api::http::decode;
 use crate::api::http::response::Reply;
 use crate::api::wire::{MessageResponse, ProvisionBody};
 use crate::os::http::remote::RemoteUrl;
+use crate::util::feature::Feature;
 
 pub fn provision(backend: &dyn Commands, body: &mut dyn Read) -> ApiResult<Reply> {
+    Feature::Iofog.require()?;
     // The JSON parser's error is left out, because it may quote the provisioning key.
     let body = serde_json::from_slice(&decode::read(body)?).map_err(|_| {
         ApiError::invalid(
@@ -21,6 +23,7 @@ pub fn provision(backend: &dyn Commands, body: &mut dyn Read) -> ApiResult<Reply
 }
 
 pub fn deprovision(backend: &dyn Commands) -> ApiResult<Reply> {
+    Feature::Iofog.require()?;
     Ok(Reply::ok(&MessageResponse { message: backend.deprovision()? }))
 }
 

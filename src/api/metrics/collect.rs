@@ -15,6 +15,7 @@ use crate::domain::runtime::Health;
 use crate::domain::spec::ItemKind;
 use crate::domain::status::{ConditionType, ControllerState, ItemStatus, WorkloadStatus};
 use crate::os::process;
+use crate::util::feature::Feature;
 
 /// Collects the current values of all metrics.
 pub fn snapshot(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> Metrics {
@@ -27,7 +28,9 @@ pub fn snapshot(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) ->
     }
     families.extend(process_metrics());
     families.extend(backend.counters().alerts.iter().flat_map(alert_metrics));
-    if let Some(coordinator) = cluster.and_then(|cluster| cluster.coordinator.as_ref()) {
+    if Feature::Cluster.is_enabled()
+        && let Some(coordinator) = cluster.and_then(|cluster| cluster.coordinator.as_ref())
+    {
         families.extend(coordinator_metrics(coordinator));
     }
     let engine = backend.status().engine_kind.map_or("none", |kind| kind.as_str());

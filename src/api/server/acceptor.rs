@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::sys::epoll::{EpollEvent, EpollFlags, EpollTimeout};
-use rustls::{ServerConfig, ServerConnection};
 
 use super::handoff::{AcceptorHandle, PendingConnection, Phase, WAKEUP_KEY};
 use super::request::AdmittedRequest;
@@ -27,7 +26,7 @@ use crate::api::http::head;
 use crate::api::http::response::Reply;
 use crate::api::state::ThreadGuard;
 use crate::limits::{self, BODY_DRAIN_BYTES};
-use crate::os::tls::relay::RelayThread;
+use crate::os::tls::{ServerConfig, TlsServer};
 use crate::os::{clock, tcp, thread};
 
 /// The epoll keys of the two listeners. All higher keys identify pending connections or streaming
@@ -39,8 +38,8 @@ const TCP_LISTENER_KEY: u64 = 2;
 struct Acceptor {
     local: UnixListener,
     network: Option<TcpListener>,
-    /// The TLS settings of the TCP listener and the thread that encrypts its connections.
-    tls: Option<(Arc<ServerConfig>, RelayThread)>,
+    /// Encrypts the connections of the TCP listener, if that serves HTTPS.
+    tls: Option<TlsServer>,
     /// The client connections that the acceptor thread is watching, oldest first.
     connections: BTreeMap<u64, PendingConnection>,
     last_number: u64,
@@ -65,10 +64,7 @@ pub fn start(
         tcp::set_options(network)?;
         epoll.add(network, EpollEvent::new(EpollFlags::EPOLLIN, TCP_LISTENER_KEY))?;
     }
-    let tls = match tls {
-        Some(config) => Some((config, RelayThread::spawn(guard._alive.clone())?)),
-        None => None,
-    };
+    let tls = tls.map(|config| TlsServer::start(config, guard._alive.clone())).transpose()?;
     let (connections, last_number, spare_fd) = (BTreeMap::new(), TCP_LISTENER_KEY, open_spare_fd());
     let mut acceptor = Acceptor { local, network, tls, connections, last_number, spare_fd, guard };
     thread::spawn("api-acceptor", move || while acceptor.poll_once() {}).map(drop)
@@ -148,9 +144,8 @@ impl Acceptor {
 
     /// Returns the socket that carries a TCP client's unencrypted HTTP messages.
     fn plaintext_socket(&self, stream: TcpStream) -> io::Result<OwnedFd> {
-        let Some((config, relay)) = &self.tls else { return Ok(stream.into()) };
-        let tls = ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
-        Ok(relay.add(tls.into(), stream)?.into())
+        let Some(tls) = &self.tls else { return Ok(stream.into()) };
+        Ok(tls.accept(stream)?.into())
     }
 
     fn handle_fd_exhaustion(&mut self, listener: Listener) {

@@ -10,6 +10,7 @@ use crate::api::cluster::has_node_role;
 use crate::api::context::RequestContext;
 use crate::api::dispatch;
 use crate::api::error::{ApiError, ApiResult, catch_panic};
+#[cfg(feature = "dashboard")]
 use crate::api::handlers::ui::{self, Outcome};
 use crate::api::http::body::{BodyReader, TimedReader};
 use crate::api::http::decode;
@@ -23,6 +24,8 @@ use crate::domain::protocol::Request;
 use crate::domain::status::ReplayProgress;
 use crate::limits;
 use crate::os::log_context;
+#[cfg(not(feature = "dashboard"))]
+use crate::util::feature::{Feature, NotCompiledIn};
 
 /// A request that has passed authorization and the limits on size and concurrency.
 pub struct AdmittedRequest {
@@ -94,11 +97,14 @@ impl AdmittedRequest {
                 available?;
                 return dispatch::streaming(&context, route, body).map(|()| Phase::CLOSING);
             }
+            #[cfg(feature = "dashboard")]
             Ok(Route::Ui(route)) => {
                 available?;
                 let outcome = ui::handle(&context, route, &mut body)?;
                 return Ok(complete(outcome, head, client));
             }
+            #[cfg(not(feature = "dashboard"))]
+            Ok(Route::Ui(_)) => Err(NotCompiledIn(Feature::Dashboard).into()),
             Ok(Route::Unary(route)) => available.map(|()| route),
             // Pass a routing error to a worker thread, which sends it as an ordinary response and
             // so keeps the connection usable.
@@ -112,6 +118,7 @@ impl AdmittedRequest {
 
 /// Sends the response to a dashboard request, and returns whether the connection stays open or
 /// closes.
+#[cfg(feature = "dashboard")]
 fn complete(outcome: Outcome, head: &RequestHead, client: &mut PendingConnection) -> Phase {
     let (bytes, next) = match outcome {
         Outcome::Reply(reply) if head.closes_connection => {

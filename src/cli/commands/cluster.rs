@@ -6,6 +6,7 @@ use crate::cli::error::Result;
 use crate::cli::text::{self, join_nonempty};
 use crate::domain::ids::NodeName;
 use crate::domain::runtime::container::label;
+use crate::util::feature::{Feature, NotCompiledIn};
 
 const EXPORT_HELP: &str = "\
 The output is a backup that 'bargee deploy --cluster' accepts. It contains inline environment \
@@ -56,6 +57,9 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
+            // Every build can take over the workloads that a cluster has left on the device.
+            Self::Leave => cx.post_and_print("/v1/cluster/leave"),
+            _ if !Feature::Cluster.is_enabled() => Err(NotCompiledIn(Feature::Cluster).into()),
             Self::Info => {
                 let info: ClusterInfo = cx.get("/v1/cluster")?;
                 cx.print_data_or_fields(&info, rows(&info))
@@ -70,7 +74,6 @@ impl Command {
                     cx.post(&format!("/v1/cluster/nodes/{node}/credentials"), b"")?;
                 cx.print_data_or(&user, &format!("{}:{}", user.username, user.password))
             }
-            Self::Leave => cx.post_and_print("/v1/cluster/leave"),
         }
     }
 }

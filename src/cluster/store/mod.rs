@@ -1,8 +1,10 @@
 //! The interface to the cluster store, and its implementations for etcd and Redis.
 
+#[cfg(feature = "cluster")]
 mod etcd;
 mod hints;
 mod options;
+#[cfg(feature = "cluster")]
 mod redis;
 
 use std::collections::BTreeSet;
@@ -23,10 +25,14 @@ use crate::{limits, os};
 /// this fails only for invalid options.
 pub fn connect(options: &StoreOptions) -> Result<Arc<dyn ClusterStore>, ConnectError> {
     check_prefix(&options.prefix).map_err(ConnectError::Prefix)?;
-    Ok(match options.url.kind() {
-        StoreKind::Etcd => Arc::new(etcd::EtcdStore::new(options)?),
-        StoreKind::Redis => Arc::new(redis::RedisStore::new(options)?),
-    })
+    match options.url.kind() {
+        #[cfg(feature = "cluster")]
+        StoreKind::Etcd => Ok(Arc::new(etcd::EtcdStore::new(options)?)),
+        #[cfg(feature = "cluster")]
+        StoreKind::Redis => Ok(Arc::new(redis::RedisStore::new(options)?)),
+        #[cfg(not(feature = "cluster"))]
+        _ => unreachable!("the configuration rejects cluster.store"),
+    }
 }
 
 /// A key-value store with conditional transactions, leases and watches. Keys are relative to the

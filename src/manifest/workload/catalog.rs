@@ -12,7 +12,7 @@ use super::volumes::is_target;
 use crate::domain::ids::DnsLabel;
 use crate::domain::spec::engine_support::CSV_CHARACTERS;
 use crate::domain::spec::{CatalogMount, CatalogMounts, ItemKind, Spec};
-use crate::manifest::catalog::NOT_IN_CLUSTER;
+use crate::manifest::catalog::{NOT_IN_CLUSTER, require_feature};
 use crate::manifest::enums::{choice, name_of};
 use crate::manifest::schema;
 use crate::manifest::validate_set::ParseContext;
@@ -28,7 +28,9 @@ pub fn mounts(spec: &Members, context: &ParseContext) -> CatalogMounts {
     let parse = |kind: ItemKind| {
         let mount = spec.or_default(kind.plural(), |field| match context.is_cluster {
             true => field.reject(NOT_IN_CLUSTER),
-            false => mount(field),
+            // Every build runs the workloads that a full build has stored.
+            false if context.is_stored => mount(field),
+            false => require_feature(field).and_then(|()| mount(field)),
         });
         Some((kind, mount?))
     };

@@ -2,21 +2,19 @@
 //! `--host` and by a coordinator that proxies a request to a node.
 
 use std::fmt;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::net::{IpAddr, Ipv6Addr, TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection};
+use rustls_pki_types::ServerName;
 
 use super::unix::Endpoint;
 use crate::limits::CLI_CONNECT_TIMEOUT_MS;
-use crate::os::tls::relay::RelayThread;
-use crate::os::tls::{self, ClientOptions, TlsError};
-use crate::os::{clock, tcp};
+use crate::os::tcp;
+use crate::os::tls::{self, ClientConfig, ClientOptions, TlsError};
 use crate::util::text::digits;
 
 /// The address of a remote agent's API, or of an ioFog Controller.
@@ -134,14 +132,10 @@ impl Remote {
     /// methods of `UnixStream` works the same way.
     pub fn open(&self, timeout: Duration) -> Result<UnixStream, RemoteError> {
         let open = || -> io::Result<UnixStream> {
-            let mut stream = self.connect_tcp(timeout)?;
+            let stream = self.connect_tcp(timeout)?;
             tcp::set_options(&stream)?;
             let Some(config) = &self.tls else { return Ok(OwnedFd::from(stream).into()) };
-            let name = ServerName::try_from(self.url.host.clone()).map_err(io::Error::other)?;
-            let tls = ClientConnection::new(Arc::clone(config), name);
-            let mut tls = tls.map_err(io::Error::other)?;
-            handshake(&mut tls, &mut stream, timeout)?;
-            RelayThread::spawn(())?.add(tls.into(), stream)
+            tls::connect(config, &self.url.host, stream, timeout)
         };
         open().map_err(|cause| RemoteError::Connect { url: self.url.clone(), cause })
     }
@@ -153,36 +147,6 @@ impl Remote {
         }
         result
     }
-}
-
-/// Completes the TLS handshake within `timeout`, however slowly the server sends its bytes.
-fn handshake(
-    tls: &mut ClientConnection,
-    stream: &mut TcpStream,
-    timeout: Duration,
-) -> io::Result<()> {
-    let started_ms = clock::boot_ms();
-    let timed_out = || io::Error::new(ErrorKind::TimedOut, "the TLS handshake timed out");
-    stream.set_write_timeout(Some(timeout))?;
-    while tls.is_handshaking() {
-        let remaining =
-            timeout.saturating_sub(Duration::from_millis(clock::boot_ms() - started_ms));
-        if remaining.is_zero() {
-            return Err(timed_out());
-        }
-        stream.set_read_timeout(Some(remaining))?;
-        match if tls.wants_write() { tls.write_tls(stream) } else { tls.read_tls(stream) } {
-            Ok(0) => return Err(io::Error::other("the server ended the TLS handshake")),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(timed_out()),
-            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
-            _ => {}
-        }
-        tls.process_new_packets().map_err(|error| match error {
-            rustls::Error::InvalidMessage(_) => io::Error::other("the server does not use TLS"),
-            error => io::Error::other(error),
-        })?;
-    }
-    Ok(())
 }
 
 impl Endpoint for Remote {

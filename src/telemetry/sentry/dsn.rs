@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::util::feature::Feature;
+
 /// A Sentry DSN: the server, project and key for error reports.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Dsn {
@@ -29,6 +31,9 @@ impl Dsn {
             parts.iter().all(is_word).then_some(Self { uses_tls, key, server, project })
         };
         let dsn = parts().filter(|dsn| dsn.url().parse::<ureq::http::Uri>().is_ok());
+        if dsn.as_ref().is_some_and(Self::uses_tls) {
+            Feature::Tls.require()?;
+        }
         dsn.ok_or_else(|| {
             "the Sentry DSN must be http[s]://KEY@HOST[:PORT]/PROJECT, or none".to_owned()
         })

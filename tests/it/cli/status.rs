@@ -81,9 +81,14 @@ fn agent_that_has_just_started_is_not_degraded() {
 #[test]
 fn version_works_with_and_without_an_agent() {
     let client = env!("CARGO_PKG_VERSION");
+    let features = ["tls", "iofog", "catalog", "cluster", "dashboard"];
+    let build = format!("{client} ({})", features.join(", "));
     let expected =
-        |agent| CommandOutput::new(0, &format!("client  {client}\nagent   {agent}\n"), "");
+        |agent| CommandOutput::new(0, &format!("client  {build}\nagent   {agent}\n"), "");
     assert_eq!(Terminal::of(&serve(FakeBackend::new())).run("version"), expected("9.9.9"));
     assert_eq!(Terminal::without_agent().run("version"), expected("not reachable"));
-    assert_eq!(Terminal::without_agent().run("version -o json").json(), json!({"client": client}));
+    assert_eq!(
+        Terminal::without_agent().run("version -o json").json(),
+        json!({"client": client, "features": features})
+    );
 }

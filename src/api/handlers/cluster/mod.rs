@@ -27,6 +27,7 @@ use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
 use crate::domain::cluster::admission::{ClusterRequest, NodeEdit, RolloutAction};
 use crate::manifest;
+use crate::util::feature::Feature;
 
 /// Handles a request to a coordinator that has a single, buffered response.
 pub fn unary(
@@ -37,6 +38,7 @@ pub fn unary(
     is_json: bool,
 ) -> ApiResult<Reply> {
     use ClusterRoute::*;
+    Feature::Cluster.require()?;
     let (options, coordinator) = require_coordinator(cluster)?;
     let files = |body| decode::parse_manifest_files(body, is_json);
     let submit = |request: ClusterRequest| -> ApiResult<Reply> {
@@ -94,6 +96,7 @@ pub fn streaming(
     body: BodyReader<TimedReader>,
 ) -> ApiResult<()> {
     use ClusterStream::*;
+    Feature::Cluster.require()?;
     let (options, coordinator) = require_coordinator(context.state.cluster.as_ref())?;
     let client = node_client::NodeClient { context, coordinator, tls: &options.proxy_tls };
     let reply = match route {

@@ -10,6 +10,7 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::handlers::cluster::require_coordinator;
 use crate::api::route::dashboard::{ListQuery, Page};
 use crate::api::state::ApiState;
+use crate::util::feature::{Feature, NotCompiledIn};
 
 /// Returns the HTML fragment of `page`, with the data that a client with `role` may see. Fails if
 /// the page's subject does not exist, or if the agent lacks the cluster role that the page needs.
@@ -35,6 +36,7 @@ pub fn page(state: &ApiState, role: Role, page: &Page) -> ApiResult<String> {
         Page::Workloads(query) => local::workloads(backend, membership, query, viewer),
         Page::Workload(name) => local::workload(backend, name, viewer)?,
         Page::Graph(query) => local::graph(backend, query),
+        _ if !Feature::Cluster.is_enabled() => return Err(NotCompiledIn(Feature::Cluster).into()),
         Page::Nodes(query) => cluster::nodes(coordinator()?, query)?,
         Page::Node(name, query) => cluster::node(coordinator()?, name, query, viewer)?,
         Page::ClusterWorkloads(query) => cluster::workloads(coordinator()?, query, viewer)?,

@@ -9,6 +9,7 @@ use crate::api::wire::{ClusterNode, List, MessageResponse, NodePatch};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::domain::ids::{DnsLabel, NodeName};
+use crate::util::feature::{Feature, NotCompiledIn};
 
 const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
@@ -125,6 +126,8 @@ fn parse_label(text: &str) -> Result<(String, Option<String>), &'static str> {
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
+            Self::Resources { node: None, fix } => resources::show_local(cx, fix),
+            _ if !Feature::Cluster.is_enabled() => Err(NotCompiledIn(Feature::Cluster).into()),
             Self::Ls => list(cx),
             Self::Inspect(nodes) => cx.inspect_each(&nodes.names, |cx, node| {
                 let node = cx.get::<ClusterNode>(&node_path(node));
@@ -146,7 +149,6 @@ impl Command {
             Self::Rm { nodes, force } => cx.send_each(&nodes.names, NOT_FOUND_HINT, |cx, node| {
                 cx.delete(&format!("{}?force={force}", node_path(node)))
             }),
-            Self::Resources { node: None, fix } => resources::show_local(cx, fix),
             Self::Resources { node: Some(node), fix } => resources::show_node(cx, &node, fix)
                 .map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT)),
         }

@@ -23,6 +23,7 @@ use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
 use crate::domain::status::{ClusterConnection, ClusterNodeStatus, ConditionType, LeaseProblem};
 use crate::domain::time::BootInstant;
+use crate::util::feature::Feature;
 use crate::util::text::count_of;
 
 mod plan;
@@ -176,7 +177,7 @@ impl ClusterSource {
         registries: &Registries,
         resources: &ResourceManager,
     ) -> Option<ChangeSet> {
-        if !self.schedule.take_due(cx.now()) {
+        if !self.schedule.take_due(cx.now()) || !Feature::Cluster.is_enabled() {
             return None;
         }
         let snapshot = self.snapshot.as_ref()?;

@@ -21,6 +21,7 @@ use crate::domain::status::{
     ManagedStatus,
 };
 use crate::domain::time::BootInstant;
+use crate::util::feature::Feature;
 use crate::util::text::{count_of, quoted};
 
 mod plan;
@@ -114,7 +115,7 @@ impl ManagedSource {
         resources: &ResourceManager,
         catalog: &Catalog,
     ) -> Option<ChangeSet> {
-        if !self.schedule.take_due(cx.now()) {
+        if !self.schedule.take_due(cx.now()) || !Feature::Iofog.is_enabled() {
             return None;
         }
         let snapshot = self.snapshot.as_deref()?;

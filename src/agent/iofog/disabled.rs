@@ -1,0 +1,45 @@
+//! Replaces this directory in a build without the `iofog` feature. The reconciler then gets no
+//! snapshot of a Controller's definitions, so it runs the Controller's workloads as stored.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use super::AgentContext;
+use super::server::backend::AgentBackend;
+use super::stats::usage::UsageSamples;
+use crate::api::backend::{BackendError, BackendResult, ProvisionRequest};
+use crate::config::Config;
+use crate::util::feature::{Feature, NotCompiledIn};
+
+const MISSING: NotCompiledIn = NotCompiledIn(Feature::Iofog);
+
+/// Stands in for the connection to an ioFog Controller, and changes none of its files.
+pub struct ControllerLink {
+    identity_file: PathBuf,
+}
+
+impl ControllerLink {
+    pub fn new(
+        config: &Config,
+        _: AgentContext,
+        _: Weak<AgentBackend>,
+        _: UsageSamples,
+    ) -> Arc<Self> {
+        Arc::new(Self { identity_file: config.data_dir.value.join("iofog/identity.json") })
+    }
+
+    /// Logs a warning if a full build has provisioned the node.
+    pub fn start(&self) {
+        if self.identity_file.exists() {
+            log::warn!("the ioFog Controller's workloads keep running without updates: {MISSING}");
+        }
+    }
+
+    pub fn provision(&self, _: &ProvisionRequest) -> BackendResult<String> {
+        Err(BackendError::Unavailable(MISSING.into()))
+    }
+
+    pub fn deprovision(&self) -> BackendResult<String> {
+        Err(BackendError::Unavailable(MISSING.into()))
+    }
+}
