@@ -2,11 +2,13 @@
 # Builds the release binary: one static, stripped file and its checksum.
 #
 #   scripts/build.sh [ARCH]...          default: the host architecture
+#   scripts/build.sh --minimal [ARCH]   build bargee-minimal-ARCH, without the optional features
 #   scripts/build.sh --check ARCH       only run `cargo check` for ARCH; warnings are errors
 #   scripts/build.sh --packages ARCH    only install the toolchain for ARCH
 #   scripts/build.sh --describe ARCH    only print the target, compiler and C library for ARCH
 #
-# ARCH is x86_64, aarch64 or armv7 (32-bit ARM with hardware floating point).
+# ARCH is x86_64, aarch64 or armv7 (32-bit ARM with hardware floating point). --minimal can be
+# combined with --check.
 #
 # Writes bargee-ARCH, bargee-ARCH.sha256 (for `sha256sum -c`) and bargee-ARCH.debug to target/dist.
 # The .debug file keeps the symbols, for `bargee debug` and for error reports.
@@ -116,6 +118,7 @@ check() {
     use_toolchain "$1"
     # SQLite is compiled even for a check, and optimizing it would double the time.
     "$CARGO" check --locked --bin bargee --target "$TRIPLE" --target-dir "$TARGET_DIR" \
+        "${FEATURES[@]}" \
         --config 'profile.dev.package."*".opt-level=0' --config 'build.rustflags=["-Dwarnings"]'
 }
 
@@ -126,7 +129,7 @@ build() {
     say "building $TRIPLE with $("$RUSTC" --version)"
     # The remapped paths keep the builder's directories out of panic messages.
     "$CARGO" build --locked --release --bin bargee --target "$TRIPLE" --target-dir "$TARGET_DIR" \
-        --config "target.$TRIPLE.rustflags=['-Ctarget-feature=+crt-static',
+        "${FEATURES[@]}" --config "target.$TRIPLE.rustflags=['-Ctarget-feature=+crt-static',
             '--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo',
             '--remap-path-prefix=$TOP=/bargee']"
     package "$arch" "$TARGET_DIR/$TRIPLE/release/bargee"
@@ -141,7 +144,7 @@ tool() {
 # package ARCH FILE : strips and verifies the binary, then writes it and its checksum to
 # target/dist.
 package() {
-    local dist=$TOP/target/dist name=bargee-$1
+    local dist=$TOP/target/dist name=$NAME-$1
     mkdir -p "$dist"
     "$(tool strip)" --strip-all -o "$dist/$name.new" "$2"
     # A static binary has no ELF interpreter and needs no shared library.
@@ -157,16 +160,21 @@ package() {
     say "target/dist/$name: $(stat -c %s "$dist/$name") bytes, static"
 }
 
-action=build
-case ${1:-} in
-    --check) action=check && shift ;;
-    --describe) action=describe && shift ;;
-    --packages) action=use_toolchain && shift ;;
-esac
+action=build NAME=bargee FEATURES=()
+while :; do
+    case ${1:-} in
+        --check) action=check ;;
+        --describe) action=describe ;;
+        --packages) action=use_toolchain ;;
+        --minimal) NAME=bargee-minimal FEATURES=(--no-default-features) ;;
+        *) break ;;
+    esac
+    shift
+done
 [ $# -gt 0 ] || set -- "$(host_arch)"
 for arch in "$@"; do
     case $arch in
         x86_64 | aarch64 | armv7) ("$action" "$arch") ;;
-        *) die "usage: scripts/build.sh [OPTION] [x86_64|aarch64|armv7]..." ;;
+        *) die "usage: scripts/build.sh [OPTION]... [x86_64|aarch64|armv7]..." ;;
     esac
 done

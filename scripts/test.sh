@@ -7,7 +7,7 @@
 #   scripts/test.sh --list-full        print the names of the parts of the full tier
 #
 # Parts of the default tier:
-#   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
+#   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64, full and minimal
 #   unit          `cargo test`: unit tests, simulator, fuzz corpus, agent on the fake engine
 #   system        tests that need root, promtool or a fake clock, or wait for an I/O timeout
 #   crash         the crash matrix
@@ -29,6 +29,7 @@
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
 #   arm           the aarch64 release binary under qemu, and `cargo check` for armv7
+#   minimal       the release binary without optional features, and `cargo check` of each feature
 #   scripts       the service files, the installer and scripts/engines.sh
 #   init          the installed service under systemd, sysvinit, OpenRC and busybox init
 #   systemd       Debian 13's systemd and engines in a container: conformance, restarts, a reboot
@@ -43,14 +44,14 @@ set -euo pipefail
 cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
-FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm scripts
+FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm minimal scripts
     cluster-full browser crash-pairs init systemd package vm)
 ENGINES=(docker podman containerd)
 STORES=(etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    cluster cluster-e2e cluster-full browser crash-pairs systemd vm)
+    minimal cluster cluster-e2e cluster-full browser crash-pairs systemd vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -234,7 +235,7 @@ set_up() {
         crash | real-time) need_commands strace=strace ;;
         # Some tests on one engine migrate to another one.
         conformance | smoke | docker | podman | containerd) need_engines "${ENGINES[@]}" ;;
-        soak) need_engines docker ;;
+        soak | minimal) need_engines docker ;;
         cluster | cluster-e2e | cluster-full)
             need_engines docker
             need_commands etcd=etcd-server etcdctl=etcd-client redis-server=redis-server \
@@ -270,6 +271,7 @@ run_part() {
             step clippy "$CARGO" clippy --locked --all-targets -- -D warnings
             # Any test target turns `testkit` on, so only this step sees the shipped configuration.
             step "check aarch64" scripts/build.sh --check aarch64
+            step "check minimal" scripts/build.sh --minimal --check aarch64
             ;;
         unit) step unit "$CARGO" test --locked --no-fail-fast ;;
         system) run_marked system 8 system ;;
@@ -323,6 +325,16 @@ run_part() {
             step "build aarch64" scripts/build.sh aarch64
             BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static \
                 run_marked arm 1 arm
+            ;;
+        minimal)
+            for kind in tls iofog catalog cluster dashboard; do
+                step "check $kind" "$CARGO" check --locked --no-default-features --features "$kind"
+            done
+            step "build minimal" scripts/build.sh --minimal x86_64
+            TESTS_IN[minimal]+=$(tr ' ' '\n' <<<"${TESTS_IN[smoke]}" \
+                | grep -vE '^(iofog|e2e::catalog)::' | tr '\n' ' ')
+            BARGEE_BIN=$TOP/target/dist/bargee-minimal-x86_64 BARGEE_TEST_ENGINE=docker \
+                run_marked minimal 6 minimal
             ;;
         systemd)
             for kind in "${ENGINES[@]}"; do

@@ -4,6 +4,7 @@ mod agent_crash;
 mod arm;
 mod idle;
 mod many_workloads;
+mod minimal;
 mod openapi;
 mod slow_disk;
 pub mod storm;

@@ -52,6 +52,8 @@ pub struct Agent {
     boot_id_file: Option<PathBuf>,
     /// The intervals and timeouts that the agent runs with.
     timing: Timing,
+    /// The bargee binary that runs the agent and the CLI.
+    binary: OsString,
     process: Option<Child>,
 }
 
@@ -105,6 +107,7 @@ impl Agent {
             http: unix::agent(&socket, DEADLINE),
             boot_id_file: None,
             timing: Timing::DEFAULT,
+            binary: env::var_os("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into()),
             process: None,
             variables: Vec::new(),
             data: temp_dir.path().join("data"),
@@ -227,6 +230,11 @@ impl Agent {
         self.timing = timing;
     }
 
+    /// Sets the binary for the CLI and for the agent's next start, and returns the previous one.
+    pub fn replace_binary(&mut self, binary: OsString) -> OsString {
+        std::mem::replace(&mut self.binary, binary)
+    }
+
     pub fn data_dir(&self) -> PathBuf {
         self.data.clone()
     }
@@ -265,9 +273,8 @@ impl Agent {
 
     /// Returns a command that runs the bargee binary with this agent's settings and no arguments.
     pub fn program(&self) -> Command {
-        let program = env::var_os("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into());
         let mut args: Vec<OsString> = env::var_os("BARGEE_RUNNER").into_iter().collect();
-        args.push(program);
+        args.push(self.binary.clone());
         if let Some(boot) = &self.boot_id_file {
             let script = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
             let wrapper = ["unshare", "-m", "sh", "-c", script].map(OsString::from);
