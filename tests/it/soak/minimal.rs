@@ -5,7 +5,7 @@ use bargee::api::wire::ErrorBody;
 use serde_json::json;
 
 use crate::e2e::adoption::container_runs;
-use crate::support::agent::Agent;
+use crate::support::agent::{Agent, write_file};
 use crate::support::docker_registry::DockerRegistry;
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
@@ -81,7 +81,7 @@ fn workload_keeps_the_model_that_a_full_build_downloaded() {
     let mut agent = Agent::new(shared(), &shared().url());
     // The minimal build rejects this file, which must not remove what the file defines.
     let manifests = model_manifests(&registry.host, "m", "1") + &workload_with_model();
-    std::fs::write(agent.use_manifests_dir().join("web.yaml"), manifests).unwrap();
+    write_file(&agent.use_manifests_dir().join("web.yaml"), manifests.as_bytes());
     let minimal = agent.replace_binary(env!("CARGO_BIN_EXE_bargee").into());
     agent.start();
     until("the workload", || agent.workloads().pop());
