@@ -80,6 +80,6 @@ fn reason(reason: ItemErrorReason) -> &'static str {
         ItemErrorReason::UnsafePath => "unsafePath",
         ItemErrorReason::InvalidContent => "invalidContent",
         ItemErrorReason::UnknownRegistry => "unknownRegistry",
-        ItemErrorReason::Other => "other",
+        ItemErrorReason::NotCompiledIn | ItemErrorReason::Other => "other",
     }
 }

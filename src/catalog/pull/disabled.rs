@@ -4,8 +4,8 @@
 use super::Catalog;
 use super::error::{self, Result};
 use crate::domain::protocol::catalog::ItemPull;
-use crate::domain::status::ItemContent;
 use crate::domain::status::workload::PullProgress;
+use crate::domain::status::{ItemContent, ItemErrorReason};
 use crate::os::cancel::Cancel;
 use crate::util::feature::{Feature, NotCompiledIn};
 
@@ -17,6 +17,6 @@ impl Catalog {
         _: &mut dyn FnMut(PullProgress),
         _: &Cancel,
     ) -> Result<ItemContent> {
-        Err(error::other(NotCompiledIn(Feature::Catalog)))
+        Err(error::new(ItemErrorReason::NotCompiledIn, NotCompiledIn(Feature::Catalog)))
     }
 }

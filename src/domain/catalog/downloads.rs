@@ -91,13 +91,13 @@ impl Download {
     }
 
     /// Counts a failure of the current download attempt. Returns the delay before the next one, or
-    /// `None` if only a change to the Registry resources can help.
+    /// `None` if only a change to the Registry resources or another build can help.
     fn count_failure(&mut self, reason: ItemErrorReason) -> Option<Millis> {
         use ItemErrorReason::{DigestMismatch, InvalidContent, UnknownRegistry, UnsafePath};
         self.failures = self.failures.saturating_add(1);
         let delay = retry_delay(self.failures);
         match (reason, &self.phase) {
-            (UnknownRegistry, _) => None,
+            (UnknownRegistry | ItemErrorReason::NotCompiledIn, _) => None,
             // Unusable data must be downloaded again in full, possibly over a metered connection,
             // so the delay also grows with its size.
             (DigestMismatch | InvalidContent | UnsafePath, Phase::Running { progress, .. })

@@ -80,6 +80,8 @@ pub enum ItemErrorReason {
     UnsafePath,
     /// The repository's contents cannot be used, for example because no file matches `files`.
     InvalidContent,
+    /// This build lacks the `catalog` feature. A full build resumes the download.
+    NotCompiledIn,
     /// Any other failure, such as a server error or a disk error.
     Other,
 }

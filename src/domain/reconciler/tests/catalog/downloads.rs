@@ -128,6 +128,15 @@ fn denied_download_is_retried_later_or_by_an_unchanged_apply() {
 }
 
 #[test]
+fn download_that_the_build_cannot_do_is_retried_only_by_the_next_agent() {
+    let mut world = pulling_a();
+    world.end_item_pull("a", Err(ItemErrorReason::NotCompiledIn));
+    assert_eq!(retry_in(&world), None);
+    world.crash_and_restart();
+    assert_eq!(world.pulled_items(), ["a"]);
+}
+
+#[test]
 fn change_to_the_registry_retries_at_once() {
     let mut world = pulling_a();
     world.end_item_pull("a", Err(DENIED));
