@@ -1149,6 +1149,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/models/{name}:
@@ -1171,6 +1172,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
@@ -1193,6 +1195,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/models:pull:
@@ -1216,6 +1219,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/models:prune:
@@ -1244,6 +1248,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/deploy/models:apply:
@@ -1297,6 +1302,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/knowledge/{name}:
@@ -1319,6 +1325,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
@@ -1341,6 +1348,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/knowledge:pull:
@@ -1364,6 +1372,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/knowledge:prune:
@@ -1392,6 +1401,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/deploy/knowledge:apply:
@@ -1671,6 +1681,7 @@ paths:
         "413": {$ref: "#/components/responses/413"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
     delete:
       description: >-
@@ -1687,6 +1698,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
   /v1/system/token:rotate:
     post:
@@ -1736,6 +1748,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "413": {$ref: "#/components/responses/413"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
   /v1/ui/{proxy}/connect:
     post:
@@ -1760,6 +1773,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "413": {$ref: "#/components/responses/413"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
   /v1/cluster:
     get:
@@ -1774,6 +1788,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms:
@@ -1830,6 +1845,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}:
@@ -1857,6 +1873,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
@@ -1901,6 +1918,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/start:
@@ -1931,6 +1949,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/stop:
@@ -1966,6 +1985,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/restart:
@@ -1996,6 +2016,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/rebuild:
@@ -2026,6 +2047,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/set:
@@ -2072,6 +2094,7 @@ paths:
         "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/history:
@@ -2101,6 +2124,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/rollout:
@@ -2131,6 +2155,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/rollout:pause:
@@ -2154,6 +2179,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/rollout:resume:
@@ -2177,6 +2203,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/rollout:undo:
@@ -2210,6 +2237,7 @@ paths:
         "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/rollouts:
@@ -2231,6 +2259,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/logs:
@@ -2281,6 +2310,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/output:
@@ -2316,6 +2346,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/exec/sessions:
@@ -2350,6 +2381,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     post:
@@ -2382,6 +2414,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "413": {$ref: "#/components/responses/413"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/ms/{id}/exec/sessions/{session}:
@@ -2415,6 +2448,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/deploy/microservices:apply:
@@ -2471,6 +2505,7 @@ paths:
         "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/deploy/microservices:run:
@@ -2524,6 +2559,7 @@ paths:
         "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/events:
@@ -2564,6 +2600,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/registries:
@@ -2585,6 +2622,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/registries/{name}:
@@ -2608,6 +2646,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes:
@@ -2629,6 +2668,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}:
@@ -2651,6 +2691,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
@@ -2678,6 +2719,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/set:
@@ -2707,6 +2749,7 @@ paths:
         "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/cordon:
@@ -2730,6 +2773,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/drain:
@@ -2760,6 +2804,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     post:
@@ -2782,6 +2827,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/uncordon:
@@ -2805,6 +2851,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/credentials:
@@ -2829,6 +2876,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/resources:
@@ -2852,6 +2900,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/resources:fix:
@@ -2875,6 +2924,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/pools:
@@ -2896,6 +2946,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/pools/{pool}/resources:
@@ -2925,6 +2976,7 @@ paths:
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/pools/{pool}/resources:fix:
@@ -2957,6 +3009,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/export:
@@ -2971,6 +3024,7 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/confirm:
@@ -2986,6 +3040,7 @@ paths:
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/leave:
@@ -3075,6 +3130,9 @@ components:
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "431":
       description: The request headers exceed 8 KiB or 64 lines.
+      content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
+    "501":
+      description: The agent was built without the feature of this route (`NOT_COMPILED_IN`).
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
     "503":
       description: >-
