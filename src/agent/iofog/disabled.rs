@@ -9,29 +9,39 @@ use super::server::backend::AgentBackend;
 use super::stats::usage::UsageSamples;
 use crate::api::backend::{BackendError, BackendResult, ProvisionRequest};
 use crate::config::Config;
+use crate::domain::protocol::Event;
+use crate::domain::status::{
+    ControllerConnection, ControllerError, ControllerErrorReason, ControllerState,
+};
 use crate::util::feature::{Feature, NotCompiledIn};
 
 const MISSING: NotCompiledIn = NotCompiledIn(Feature::Iofog);
 
 /// Stands in for the connection to an ioFog Controller, and changes none of its files.
 pub struct ControllerLink {
+    context: AgentContext,
     identity_file: PathBuf,
 }
 
 impl ControllerLink {
     pub fn new(
         config: &Config,
-        _: AgentContext,
+        context: AgentContext,
         _: Weak<AgentBackend>,
         _: UsageSamples,
     ) -> Arc<Self> {
-        Arc::new(Self { identity_file: config.data_dir.value.join("iofog/identity.json") })
+        Arc::new(Self { context, identity_file: config.data_dir.value.join("iofog/identity.json") })
     }
 
-    /// Logs a warning if a full build has provisioned the node.
+    /// Reports a failed connection if a full build has provisioned the node. The node then still
+    /// counts as provisioned, which protects its control plane.
     pub fn start(&self) {
         if self.identity_file.exists() {
-            log::warn!("the ioFog Controller's workloads keep running without updates: {MISSING}");
+            let (reason, message) = (ControllerErrorReason::Unreachable, MISSING.problem());
+            let state = ControllerState::Failed(ControllerError { reason, message });
+            let connection =
+                ControllerConnection { url: String::new(), agent_id: String::new(), state };
+            self.context.send(Event::ControllerConnection(Some(connection)));
         }
     }
 

@@ -75,6 +75,17 @@ fn settings_of_missing_features_prevent_the_start() {
 
 #[test]
 #[ignore = "test.sh --full minimal"]
+fn node_that_a_full_build_provisioned_reports_the_missing_feature() {
+    let mut agent = Agent::on(shared());
+    let directory = agent.data_dir().join("iofog");
+    std::fs::create_dir_all(&directory).unwrap();
+    std::fs::write(directory.join("identity.json"), "{}").unwrap();
+    agent.kill9_and_start();
+    assert_names(&until("the condition", || agent.condition("ControllerUnavailable")), "iofog");
+}
+
+#[test]
+#[ignore = "test.sh --full minimal"]
 fn workload_keeps_the_model_that_a_full_build_downloaded() {
     let registry = DockerRegistry::start();
     registry.push("acme/m", "1", &[Layer::file("weights", "kept\n")]);

@@ -77,6 +77,9 @@ impl ManagedSource {
                 "if this lasts, run `bargee provision` with a new key, or `bargee deprovision` to \
                  remove the Controller's workloads",
             ),
+            _ if !Feature::Iofog.is_enabled() => {
+                (ControllerUnavailable, ControllerUnauthorized, "install the full build")
+            }
             _ => (ControllerUnavailable, ControllerUnauthorized, "the agent keeps retrying"),
         };
         let message = format!("{error}; workloads keep running; {advice}");
