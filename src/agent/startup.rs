@@ -88,10 +88,10 @@ pub fn start(
 ) -> Result<Agent, AgentError> {
     let engine = EngineHandle::from_config(config, plan.active).map_err(AgentError::Config)?;
     let roles = Roles::prepare(config, &mut server_options)?;
+    add_missing_feature_notices(&mut opened);
     for notice in &opened.notices {
         log::warn!("{notice}");
     }
-    warn_about_missing_features(&opened);
     let (transitions, last_transition) = opened.store.load_events();
     let status_cache = StatusCache::new(transitions, last_transition);
     let (context, messages, reads) =
@@ -143,17 +143,17 @@ pub fn start(
     Ok(Agent { threads, services, manifests, drained, engine_switch, _liveness })
 }
 
-/// Logs a warning for stored objects that this build keeps as they are, but cannot update.
-fn warn_about_missing_features(opened: &OpenedStore) {
+/// Adds a notice for stored objects that this build keeps as they are, but cannot update.
+fn add_missing_feature_notices(opened: &mut OpenedStore) {
     if let Err(error) = Feature::Cluster.require()
         && opened.records.iter().any(|record| record.source == Source::Cluster)
     {
-        log::warn!("the cluster's workloads get no updates: {error}");
+        opened.notices.push(format!("the cluster's workloads get no updates: {error}"));
     }
     if let Err(error) = Feature::Catalog.require()
         && !opened.catalog.is_empty()
     {
-        log::warn!("models and knowledge bases stay mounted, but get no updates: {error}");
+        opened.notices.push(format!("models and knowledge bases get no updates: {error}"));
     }
 }
 
