@@ -3204,7 +3204,7 @@ components:
             - `Queued`: The container is about to start, or waits for other starts to finish.
             - `WaitingForDependency`: A dependency is not met; see `dependencies`.
             - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
-            - `WaitingForRemoval`: A previous workload with this name is still being removed.
+            - `WaitingForRemoval`: A previous workload with this name or network is still being removed.
             - `WaitingForCluster`: The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still assigned.
             - `WaitingForHostPort`: Another workload has not released a host port yet.
             - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.

@@ -49,8 +49,8 @@ pub enum StatusReason {
     HostPathUnavailable(String),
     /// The external volume with this name does not exist.
     VolumeNotFound(String),
-    /// A workload with the same name is being removed and still has a container, so the new
-    /// workload cannot start yet.
+    /// A workload with the same name still has a container that is being removed, or the network
+    /// of the application is being removed, so the new workload cannot start yet.
     WaitingForOldWorkload,
     /// The workload cannot start until another workload has released a host port.
     WaitingForHostPort(PortWait),
@@ -311,7 +311,7 @@ impl StatusReason {
                 format!("external volume {name} does not exist; create it").into()
             }
             Self::WaitingForOldWorkload => {
-                "the previous workload with this name is still being removed".into()
+                "an earlier workload with this name or network is still being removed".into()
             }
             Self::WaitingForHostPort(wait) => wait.to_string().into(),
             Self::WaitingForCatalog(wait) => wait.to_string().into(),
