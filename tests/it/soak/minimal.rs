@@ -79,7 +79,7 @@ fn node_that_a_full_build_provisioned_reports_the_missing_feature() {
     let mut agent = Agent::on(shared());
     let directory = agent.data_dir().join("iofog");
     std::fs::create_dir_all(&directory).unwrap();
-    std::fs::write(directory.join("identity.json"), "{}").unwrap();
+    write_file(&directory.join("identity.json"), b"{}");
     agent.kill9_and_start();
     assert_names(&until("the condition", || agent.condition("ControllerUnavailable")), "iofog");
 }
