@@ -67,6 +67,7 @@ pub struct EngineDetector {
     data_dir: PathBuf,
     node: String,
     store: StoreId,
+    configured_kind: Option<EngineKind>,
     /// The kind of container engine that was selected earlier. If set, engine detection accepts
     /// only that kind.
     known_kind: Option<EngineKind>,
@@ -84,6 +85,7 @@ impl EngineDetector {
             data_dir: config.data_dir.value.clone(),
             node: config.node.value.clone(),
             store: opened.store_id.clone(),
+            configured_kind: configured_engine(config),
             known_kind,
             has_workloads: !opened.records.is_empty(),
             started_at_ms: clock::boot_ms(),
@@ -102,6 +104,7 @@ impl EngineDetector {
         let probe = |(socket, kind): &(PathBuf, _)| self.probe_candidate(socket, *kind);
         let candidates: Vec<Candidate> = self.sockets.iter().map(probe).collect();
         let search = DetectionContext {
+            configured: self.configured_kind,
             known: self.known_kind,
             has_workloads: self.has_workloads,
             waited: Millis(clock::boot_ms().saturating_sub(self.started_at_ms)),

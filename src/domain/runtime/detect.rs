@@ -52,6 +52,8 @@ impl Ownership {
 /// The inputs of engine detection other than the candidate sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DetectionContext {
+    /// The container engine that the config names. `None` for `engine: auto`.
+    pub configured: Option<EngineKind>,
     /// The container engine that auto-detection chose earlier, if any.
     pub known: Option<EngineKind>,
     /// True if the store has workloads, so some engine may have their containers.
@@ -93,7 +95,7 @@ pub fn select_engine(candidates: &[Candidate], search: DetectionContext) -> Dete
             return Detection::Selected(n);
         }
     }
-    Detection::Searching(describe_search(candidates, search.known))
+    Detection::Searching(describe_search(candidates, search))
 }
 
 /// Returns true if auto-detection may select this responding engine. An earlier choice rules out
@@ -119,7 +121,8 @@ fn is_eligible(
 
 /// Describes what engine detection found at each candidate socket. The text only changes when the
 /// findings change.
-fn describe_search(candidates: &[Candidate], known: Option<EngineKind>) -> String {
+fn describe_search(candidates: &[Candidate], search: DetectionContext) -> String {
+    let DetectionContext { configured, known, .. } = search;
     let prefix = match known {
         Some(known) => format!("looking for {}", known.as_str()),
         None => "looking for an engine".to_owned(),
@@ -133,6 +136,9 @@ fn describe_search(candidates: &[Candidate], known: Option<EngineKind>) -> Strin
         if is_eligible(candidates, known, name, ownership) {
             let seconds = limits::ENGINE_SEARCH_MS / 1_000;
             format!("{answers} and will be used unless another engine appears within {seconds} s")
+        } else if let (Some(_), Some(known)) = (configured, known) {
+            let known = known.as_str();
+            format!("{answers}; check that {known} is running and `engineUrl` lists its socket too")
         } else if known.is_some() {
             format!("{answers}; set `engine: {}` to migrate to it", name.as_str())
         } else {
@@ -151,7 +157,7 @@ mod tests {
     use EngineKind::{Containerd, Docker, Podman};
 
     const INITIAL: DetectionContext =
-        DetectionContext { known: None, has_workloads: false, waited: Millis(0) };
+        DetectionContext { configured: None, known: None, has_workloads: false, waited: Millis(0) };
     const TIMED_OUT: DetectionContext =
         DetectionContext { waited: Millis(limits::ENGINE_SEARCH_MS), ..INITIAL };
 
@@ -273,6 +279,17 @@ mod tests {
             "looking for docker: no docker; podman responds on /podman; set `engine: podman` to \
              migrate to it; containerd responds on /containerd; set `engine: containerd` to \
              migrate to it"
+        );
+    }
+
+    #[test]
+    fn migration_asks_for_the_socket_of_the_old_engine() {
+        let search = DetectionContext { configured: Some(Podman), known: Some(Docker), ..INITIAL };
+        let message = "looking for docker: podman responds on /podman; check that docker is \
+                       running and `engineUrl` lists its socket too";
+        assert_eq!(
+            select_engine(&[responding(Podman)], search),
+            Detection::Searching(message.into())
         );
     }
 }
