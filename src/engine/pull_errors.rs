@@ -8,6 +8,10 @@
 use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::{host_of, path_of};
 
+/// A TLS registry's answer to plain HTTP. Docker falls back to HTTP after a failed HTTPS request to
+/// a loopback or insecure registry, and reports only the second error.
+pub(super) const HTTP_FALLBACK: &str = "Client sent an HTTP request to an HTTPS server";
+
 /// Substrings of image pull error messages, each with the cause that it indicates. If several
 /// match, the earliest entry is used.
 const PATTERNS: &[(&str, PullErrorReason)] = &[
@@ -20,6 +24,7 @@ const PATTERNS: &[(&str, PullErrorReason)] = &[
     ("x509: ", PullErrorReason::Tls),
     ("tls: ", PullErrorReason::Tls),
     ("server gave HTTP response to HTTPS client", PullErrorReason::Tls),
+    (HTTP_FALLBACK, PullErrorReason::Tls),
     // Go reports every DNS failure with the prefix `dial tcp: lookup`, whatever its cause.
     ("dial tcp: lookup ", PullErrorReason::Dns),
     ("no such host", PullErrorReason::Dns),
@@ -147,6 +152,8 @@ mod tests {
                  current time 2026-12-21T05:19:16Z is after 2021-01-01T00:00:00Z",
                 "Get \"https://HOST/v2/\": tls: first record does not look like a TLS handshake",
                 "Get \"https://HOST/v2/\": http: server gave HTTP response to HTTPS client",
+                "error parsing HTTP 400 response body: invalid character 'C' looking for beginning \
+                 of value: \"Client sent an HTTP request to an HTTPS server.\\n\"",
             ],
         ),
         (

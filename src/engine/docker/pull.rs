@@ -28,7 +28,8 @@ const SHORT_ID_DIGITS: usize = 12;
 /// Docker ignores that field, and only uses `insecure-registries` in its own configuration.
 fn explain_insecure(error: EngineError) -> EngineError {
     let mut error = pull_errors::classify(error);
-    if error.kind.pull_error_reason() == Some(PullErrorReason::Tls) {
+    let is_already_insecure = error.message.contains(pull_errors::HTTP_FALLBACK);
+    if error.kind.pull_error_reason() == Some(PullErrorReason::Tls) && !is_already_insecure {
         error.message.push_str(
             "; Docker ignores insecure: true, so add the registry to insecure-registries in \
              /etc/docker/daemon.json and restart Docker",
