@@ -1,5 +1,8 @@
 //! Checks that span all manifests that are applied together: duplicate names, duplicate host ports
 //! and conflicting network options.
+//!
+//! A message about a conflict must end with ` in FILE:LINE`, the location of the other definition.
+//! `compose::Project::locate` translates that suffix to a line of the Compose file.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -188,8 +191,8 @@ impl<'a> ParseContext<'a> {
         let agrees = *options == attachment.options;
         if !agrees {
             field.report(format_args!(
-                "the network {key} has other options in {file}:{line}; give it the same options \
-                 in every workload that joins it"
+                "the network {key} must have the same options in every workload that joins it, \
+                 but has other options in {file}:{line}"
             ));
         }
         agrees

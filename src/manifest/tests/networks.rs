@@ -128,8 +128,8 @@ fn workloads_must_agree_on_the_options_of_a_network() {
     let (internal, shared) = ("networks: {a: {internal: true}}", "networks: {a: {engineName: b}}");
     assert_rejected(
         &pair(internal, "name: db", "networks: {a: {}}"),
-        &["f.yaml:15: spec.networks.a: the network a has other options in f.yaml:7; give it the \
-           same options in every workload that joins it"],
+        &["f.yaml:15: spec.networks.a: the network a must have the same options in every \
+           workload that joins it, but has other options in f.yaml:7"],
     );
     let elsewhere = "name: db\n  application: shop";
     for (first, name, second, count) in [
