@@ -154,8 +154,10 @@ impl EventLog {
         let (summary, generation) =
             (rollout::summarize(view, workload), workload.stored.generation);
         let (phase, reason, message) = (summary.phase, summary.reason, summary.message);
-        let is_news = match self.rollouts.insert(key.clone(), (generation, phase, reason)) {
-            Some(previous) => previous != (generation, phase, reason),
+        // A rollback creates a new generation midway, so compare the generation that failed.
+        let current = (summary.generation, phase, reason);
+        let is_news = match self.rollouts.insert(key.clone(), current) {
+            Some(previous) => previous != current,
             // A coordinator that starts does not repeat the events of finished rollouts.
             None => view.rollout(key).is_some(),
         };

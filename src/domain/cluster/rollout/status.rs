@@ -128,6 +128,8 @@ impl Reason {
 
 /// The part of a rollout's status that does not depend on the nodes' reports.
 pub(crate) struct Summary<'a> {
+    /// The generation that `message` names: the failed one if there is one, or else the latest.
+    pub generation: u64,
     pub phase: Phase,
     pub reason: Option<Reason>,
     pub message: String,
@@ -155,9 +157,10 @@ pub(crate) fn summarize<'a>(view: &'a ClusterView, workload: &'a ParsedWorkload)
     let message = format!("generation {generation} {text}");
     let Some((reason, cause)) = failure.map(describe) else {
         let reason = (phase == Phase::Paused).then_some(Reason::PausedByOperator);
-        return Summary { phase, reason, message, failure };
+        return Summary { generation, phase, reason, message, failure };
     };
-    Summary { phase, reason: Some(reason), message: format!("{message}: {cause}"), failure }
+    let message = format!("{message}: {cause}");
+    Summary { generation, phase, reason: Some(reason), message, failure }
 }
 
 fn describe(failure: &Failure) -> (Reason, String) {
@@ -182,7 +185,7 @@ fn describe(failure: &Failure) -> (Reason, String) {
 /// not exist. Visits all of the workload's instances.
 pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
     let workload = view.workloads().get(key)?;
-    let Summary { phase, mut reason, mut message, failure } = summarize(view, workload);
+    let Summary { phase, mut reason, mut message, failure, .. } = summarize(view, workload);
     let rollout = Rollout::of(view, key).filter(|_| phase == Phase::Progressing);
     let wait = match rollout.map(|rollout| rollout.next_step(false)) {
         Some(Step::Wait(Awaited::Node)) => Some((Reason::WaitingForNodes, "a node that is up")),

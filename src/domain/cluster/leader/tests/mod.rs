@@ -91,6 +91,11 @@ impl Cluster {
         })
     }
 
+    fn write_plan(&mut self, plan: Plan) {
+        let nodes = plan.nodes.into_iter().flat_map(|node| node.writes);
+        self.write(plan.rollouts.into_iter().chain(nodes).chain(plan.objects));
+    }
+
     /// Applies the leader's writes until none are left, and checks that a new leader would have
     /// nothing to write either.
     fn settle(&mut self) {
@@ -102,8 +107,7 @@ impl Cluster {
                 assert!(fresh.is_empty(), "the leader overlooked {fresh:?}");
                 return;
             }
-            let nodes = plan.nodes.into_iter().flat_map(|node| node.writes);
-            self.write(plan.rollouts.into_iter().chain(nodes).chain(plan.objects));
+            self.write_plan(plan);
         }
         panic!("the leader keeps writing");
     }

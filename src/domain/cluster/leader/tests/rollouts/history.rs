@@ -26,7 +26,13 @@ fn automatic_rollback_reaches_all_nodes_at_once_and_shows_until_the_next_deploy(
     let (mut events, changed) = (EventLog::default(), [record_key("web")].into());
     events.observe(&cluster.view, &changed, 0);
     cluster.take_down("b");
-    cluster.report_update("a", crashed());
+    cluster.commit_update_report("a", crashed());
+    // The leader stores the failure in one round, and creates generation 3 in the next.
+    let plan = cluster.plan();
+    cluster.write_plan(plan);
+    events.observe(&cluster.view, &changed, 0);
+    cluster.settle();
+    events.observe(&cluster.view, &changed, 0);
     cluster.assert_rollout("3333", Phase::RollingBack, Some(Reason::NodeFailed));
     assert_eq!(cluster.assignment("b", "web").manifest, cluster.record("web").unwrap().manifest);
     assert_eq!(image(&cluster), "web:1");
@@ -40,7 +46,10 @@ fn automatic_rollback_reaches_all_nodes_at_once_and_shows_until_the_next_deploy(
         ClusterEventKind::Rollout { generation, phase, .. } => Some((generation, phase)),
         _ => None,
     });
-    assert_eq!(phases.collect::<Vec<_>>(), [(2, Phase::Progressing), (3, Phase::RolledBack)]);
+    assert_eq!(
+        phases.collect::<Vec<_>>(),
+        [(2, Phase::Progressing), (2, Phase::RollingBack), (3, Phase::RolledBack)]
+    );
     cluster.deploy_web(1, ROLLING_BACK);
     cluster.assert_rollout("3333", Phase::Complete, None);
 }

@@ -63,6 +63,12 @@ impl Cluster {
 
     /// Has a node apply its assignment of `web`, and report `update` for it.
     fn report_update(&mut self, at: &str, update: UpdateState) {
+        self.commit_update_report(at, update);
+        self.settle();
+    }
+
+    /// Like [`Self::report_update`], but does not run the leader.
+    fn commit_update_report(&mut self, at: &str, update: UpdateState) {
         let Assignment { generation, controls, .. } = self.assignment(at, "web");
         let status = Some(InstanceStatus { generation, controls, update, ..Default::default() });
         let report =
@@ -70,7 +76,6 @@ impl Cluster {
         self.put(&Key::InstanceReport(node(at), self.id(at, "web")), &report);
         let applied = self.head(at).changes.pop();
         self.edit_report(at, |report| report.applied_change = applied);
-        self.settle();
     }
 
     fn take_down(&mut self, name: &str) {
