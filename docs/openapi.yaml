@@ -3225,7 +3225,7 @@ components:
             - `Unhealthy`: The health check fails, or the container was stopped for that.
             - `Updating`: A new container is being prepared for an update or rebuild.
             - `VerifyingRollout`: The new container is running and can still be rolled back.
-            - `RolledBack`: The update failed, and the previous revision is running.
+            - `RolledBack`: The update failed, and the previous generation is running.
             - `Restarting`: The container exited and is restarted without delay.
             - `CrashLoopBackOff`: The container exited and is restarted at `nextAttemptAt`.
             - `BackoffLimitExceeded`: The container is in a crash loop, and the agent gave up.

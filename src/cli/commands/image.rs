@@ -29,7 +29,7 @@ Examples:
 
 const RM_HELP: &str = "\
 Removes each image with all its tags. Fails if a container uses the image, or if a workload needs \
-it for its current revision or for a rollback.";
+it for its current generation or for a rollback.";
 
 const PRUNE_HELP: &str = "\
 Keeps images that are needed for a rollback, were pulled by another tool, were loaded from an \

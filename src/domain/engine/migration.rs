@@ -118,7 +118,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         }
         if workload.rollout.is_verifying || workload.rollout.failed_update.is_some() {
             return Wait(format!(
-                "{key}: its update is not stable yet, and the previous revision exists only on \
+                "{key}: its update is not stable yet, and the previous generation exists only on \
                  {from}"
             ));
         }

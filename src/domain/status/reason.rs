@@ -147,7 +147,7 @@ pub enum StatusReason {
     },
     /// The container exited with code 0 and is not restarted.
     Completed,
-    /// A job's update failed. The job's previous revision had succeeded and is not run again.
+    /// A job's update failed. The job's previous generation had succeeded and is not run again.
     JobUpdateFailed {
         /// The generation of the manifest that could not be rolled out.
         generation: u64,
@@ -498,7 +498,7 @@ fn rolled_back(generation: u64, error: &Message, next_attempt: Option<u32>, when
         None => "not retrying until the manifest changes or a rebuild is requested".to_owned(),
     };
     let failure = Message::from(format!("update to generation {generation} failed (")).then(error);
-    failure.then("); the previous revision is running").and(next)
+    failure.then("); the previous generation is running").and(next)
 }
 
 fn stopping(cause: &StopCause, killed: bool) -> Message {

@@ -206,7 +206,7 @@ fn no_read_only_route_shows_probe_or_container_output() {
     }
     let response = read("/v1/ms/{id}", READ_ONLY_TOKEN);
     assert!(
-        response.contains("(exitCode=1); the previous revision"),
+        response.contains("(exitCode=1); the previous generation"),
         "text after the output is kept: {response}"
     );
 }
