@@ -187,7 +187,7 @@ impl RolloutWatch {
             return self.failure(&format!("generation {own} was superseded by generation {newer}"));
         }
         if std::mem::take(&mut self.may_be_stale) && workload.failed_update.is_some() {
-            return WaitState::waiting("accepted".to_owned());
+            return WaitState::waiting("retrying the failed update".to_owned());
         }
         if let Some(update) = &workload.failed_update
             && workload.rollout.phase == RolloutPhase::RolledBack
@@ -529,6 +529,13 @@ mod tests {
             watch.state,
             failed("update to generation 2 failed and was rolled back: no image")
         );
+    }
+
+    #[test]
+    fn first_poll_after_start_treats_a_failed_update_as_being_retried() {
+        let mut watch = watch_for(Change::Started);
+        watch.observe(Some(&with_failed_update(update(2))), 0);
+        assert_eq!(watch.state, WaitState::waiting("retrying the failed update".to_owned()));
     }
 
     #[test]
