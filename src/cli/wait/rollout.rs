@@ -7,6 +7,7 @@ use crate::api::wire::{
 };
 use crate::cli::error::CliError;
 use crate::cli::text::{self, join_nonempty};
+use crate::domain::spec::Condition;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -345,9 +346,13 @@ fn describe_wait(workload: &Workload) -> WaitState {
 /// Describes the dependencies that the workload is waiting for. Unlike the agent's status message,
 /// the result contains no timers.
 fn awaited_dependencies(workload: &Workload) -> Vec<String> {
-    let describe = |Dependency { name, condition, state, .. }: &Dependency| match state.as_str() {
-        "" => format!("{name}, which does not exist"),
-        state => format!("{name} ({condition}), whose status is {}", plain_state(state, None)),
+    let describe = |Dependency { name, condition, state, .. }: &Dependency| {
+        let known = Condition::NAMES.iter().find(|(text, _)| *text == condition.as_str());
+        let goal = known.map_or("be ready", |(_, condition)| condition.verb_phrase());
+        match state.as_str() {
+            "" => format!("{name}, which does not exist"),
+            state => format!("{name} to {goal} (currently {})", plain_state(state, None)),
+        }
     };
     workload.dependencies.iter().filter(|dependency| dependency.awaited).map(describe).collect()
 }
@@ -595,7 +600,7 @@ mod tests {
             ],
             ..workload(State::Pending, Substate::WaitingToStart, 0)
         };
-        assert_eq!(awaited_dependencies(&web), ["shop/db2 (running), whose status is Starting"]);
+        assert_eq!(awaited_dependencies(&web), ["shop/db2 to run (currently Starting)"]);
     }
 
     #[test]
