@@ -3805,7 +3805,9 @@ components:
       additionalProperties: false
       required: [state]
       properties:
-        url: {type: string, description: "Omitted if the node's identity file is damaged."}
+        url:
+          type: string
+          description: Omitted if the node's identity file is damaged, or with `NotCompiledIn`.
         agentId: {type: string, description: "The ID under which the Controller knows the node."}
         state:
           type: string
@@ -3816,8 +3818,9 @@ components:
           description: >-
             Why the connection failed. `Tls`: the Controller's certificate is not trusted.
             `ClockSkew`: by the device's clock, that certificate is not valid yet. `Unauthorized`:
-            the node's credential is rejected or damaged.
-          enum: [Unreachable, Tls, ClockSkew, Unauthorized, BadResponse]
+            the node's credential is rejected or damaged. `NotCompiledIn`: the agent was built
+            without the `iofog` feature.
+          enum: [Unreachable, Tls, ClockSkew, Unauthorized, BadResponse, NotCompiledIn]
         message: {type: string, description: "A description of the failure."}
         rejected:
           type: array

@@ -37,7 +37,7 @@ impl ControllerLink {
     /// counts as provisioned, which protects its control plane.
     pub fn start(&self) {
         if self.identity_file.exists() {
-            let (reason, message) = (ControllerErrorReason::Unreachable, MISSING.problem());
+            let (reason, message) = (ControllerErrorReason::NotCompiledIn, MISSING.problem());
             let state = ControllerState::Failed(ControllerError { reason, message });
             let connection =
                 ControllerConnection { url: String::new(), agent_id: String::new(), state };

@@ -25,10 +25,11 @@ pub struct ProvisionBody {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ControllerStatus {
-    /// The Controller's URL. Omitted if the node's identity file is damaged.
+    /// The Controller's URL. Omitted if the node's identity file is damaged, or if this build lacks
+    /// the `iofog` feature.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub url: String,
-    /// The ID under which the Controller knows the node. Omitted if the identity file is damaged.
+    /// The ID under which the Controller knows the node. Omitted if `url` is.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub agent_id: String,
     /// The outcome of the latest requests to the Controller.

@@ -152,7 +152,7 @@ api_enum! {
 api_enum! {
     /// Why a request to the ioFog Controller failed.
     ControllerErrorReason from status::ControllerErrorReason {
-        Unreachable, Tls, ClockSkew, Unauthorized, BadResponse,
+        Unreachable, Tls, ClockSkew, Unauthorized, BadResponse, NotCompiledIn,
     }
 }
 

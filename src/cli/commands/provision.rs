@@ -90,7 +90,9 @@ fn with_hint(error: ApiError) -> CliError {
              certificate lists"
         }
         Some(ControllerErrorReason::ClockSkew) => "set the device's clock and try again",
-        Some(ControllerErrorReason::Unknown) | None => return error.into(),
+        Some(ControllerErrorReason::NotCompiledIn | ControllerErrorReason::Unknown) | None => {
+            return error.into();
+        }
     };
     CliError::from(error).with_hint(hint)
 }

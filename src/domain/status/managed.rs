@@ -70,4 +70,6 @@ pub enum ControllerErrorReason {
     Unauthorized,
     /// The Controller answered with an error status, or with a body that cannot be understood.
     BadResponse,
+    /// This build lacks the `iofog` feature, so the agent sends no requests.
+    NotCompiledIn,
 }

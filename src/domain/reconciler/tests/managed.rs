@@ -323,3 +323,14 @@ fn connection_failures_are_conditions_and_are_logged_once_per_reason() {
         assert_eq!((&world.status.managed.connection, world.running_count()), (&connection, 1));
     }
 }
+
+#[test]
+fn missing_feature_advises_the_full_build() {
+    let (mut world, _) = node_with(&[plain("web")]);
+    let (reason, message) = (ControllerErrorReason::NotCompiledIn, "no iofog".to_owned());
+    let state = ControllerState::Failed(ControllerError { reason, message });
+    let connection = ControllerConnection { url: String::new(), agent_id: String::new(), state };
+    world.feed(Event::ControllerConnection(Some(connection)));
+    let message = world.status.conditions[0].message.to_string();
+    assert_eq!(message, "no iofog; workloads keep running; install the full build");
+}

@@ -77,7 +77,7 @@ impl ManagedSource {
                 "if this lasts, run `bargee provision` with a new key, or `bargee deprovision` to \
                  remove the Controller's workloads",
             ),
-            _ if !Feature::Iofog.is_enabled() => {
+            ControllerErrorReason::NotCompiledIn => {
                 (ControllerUnavailable, ControllerUnauthorized, "install the full build")
             }
             _ => (ControllerUnavailable, ControllerUnauthorized, "the agent keeps retrying"),
