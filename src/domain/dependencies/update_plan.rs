@@ -27,7 +27,7 @@ struct Member {
     job_deadline: Option<BootInstant>,
 }
 
-/// What an update does about one dependent.
+/// Whether an update restarts a dependent or waits for it to exit.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Handling {
     Restart,
