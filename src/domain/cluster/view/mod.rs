@@ -268,6 +268,8 @@ impl ClusterView {
         self.nodes_up -= usize::from(node.is_up());
         self.nodes_down -= usize::from(node.state() == NodeState::Down);
         edit(node);
+        // Reports do not expire, so a node that has lost its report was removed, not disconnected.
+        node.is_presumed_up &= node.report.is_some();
         self.nodes_up += usize::from(node.is_up());
         self.nodes_down += usize::from(node.state() == NodeState::Down);
         if *node == NodeView::default() {

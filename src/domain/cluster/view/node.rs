@@ -26,7 +26,7 @@ pub struct NodeView {
     /// The node's reports about its instances.
     pub instance_reports: BTreeMap<InstanceId, InstanceReport>,
     /// True if the heartbeat expired during the grace period after a cluster store outage, so that
-    /// the node still counts as up.
+    /// the node still counts as up. Only a node with a report is presumed up.
     pub is_presumed_up: bool,
 }
 

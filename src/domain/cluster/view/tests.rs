@@ -139,6 +139,17 @@ fn grace_period_delays_down_only_for_nodes_that_were_up() {
 }
 
 #[test]
+fn grace_period_does_not_keep_a_removed_node() {
+    for keys in [["heartbeat", "node"], ["node", "heartbeat"]] {
+        let mut view = view();
+        view.update(connected("a"));
+        view.begin_grace(BootInstant(60));
+        view.update(keys.map(|key| delete(&format!("report/a/{key}"))));
+        assert_eq!(view.nodes().len(), 0, "{keys:?}");
+    }
+}
+
+#[test]
 fn invalid_or_oversized_report_counts_as_empty() {
     let oversized = json!({"version": "x".repeat(limits::CLUSTER_REPORT_BYTES)});
     for value in [json!("garbage"), oversized] {
