@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::desired::{ParsedWorkload, Placement};
+use super::rollout;
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeView};
 use crate::domain::ids::WorkloadKey;
@@ -17,6 +18,8 @@ pub enum DrainState {
     PlacedOnEveryNode,
     /// The replica stays until another node fits.
     NoOtherNode(NotScheduled),
+    /// The replica stays, because it is in the current batch of a paused rollout.
+    RolloutPaused,
     /// Another node fits, and the leader has not moved the replica yet.
     WaitingForLeader,
     /// The replica stays until its replacement and the other replicas are ready.
@@ -33,6 +36,7 @@ impl fmt::Display for DrainState {
             Self::PlacedByName => "its placement names this node",
             Self::PlacedOnEveryNode => "it runs on every matching node",
             Self::NoOtherNode(reason) => return write!(f, "no other node fits: {reason}"),
+            Self::RolloutPaused => "it is in the batch of a paused rollout; resume or undo that",
             Self::WaitingForLeader => "waiting to be assigned to another node",
             Self::WaitingForReplacement => "waiting for the replicas on other nodes to be ready",
             Self::Removing => "being removed",
@@ -43,7 +47,7 @@ impl fmt::Display for DrainState {
 
 /// Returns the workloads that are still on a draining node, sorted by name, and why.
 pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a WorkloadKey, DrainState)> {
-    let states = node.instances.values().filter_map(|instance| {
+    let states = node.instances.iter().filter_map(|(id, instance)| {
         let workload = view.workloads().get(instance.workload())?;
         let is_leaving = instance.assignment().is_none() || workload.stored.deletion.is_some();
         let state = match workload.stored.placement.as_ref()? {
@@ -51,6 +55,12 @@ pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a Workloa
             _ if is_leaving => DrainState::WaitingForNode,
             Placement::Node(_) => DrainState::PlacedByName,
             Placement::Selector { replicas: None, .. } => DrainState::PlacedOnEveryNode,
+            _ if workload.stored.rollout.paused
+                && node.is_reachable()
+                && rollout::is_in_open_batch(view, workload, id) =>
+            {
+                DrainState::RolloutPaused
+            }
             Placement::Selector { replicas: Some(replicas), .. } => {
                 replica_state(view, workload, replicas.count as usize)
             }

@@ -80,10 +80,11 @@ impl Slot {
 }
 
 /// Returns true if a rollout's batch waits for the instance. Moving it would fail the batch.
+/// A paused rollout judges its batch only when it is resumed, so it needs the reports until then.
 fn is_verifying(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
-    let batch = view.staged_rollout(&workload.manifest.key).and_then(|it| it.batch.as_ref());
-    batch.is_some_and(|batch| batch.failure.is_none() && batch.instances.contains(placed.id))
-        && rollout::progress(view, workload, placed) == NodeProgress::Updating
+    rollout::is_in_open_batch(view, workload, placed.id)
+        && (workload.stored.rollout.paused && placed.node.is_reachable()
+            || rollout::progress(view, workload, placed) == NodeProgress::Updating)
 }
 
 /// Returns true if the node refused to create the instance. A node that rejects an update keeps the

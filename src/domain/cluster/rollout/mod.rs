@@ -7,7 +7,7 @@ use super::desired::ParsedWorkload;
 use super::report::{InstanceStatus, UpdateState};
 use super::scheduler;
 use super::view::{ClusterView, PlacedInstance, Strategy};
-use crate::domain::ids::NodeName;
+use crate::domain::ids::{InstanceId, NodeName};
 use crate::limits;
 use crate::util::text::truncate;
 
@@ -98,6 +98,17 @@ pub(super) fn is_progressing(view: &ClusterView, workload: &ParsedWorkload) -> b
     view.rollout(&workload.manifest.key).is_some()
         && !workload.stored.rollout.paused
         && step::open_failure(view, workload).is_none()
+}
+
+/// Returns true if an instance is in the current batch of a staged rollout, and that batch has not
+/// failed. The batch fails if all of its instances are removed.
+pub(super) fn is_in_open_batch(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    id: &InstanceId,
+) -> bool {
+    let batch = view.staged_rollout(&workload.manifest.key).and_then(|it| it.batch.as_ref());
+    batch.is_some_and(|batch| batch.failure.is_none() && batch.instances.contains(id))
 }
 
 fn has_latest(workload: &ParsedWorkload, assignment: &Assignment) -> bool {

@@ -1,6 +1,7 @@
 //! How batches are chosen, complete and fail.
 
 use super::*;
+use crate::domain::cluster::drain::{self, DrainState};
 use crate::domain::cluster::report::AssignmentRejection;
 use crate::domain::cluster::rollout::Counts;
 
@@ -138,6 +139,19 @@ fn drain_moves_a_replica_only_after_it_has_verified_its_update() {
     cluster.report_update("a", UpdateState::Progressing);
     cluster.assert_rollout("2", Phase::Progressing, None);
     cluster.sync("a");
+    cluster.assert_rollout("22", Phase::Complete, None);
+}
+
+#[test]
+fn drain_keeps_the_batch_of_a_paused_rollout_until_it_is_resumed() {
+    let mut cluster = rolling_out("placement: {replicas: 1}");
+    cluster.request_rollout(RolloutAction::Pause).unwrap();
+    cluster.edit_settings("a", |node| (node.bypass, node.drain) = (true, true));
+    cluster.sync("a");
+    cluster.assert_rollout("2", Phase::Paused, Some(Reason::PausedByOperator));
+    let remaining = drain::remaining(&cluster.view, &cluster.node("a"));
+    assert_eq!(remaining, [(&key("web"), DrainState::RolloutPaused)]);
+    cluster.request_rollout(RolloutAction::Resume).unwrap();
     cluster.assert_rollout("22", Phase::Complete, None);
 }
 
