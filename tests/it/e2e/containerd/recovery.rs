@@ -40,9 +40,9 @@ fn rolls_back_when_new_container_crashes() {
     });
     agent.deploy(&[Manifest::shell("web", "exit 7").fast_restart()]);
     let rolled_back = agent.until("web", "rolled back", |workload| {
-        workload.full_state() == "Running(Ok)" && workload.last_error.starts_with("exitCode=7")
+        workload.full_state() == "Running(Ok)" && workload.reason == wire::Reason::RolledBack
     });
-    assert_eq!(rolled_back.generation, 2);
+    assert_eq!((rolled_back.generation, rolled_back.observed_generation), (2, 1));
     assert_eq!(agent.pods().len(), 1);
 }
 
