@@ -331,6 +331,6 @@ fn missing_feature_advises_the_full_build() {
     let state = ControllerState::Failed(ControllerError { reason, message });
     let connection = ControllerConnection { url: String::new(), agent_id: String::new(), state };
     world.feed(Event::ControllerConnection(Some(connection)));
-    let message = world.status.conditions[0].message.to_string();
+    let message = world.status.conditions.message(ConditionType::ControllerUnavailable).unwrap();
     assert_eq!(message, "no iofog; workloads keep running; install the full build");
 }
