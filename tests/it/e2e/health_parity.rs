@@ -123,7 +123,8 @@ fn health_checks_continue_after_agent_restart() {
     let before =
         agent.until("web", "healthy", |workload| workload.health == Some(wire::Health::Healthy));
     agent.restart();
-    let now = agent.workload("web");
+    // The health is unknown until the new agent has observed the container.
+    let now = agent.until("web", "observed", |workload| workload.health.is_some());
     assert_eq!((now.health, now.started_at), (Some(wire::Health::Healthy), before.started_at));
     exec(&agent, "web", "touch /bad");
     let again = agent.until("web", "restarted", |workload| workload.restart_count == 1);
