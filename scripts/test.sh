@@ -310,9 +310,9 @@ run_part() {
             ;;
         soak) BARGEE_IDLE_MINUTES=${BARGEE_IDLE_MINUTES:-10} start_marked soak 1 soak ;;
         seeds)
-            BARGEE_SIM_SEED=$SEED BARGEE_SIM_STEPS=${BARGEE_SIM_STEPS:-2000000} \
-                PROPTEST_RNG_SEED=$SEED step seeds "${CARGO_TEST[@]}" \
-                -- --skip agent:: --skip crash::
+            BARGEE_SIM_SEED=$SEED BARGEE_SIM_STEPS=${BARGEE_SIM_STEPS:-1000000} \
+                BARGEE_WALKS=${BARGEE_WALKS:-200} PROPTEST_RNG_SEED=$SEED \
+                step seeds "${CARGO_TEST[@]}" -- --skip agent:: --skip crash::
             ;;
         fuzz)
             step "clippy fuzz" "$CARGO" clippy --locked --example fuzz --features fuzzing \

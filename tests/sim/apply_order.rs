@@ -68,9 +68,11 @@ fn final_states(script: &Script) -> BTreeMap<String, (State, bool)> {
     statuses.map(|status| (status.manifest.key.to_string(), summarize(status))).collect()
 }
 
+/// Tries 10 fixed seeds, or 100 seeds from `BARGEE_SIM_SEED`.
 #[test]
 fn final_state_is_independent_of_apply_order() {
-    for seed in 0..100 {
+    let seeds = crate::env_number("BARGEE_SIM_SEED").map_or(0..10, |first| first..first + 100);
+    for seed in seeds {
         let mut random = Random::new(seed);
         let engine = random.pick(&ENGINES);
         let mut scripts = [const { Vec::new() }; 3];

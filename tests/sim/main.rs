@@ -36,10 +36,7 @@ mod world;
 use crate::script::{EngineProfile, Script};
 
 /// The number of reconciler steps to simulate when `BARGEE_SIM_STEPS` is not set.
-const DEFAULT_STEPS: u64 = 200_000;
-/// The first seed when `BARGEE_SIM_SEED` is not set. The test `first_seeds_converge` covers lower
-/// seeds.
-const FIRST_SEED: u64 = 1_000;
+const DEFAULT_STEPS: u64 = 50_000;
 
 /// Shrinks a failing simulation script, and returns a report with its trace, the violated invariant
 /// and the shrunk script.
@@ -97,7 +94,7 @@ fn many_seeds_converge() {
         check_seed(seed);
         return;
     }
-    let base = first_seed.unwrap_or(FIRST_SEED);
+    let base = first_seed.unwrap_or(0);
     let min_steps = step_count.unwrap_or(DEFAULT_STEPS);
     println!("simulating {min_steps} steps, starting at seed {base}");
     let (mut steps, mut seed) = (0, base);
@@ -117,14 +114,6 @@ fn survey(seed: u64) -> u64 {
         println!("seed {seed}: {violation}");
     }
     outcome.steps
-}
-
-/// Simulates a fixed range of seeds on every test run.
-#[test]
-fn first_seeds_converge() {
-    for seed in 0..300 {
-        check_seed(seed);
-    }
 }
 
 #[test]

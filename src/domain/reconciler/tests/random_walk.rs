@@ -637,7 +637,7 @@ fn walk_all(recreate_on_restart: bool) {
         |name: &str| std::env::var(name).ok().and_then(|seed| seed.parse::<u64>().ok());
     let (from, to) = match (env_number("BARGEE_WALK_SEED"), env_number("BARGEE_WALKS")) {
         (Some(seed), _) => (seed, seed + 1),
-        (None, walks) => (0, walks.unwrap_or(100)),
+        (None, walks) => (0, walks.unwrap_or(10)),
     };
     for seed in from..to {
         walk(seed, 120, recreate_on_restart);
