@@ -24,7 +24,7 @@
 #   cluster-full  cluster-e2e with the production lease TTLs, a coordinator killed at each store
 #                 write, the loss of an etcd member, rollouts on ten nodes, and a partition
 #   browser       the dashboard in a headless Chromium
-#   crash-pairs   the crash matrix with two crashes, or two requests, in each run
+#   crash-pairs   the crash matrix with a second crash, request or fault in each run
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description

@@ -145,6 +145,7 @@ fn for_each_fault(trial: &Trial, modes: &[FaultMode], mut each: impl FnMut(&Tria
 
 /// A power cut crashes the agent and also stops the engine and all running containers.
 #[test]
+#[ignore = "test.sh crash"]
 fn converges_after_power_cut_at_any_point() {
     for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
         let trial = Trial { after_crash: World::cut_power, ..Trial::new(scenario) };
@@ -175,7 +176,7 @@ fn converges_after_call_with_unknown_result() {
 
 /// An engine call is slow, and the agent crashes at every point before or after the call completes.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-pairs"]
 fn converges_after_crash_during_slow_call() {
     let modes = [
         FaultMode::Slow(Completion::DelayMs(15_000)),
@@ -191,6 +192,7 @@ fn converges_after_crash_during_slow_call() {
 
 /// Each store commit in turn either fails once or stalls for 20 s.
 #[test]
+#[ignore = "test.sh crash"]
 fn converges_after_commit_fails_or_stalls() {
     let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
     for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
@@ -200,7 +202,7 @@ fn converges_after_commit_fails_or_stalls() {
 
 /// A store commit fails or stalls, and the agent then crashes at every later point.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-pairs"]
 fn converges_after_crash_following_store_failure() {
     let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
     for scenario in OVERLAPPING_SCENARIOS {
@@ -295,7 +297,7 @@ fn containers_leak_without_remove_entries() {
 /// entries for removals and replacements only block changes during replay and show which operations
 /// are in progress.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-pairs"]
 fn workload_removals_recover_from_record_alone() {
     let scenarios: Vec<&str> =
         SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS).map(|s| s.name).collect();
