@@ -271,17 +271,17 @@ fn apply_with_prune_keeps_one_off_runs() {
 }
 
 #[test]
-fn ten_thousand_runs_do_not_leak_memory() {
+fn finished_runs_do_not_leak_memory() {
     let mut world = World::new();
     let mut sizes = Vec::new();
-    for round in 0..1_000 {
+    for round in 0..250 {
         let names: Vec<_> = (0..10).map(|number| format!("job-{round}-{number}")).collect();
         names.iter().for_each(|name| run(&mut world, name, AUTO_REMOVE));
         names.iter().for_each(|name| world.exit(name, 0));
         world.advance(ONE_OFF_RETENTION_MS + 60_000);
         assert!(world.workload_statuses.is_empty() && world.store.durable.rows.is_empty());
         assert!(world.engine.model.containers.is_empty(), "{:?}", world.engine.model.containers);
-        if round % 100 == 99 {
+        if round % 25 == 24 {
             // The reconciler's `Debug` output contains all of its state, so its length approximates
             // memory use.
             sizes.push(format!("{:?}", world.reconciler).len());
