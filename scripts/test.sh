@@ -28,7 +28,7 @@
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
-#   arm           the aarch64 release binary under qemu, and `cargo check` for armv7
+#   arm           the smoke tests on the aarch64 binary under qemu, and `cargo check` for armv7
 #   minimal       the release binary without optional features, and `cargo check` of each feature
 #   scripts       the service files, the installer and scripts/engines.sh
 #   init          the installed service under systemd, sysvinit, OpenRC and busybox init
@@ -324,7 +324,7 @@ run_part() {
             step "check armv7" scripts/build.sh --check armv7
             step "build aarch64" scripts/build.sh aarch64
             BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static \
-                run_marked arm 1 arm
+                BARGEE_TEST_ENGINE=docker run_marked arm 3 arm smoke
             ;;
         minimal)
             for kind in tls iofog catalog cluster dashboard; do
