@@ -3,10 +3,14 @@
 use super::{ClusterStoreError, Credentials, StoreKind};
 use crate::os::tls;
 
+/// The TLS alerts with which a server rejects a client certificate, or asks for one.
+const CLIENT_CERTIFICATE_ALERTS: [&str; 4] =
+    ["CertificateRequired", "BadCertificate", "UnsupportedCertificate", "UnknownCA"];
+
 /// Adds advice to the `cause` of a connection that the server accepted but did not respond on. A
 /// server that expects another protocol usually closes the connection without an explanation.
 pub fn explain_connection(kind: StoreKind, uses_tls: bool, cause: &str) -> String {
-    let advice = if cause.contains("CertificateRequired") || cause.contains("BadCertificate") {
+    let advice = if CLIENT_CERTIFICATE_ALERTS.iter().any(|alert| cause.contains(alert)) {
         "set cluster.certFile and cluster.keyFile to a client certificate that the store trusts"
             .to_owned()
     } else if tls::is_unknown_ca(cause) {
@@ -34,4 +38,15 @@ pub fn denied(credentials: Option<&Credentials>, cause: &str) -> ClusterStoreErr
         Some(Credentials { user, .. }) => format!("account {user}: {cause}"),
         None => format!("no credentials are configured: {cause}"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejected_client_certificate_points_to_the_certificate_settings() {
+        let text = explain_connection(StoreKind::Redis, true, "received fatal alert: UnknownCA");
+        assert!(text.ends_with("a client certificate that the store trusts"), "{text}");
+    }
 }
