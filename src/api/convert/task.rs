@@ -43,7 +43,7 @@ pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
 
 /// Returns the dependent workloads that block a removal task. Dependents that are themselves being
 /// stopped or removed are left out, because they will be gone soon. Also returns the
-/// number of blockers that the status does not name.
+/// number of further dependents, which the workload's status omits to bound its size.
 fn blocking_dependents(backend: &dyn StatusReader, task: &Task) -> (Vec<String>, usize) {
     let Some(uid) = task
         .uid

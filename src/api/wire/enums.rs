@@ -180,8 +180,8 @@ api_enum! {
 }
 
 api_enum! {
-    /// Why a cluster workload's rollout was paused or rolled back or cannot advance, or that a
-    /// replica cannot be scheduled.
+    /// Why a cluster workload's rollout is paused, rolled back or stuck, or why a replica is
+    /// missing.
     RolloutReason from rollout::Reason {
         PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
         WaitingForNodes, WaitingForStart,

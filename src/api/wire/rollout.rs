@@ -26,8 +26,7 @@ pub struct ClusterRollout {
     pub failed_generation: u64,
     /// The phase of the rollout.
     pub phase: ClusterRolloutPhase,
-    /// Why the rollout was paused or rolled back or cannot advance, or that a replica cannot be
-    /// scheduled.
+    /// Why the rollout is paused, rolled back or stuck. Also set if a replica cannot be scheduled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<RolloutReason>,
     /// Human-readable description of the phase and the reason.

@@ -72,8 +72,9 @@ impl ClusterWorkload {
         self.placement.as_ref()?.replicas()
     }
 
-    /// Returns the placement for an earlier manifest, whose `stop.grace` is `grace`. If
-    /// `rescheduleAfter` is too short for it, it is raised to one second above the limit.
+    /// Returns the placement to use when rolling back to a manifest whose `stop.grace` is `grace`.
+    /// `rescheduleAfter` must leave a disconnected node time to stop its replica, so a value that
+    /// is too short for `grace` is raised to one second above the minimum.
     pub fn placement_for_grace(&self, grace: Millis) -> Option<Placement> {
         let mut placement = self.placement.clone();
         if self.policy.check_reschedule_after(self.replicas(), grace).is_err()

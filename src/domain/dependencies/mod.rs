@@ -46,7 +46,7 @@ pub(crate) struct DependencyGraph {
     dependents: BTreeMap<WorkloadKey, BTreeSet<Uid>>,
     /// The last known blockers of each workload that waits for its dependents.
     blockers: BTreeMap<Uid, Blockers>,
-    /// The last plan of each update that affects dependents.
+    /// For each workload whose update affects its dependents, the cached plan of how to treat them.
     updates: BTreeMap<Uid, UpdatePlan>,
     pub remote: RemoteDependencies,
     pub network_owners: NetworkOwners,

@@ -197,7 +197,8 @@ impl DependencyGraph {
             let new = cx.workloads.get(&uid).and_then(|workload| plan.evaluate(cx, workload));
             let old = plan.members.get(&uid);
             let Some(member) = new.as_ref().or(old) else { continue };
-            // Other edges can change whether the update reaches the member's own dependents.
+            // This workload's dependencies have changed, which can change whether the update also
+            // affects the workloads that depend on it. The plan must then be rebuilt.
             if self.dependents.contains_key(&member.key)
                 && old.map(|old| &old.edges) != new.as_ref().map(|new| &new.edges)
             {

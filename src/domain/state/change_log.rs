@@ -39,8 +39,8 @@ impl ChangeLog {
         self.recent.clear();
     }
 
-    /// Returns the current position. It includes the last entry, because another change of the same
-    /// workload adds no entry.
+    /// Returns a cursor for reading later changes. It points at the last entry rather than past it,
+    /// because consecutive changes of one workload share an entry.
     pub fn cursor(&self) -> ChangeCursor {
         ChangeCursor(self.first + self.recent.len().saturating_sub(1) as u64)
     }
