@@ -16,7 +16,7 @@ use rustls::{CertificateError, ClientConnection, RootCertStore, ServerConnection
 pub use rustls::{ClientConfig, ServerConfig};
 
 use super::relay::RelayThread;
-use super::{CertificateProblem, ClientOptions, TlsError};
+use super::{CertificateProblem, ClientOptions, TlsError, explain};
 use crate::limits::PEM_FILE_BYTES;
 use crate::os::{clock, open};
 
@@ -193,7 +193,7 @@ impl Identity {
                 Err(TlsError::new(key_file, cause))
             }
             Err(rustls::Error::InvalidCertificate(cause)) => {
-                Err(TlsError::new(cert_file, format!("invalid certificate: {cause}")))
+                Err(TlsError::new(cert_file, explain(&format!("invalid certificate: {cause}"))))
             }
             Err(error) => Err(TlsError::new(key_file, error)),
         }

@@ -42,12 +42,13 @@ impl TlsError {
 /// Formats a connection error, and adds the likely cause if the TLS handshake failed. Works on
 /// the error's text, because each client library wraps the errors of rustls in its own way.
 pub fn explain(error: &impl Display) -> String {
-    const ADVICE: [(&str, &str); 5] = [
+    const ADVICE: [(&str, &str); 6] = [
         ("InvalidContentType", "the server does not use TLS on this port"),
         ("certificate not valid yet", "this device's clock may be wrong"),
         ("certificate expired", "renew the certificate, or check this device's clock"),
         ("UnknownIssuer", "the certificate's CA is neither in the trust store nor in the CA file"),
         ("CaUsedAsEndEntity", "the server's certificate must not be a CA certificate"),
+        ("UnsupportedCertVersion", "the certificate must be X.509 version 3, with extensions"),
     ];
     let text = error.to_string();
     // ureq starts the text of each I/O error with this prefix.

@@ -165,7 +165,9 @@ fn unusable_file_is_named_in_the_error() {
     let certificates = Certificates::new();
     let Certificates { ca, server_cert, server_key, client_key, .. } = &certificates;
     let missing = Path::new("/nonexistent/key");
-    let cases: [(&Path, &Path, &Path, &str); 4] = [
+    let version_1 = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/api/x509-v1.pem"));
+    let cases: [(&Path, &Path, &Path, &str); 5] = [
+        (version_1, server_key, version_1, "must be X.509 version 3"),
         (server_cert, missing, missing, "No such file"),
         (client_key, server_key, client_key, "not a list of certificates"),
         (server_cert, ca, ca, "no unencrypted private key"),
