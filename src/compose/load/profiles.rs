@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::{Loader, Variables, tree};
+use crate::util::text::quoted;
 use crate::yaml::Node;
 
 impl Loader<'_> {
     /// Keeps the services that have no profile or an active one. The active profiles are
     /// `requested`, or else those in `COMPOSE_PROFILES`. The profile `*` activates all.
+    /// Warns about an active profile that no service has: with `--prune`, a misspelled name removes
+    /// the services that it was meant to keep.
     pub(super) fn apply_profiles(
         &mut self,
         root: &mut Node,
@@ -21,6 +24,7 @@ impl Loader<'_> {
         };
         let Some(services) = tree::get_mut(root, "services") else { return };
         let mut inactive = BTreeSet::new();
+        let mut unused = &active - &BTreeSet::from(["", "*"]);
         for entry in tree::entries_mut(services) {
             let Some(profiles) = tree::take(Rc::make_mut(&mut entry.value), "profiles") else {
                 continue;
@@ -31,10 +35,15 @@ impl Loader<'_> {
                     tree::text(item).or_else(|| self.mismatch(item, "a profile name"))
                 })
                 .collect();
+            unused.retain(|name| !names.contains(name));
             let is_active = names.iter().any(|name| active.contains(name));
             if !(is_active || names.is_empty() || active.contains("*")) {
                 inactive.insert(entry.key.clone());
             }
+        }
+        for name in unused {
+            let message = format!("no service has the profile {}", quoted(name));
+            self.warnings.add(0, String::new, message);
         }
         tree::retain(services, |service| !inactive.contains(&service.key));
         for service in tree::children_mut(root, "services") {

@@ -270,9 +270,11 @@ services:
     assert_eq!(services(&input, &[]), json!({"a": {"depends_on": {}}}));
     let files = [(".env", "COMPOSE_PROFILES=x, r"), ("b.env", "")];
     assert_eq!(names(&input, &files), "ac");
+    assert_eq!(load(&input, &files).warnings.len(), 1, "no service has the profile x");
     for (profile, expected) in [("p", "ab"), ("*", "abc")] {
         input.profiles = vec![profile.to_owned()];
         assert_eq!(names(&input, &files), expected);
+        assert_eq!(load(&input, &files).warnings, []);
     }
     let text = text.replace("false", "true");
     assert_rejected(&text, &[], "0.yaml:3 services.a.depends_on.b", "not active");
