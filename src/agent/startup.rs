@@ -148,12 +148,16 @@ fn add_missing_feature_notices(opened: &mut OpenedStore) {
     if let Err(error) = Feature::Cluster.require()
         && opened.records.iter().any(|record| record.source == Source::Cluster)
     {
-        opened.notices.push(format!("the cluster's workloads get no updates: {error}"));
+        opened.notices.push(format!(
+            "workloads assigned by a cluster keep running, but cannot be updated: {error}"
+        ));
     }
     if let Err(error) = Feature::Catalog.require()
         && !opened.catalog.is_empty()
     {
-        opened.notices.push(format!("models and knowledge bases get no updates: {error}"));
+        opened.notices.push(format!(
+            "models and knowledge bases stay mounted, but cannot be updated: {error}"
+        ));
     }
 }
 
