@@ -157,7 +157,7 @@ impl<'a> DependencyIndex<'a> {
         }
         let Some(other) = self.find(key) else { return format!("workload {key} does not exist") };
         if let StatusReason::JobUpdateFailed { generation, .. } = other.reason {
-            // The dependency's state describes the run of its previous revision.
+            // The dependency's state describes the job's run before the failed update.
             let failure = format!("its update to generation {generation} failed");
             return format!("waiting for {key} {expectation} ({failure})");
         }

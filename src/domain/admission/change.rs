@@ -280,7 +280,7 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
 }
 
 /// Applies `bargee start` or `restart`. A succeeded job with the restart policy `never` retries its
-/// failed update instead of running its previous revision again.
+/// failed update instead of running the spec from before that update again.
 fn request_start(record: &mut WorkloadRecord) {
     let exit = record.runs.last_exit.as_ref();
     let has_succeeded = exit.is_some_and(|exit| exit.succeeded() && !exit.forces_restart());

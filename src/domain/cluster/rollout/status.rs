@@ -128,7 +128,7 @@ impl Reason {
 
 /// The part of a rollout's status that does not depend on the nodes' reports.
 pub(crate) struct Summary<'a> {
-    /// The generation that `message` names: the failed one if there is one, or else the latest.
+    /// The workload generation whose rollout failed, or the latest generation if none failed.
     pub generation: u64,
     pub phase: Phase,
     pub reason: Option<Reason>,

@@ -272,7 +272,7 @@ fn crashing_rebuild_rolls_back_and_is_not_retried() {
 }
 
 /// An update is applied while the workload has no container, because it crashed and is being
-/// recreated. If the update fails, it must still roll back to the previous revision.
+/// recreated. If the update fails, it must still roll back to the last stable spec.
 #[test]
 fn rolls_back_to_stable_revision_that_had_no_container() {
     let mut world = stable_recreating_world(3_000, 1);

@@ -67,7 +67,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Like [`Self::report_update`], but does not run the leader.
+    /// Writes the update state of `web` on node `at` to the store, without running the leader.
     fn commit_update_report(&mut self, at: &str, update: UpdateState) {
         let Assignment { generation, controls, .. } = self.assignment(at, "web");
         let status = Some(InstanceStatus { generation, controls, update, ..Default::default() });
