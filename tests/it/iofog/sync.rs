@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use bargee::domain::timing::Timing;
 use serde_json::{Value, json};
 
 use super::controller::{
@@ -10,6 +11,7 @@ use super::controller::{
 };
 use super::fake::Version;
 use crate::support::device::{Device, service};
+use crate::support::timing::{NEVER, SHORT};
 use crate::support::{thread_count, until};
 
 #[test]
@@ -155,7 +157,9 @@ fn unfinished_update_keeps_only_the_secrets_of_its_old_container() {
 
 #[test]
 fn idle_agent_writes_nothing_while_it_polls_and_reports() {
-    let (controller, mut device) = (Controller::start(), Device::with_timing(TIMING));
+    // A container that becomes stable causes one write, which must not fall into the idle period.
+    let timing = Timing { stable: NEVER, row_write: SHORT, ..TIMING };
+    let (controller, mut device) = (Controller::start(), Device::with_timing(timing));
     controller.deploy(&[json!({"name": "web"})]);
     controller.provision(&device);
     controller.until_reported("web", "RUNNING");
@@ -167,6 +171,8 @@ fn idle_agent_writes_nothing_while_it_polls_and_reports() {
     device.start();
     until_connection(&device, "state", "connected");
     controller.until_polled();
+    device.until_running(&["web"]);
+    device.allow_batched_writes();
     let database = device.files();
     controller.until_polled();
     assert_eq!((files(&device), device.files()), (stored, database));
