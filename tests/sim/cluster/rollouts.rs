@@ -100,6 +100,8 @@ impl Cluster {
                     }),
                     _ => continue,
                 };
+                // The other coordinator needs time to learn of the request, even if no node does.
+                is_finished = false;
                 // A generation that has failed on every node cannot be resumed.
                 if let Err(error) = self.execute(format!("{request:?}"), request) {
                     assert!(status.phase == Phase::Paused && status.counts.failed > 0, "{error:?}");
@@ -180,8 +182,9 @@ impl Cluster {
         self.log("=== the faults have ended".to_owned());
         self.run_for(180_000);
         assert!(self.deploy_canary(WORKING_IMAGE));
-        // A working version needs no help, whatever came before it.
-        self.run_for(180_000);
+        // A working version needs no help, whatever came before it. Each of the three batches takes
+        // 30 s to verify, and up to a minute more if the node's watch has died silently.
+        self.run_for(300_000);
         let status = rollout::status(&self.view(), &key(CANARY)).unwrap();
         assert_eq!((status.phase, status.counts.updated), (Phase::Complete, 3), "{status:?}");
         self.check_containers();
