@@ -45,6 +45,16 @@ usage() {
     exit 2
 }
 
+# Runs `build` under a lock, because a second build would delete the first one's files.
+build_exclusively() (
+    mkdir -p "$(dirname "$BED")"
+    # `build` redirects stderr to its log, so the error goes to a copy.
+    exec 8>&2 9>"$BED.lock"
+    trap '[ $? = 0 ] || die "failed to build the test beds: see $BED/build.log" 2>&8' EXIT
+    flock 9
+    build
+)
+
 # Prints the PID of the host process that runs the guest, or nothing if the guest is stopped.
 guest_pid() {
     local pid
@@ -103,7 +113,7 @@ main() {
     local command=${1:-}
     [ "$(id -u)" = 0 ] || die "run as root"
     if [ "$command" = build ]; then
-        build
+        build_exclusively
         return
     fi
     [ $# -ge 2 ] || usage
@@ -111,7 +121,7 @@ main() {
     if [ "$command" = create ]; then
         [[ ${3:-} == container || ${3:-} == vm ]] || usage
         [ -z "$(ls -A "$DIR" 2>/dev/null)" ] || die "$DIR is not empty"
-        build
+        build_exclusively
         mkdir -p "$DIR"
         echo "$3" >"$DIR/kind"
     fi
