@@ -184,6 +184,17 @@ upgrade_leaves_service_disabled() {
     guest 'systemctl enable --quiet --now bargee'
 }
 
+purge_leaves_tarball_installation_alone() {
+    apt_in_guest remove bargee
+    guest /srv/tarball/install.sh
+    apt_in_guest purge bargee
+    guest 'ls /etc/bargee/config.yaml /var/lib/bargee/bargee.db; systemctl is-enabled bargee'
+    guest '/srv/tarball/install.sh --uninstall'
+    apt_in_guest install /srv/2.deb
+    guest 'systemctl is-enabled bargee'
+    wait_until_running
+}
+
 purge_keeps_only_user_data() {
     local before left expected=/etc/bargee/manifests.d/notes
     [ "$ENGINE" != containerd ] || expected+=$(printf '\n/var/lib/bargee/%s' logs volumes)
@@ -214,6 +225,7 @@ for ENGINE in "$@"; do
     check upgrade_fails_if_agent_does_not_start
     check reinstall_adopts_containers
     check upgrade_leaves_service_disabled
+    check purge_leaves_tarball_installation_alone
     check purge_keeps_only_user_data
     remove_guest
 done
