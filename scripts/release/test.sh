@@ -159,6 +159,12 @@ upgrade_does_not_drain() {
     guest 'bargee quiesce; : >/etc/bargee/config.yaml; systemctl restart bargee; bargee resume'
 }
 
+upgrade_reads_variables_as_systemd_does() {
+    guest 'echo BARGEE_CONTROLLER_REBOOT_COMMAND=[\"echo\",\"reboot\"] >>/etc/default/bargee
+        echo "NOTE=never touch /srv/executed" >>/etc/default/bargee
+        dpkg -i /srv/2.deb; test ! -e /srv/executed'
+}
+
 upgrade_fails_if_agent_does_not_start() {
     guest 'echo "engine: nonsense" >/etc/bargee/config.yaml
         if dpkg -i /srv/2.deb; then exit 1; fi
@@ -222,6 +228,7 @@ for ENGINE in "$@"; do
     check workloads_start_after_reboot
     check upgrade_restarts_no_container
     check upgrade_does_not_drain
+    check upgrade_reads_variables_as_systemd_does
     check upgrade_fails_if_agent_does_not_start
     check reinstall_adopts_containers
     check upgrade_leaves_service_disabled

@@ -1,12 +1,27 @@
 # shellcheck shell=sh
 # Functions that install.sh and the Debian package use to query the agent.
 
-# cli ARGS... : runs the CLI with the service's settings. The caller's variables are dropped,
-# because they could select the agent of another device.
-cli() {
-    env -i /bin/sh -ac '[ ! -r /etc/default/bargee ] || . /etc/default/bargee
-        exec /usr/local/bin/bargee "$@"' sh "$@" 2>/dev/null
+# Prints /etc/default/bargee as shell code. For systemd, an unquoted value is the rest of the line,
+# which a shell would split, expand or run as a command.
+service_variables() {
+    [ -r /etc/default/bargee ] || return 0
+    if [ -d /run/systemd/system ]; then
+        sed "s/[[:space:]]*\$//; /^[[:space:]]*;/d
+            s/^[[:space:]]*\\([A-Za-z0-9_]*\\)[[:space:]]*=[[:space:]]*/\\1=/
+            /^[A-Za-z0-9_]*=[^\"']/{ s/'/'\\\\''/g; s/=\\(.*\\)/='\\1'/; }" /etc/default/bargee
+    else
+        cat /etc/default/bargee
+    fi
 }
+
+# with_settings COMMAND... : runs COMMAND with the service's variables. The caller's variables are
+# dropped, because they could select the agent of another device.
+with_settings() {
+    # shellcheck disable=SC2016 # expanded by the inner shell
+    service_variables | env -i /bin/sh -ac 'eval "$(cat)"; exec "$@"' sh "$@"
+}
+
+cli() { with_settings /usr/local/bin/bargee "$@" 2>/dev/null; }
 
 # field SECTION KEY : prints SECTION.KEY of the CLI's YAML output on stdin, if it is there.
 field() { sed -n "/^$1:/,/^[^ ]/s/^  $2: //p"; }
