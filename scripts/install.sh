@@ -252,12 +252,9 @@ start_service() {
     # A restart would stop a working agent, and possibly drain it, for one that cannot start.
     cli config show >/dev/null \
         || die "the configuration is invalid: fix what 'bargee config check' reports, then install again"
-    if would_drain && cli quiesce --for 10m >/dev/null; then
-        restart_service
-        cli resume >/dev/null || die "reconciliation is still paused: run 'bargee resume'"
-    else
-        restart_service
-    fi
+    trap resume_after_upgrade EXIT
+    pause_for_upgrade
+    restart_service
 }
 
 stop_service() {

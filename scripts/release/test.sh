@@ -156,7 +156,16 @@ upgrade_does_not_drain() {
     wait_until_running
     restarts_only_agent install --reinstall /srv/2.deb
     guest 'bargee status -o yaml >status; ! grep ^quiesced: status'
-    guest 'bargee quiesce; : >/etc/bargee/config.yaml; systemctl restart bargee; bargee resume'
+}
+
+repeated_upgrade_ends_only_its_own_pause() {
+    guest 'dir=/run/systemd/system/bargee.service.d; mkdir -p $dir
+        printf "[Service]\nExecStartPre=false\n" >$dir/fail.conf
+        if dpkg -i /srv/2.deb; then exit 1; fi
+        rm -r $dir; dpkg --configure bargee
+        bargee status -o yaml >status; ! grep ^quiesced: status'
+    guest 'bargee quiesce; dpkg -i /srv/2.deb; bargee status -o yaml >status; grep ^quiesced: status
+        : >/etc/bargee/config.yaml; systemctl restart bargee; bargee resume'
 }
 
 upgrade_reads_variables_as_systemd_does() {
@@ -228,6 +237,7 @@ for ENGINE in "$@"; do
     check workloads_start_after_reboot
     check upgrade_restarts_no_container
     check upgrade_does_not_drain
+    check repeated_upgrade_ends_only_its_own_pause
     check upgrade_reads_variables_as_systemd_does
     check upgrade_fails_if_agent_does_not_start
     check reinstall_adopts_containers

@@ -29,8 +29,32 @@ field() { sed -n "/^$1:/,/^[^ ]/s/^  $2: //p"; }
 # Prints the engine that a running agent is connected to, if any.
 running_engine() { cli status -o yaml | field engine name | tr '[:upper:]' '[:lower:]'; }
 
-# Succeeds if stopping the agent would stop its workloads. A paused agent does not drain.
-would_drain() {
-    [ "$(cli config show -o yaml | field shutdown policy)" = drain ] \
-        && status=$(cli status -o yaml) && [ -z "$(echo "$status" | field quiesced until)" ]
+# Holds the end of the pause that an upgrade began, so that the next attempt can tell the pause of a
+# failed upgrade from the user's.
+PAUSE_FILE=/run/bargee-upgrade-pause
+
+# Prints the end of the agent's pause in Unix milliseconds, or nothing if it is not paused.
+paused_until() { cli status -o yaml | field quiesced until; }
+
+is_paused_by_upgrade() {
+    recorded=$(cat $PAUSE_FILE 2>/dev/null) && actual=$(paused_until) || return 1
+    # The agent converts the time from another clock, so it varies slightly.
+    [ -n "$recorded" ] && [ -n "$actual" ] && [ $(((actual - recorded) / 100)) = 0 ]
+}
+
+# Pauses an agent that would stop its workloads when it is restarted. A paused agent does not drain.
+pause_for_upgrade() {
+    [ "$(cli config show -o yaml | field shutdown policy)" = drain ] || return 0
+    [ -z "$(paused_until)" ] || is_paused_by_upgrade || return 0
+    if cli quiesce --for 10m >/dev/null; then paused_until >$PAUSE_FILE; fi
+}
+
+# Ends the pause of this or an earlier upgrade, if the agent is running.
+resume_after_upgrade() {
+    is_paused_by_upgrade || return 0
+    if cli resume >/dev/null; then
+        rm -f $PAUSE_FILE
+    else
+        echo "warning: reconciliation is still paused: run 'bargee resume'" >&2
+    fi
 }
