@@ -83,12 +83,24 @@ verify_checksum() {
     [ "$expected" = "$actual" ] || die "$BINARY does not match $BINARY.sha256"
 }
 
-# install_file SOURCE DESTINATION MODE : replaces DESTINATION atomically, so it is safe against
-# power cuts and works while the old binary is running.
+# check_binary FILE : fails if the agent could not start from FILE. An empty file runs as a script
+# and succeeds, so the test is for output.
+check_binary() {
+    [ -z "$START" ] || [ -n "$(with_settings "$1" config show)" ] || {
+        echo "error: $BINARY does not run on this device, or rejects the configuration" >&2
+        return 1
+    }
+}
+
+# install_file SOURCE DESTINATION MODE [CHECK] : replaces DESTINATION atomically, so it is safe
+# against power cuts and works while the old binary is running. The function CHECK can reject the
+# copy before it replaces anything.
 install_file() {
     mkdir -p "$(dirname "$ROOT$2")"
-    cp "$1" "$ROOT$2.new"
-    chmod "$3" "$ROOT$2.new"
+    if ! { cp "$1" "$ROOT$2.new" && chmod "$3" "$ROOT$2.new" && "${4:-true}" "$ROOT$2.new"; }; then
+        rm -f "$ROOT$2.new"
+        die "failed to install $ROOT$2"
+    fi
     sync
     mv -f "$ROOT$2.new" "$ROOT$2"
 }
@@ -157,7 +169,7 @@ install_files() {
         mkdir -p "$ROOT/var/lib/bargee"
         chmod 700 "$ROOT/var/lib/bargee"
     fi
-    install_file "$BINARY" /usr/local/bin/bargee 755
+    install_file "$BINARY" /usr/local/bin/bargee 755 check_binary
     mkdir -p "$ROOT/etc/bargee"
     # The configuration may contain secrets.
     chmod 750 "$ROOT/etc/bargee"
@@ -249,9 +261,6 @@ restart_service() {
 # Starts the new agent while the workloads keep running.
 start_service() {
     [ -n "$START" ] || return 0
-    # A restart would stop a working agent, and possibly drain it, for one that cannot start.
-    cli config show >/dev/null \
-        || die "the configuration is invalid: fix what 'bargee config check' reports, then install again"
     trap resume_after_upgrade EXIT
     pause_for_upgrade
     restart_service

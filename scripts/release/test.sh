@@ -115,6 +115,16 @@ create_guest() {
     guest 'rm /usr/sbin/policy-rc.d'
 }
 
+installer_keeps_old_binary_if_new_one_does_not_run() {
+    guest '/srv/tarball/install.sh
+        for size in 0 1M; do
+            head -c $size /usr/local/bin/bargee >truncated
+            if /srv/tarball/install.sh --binary truncated; then exit 1; fi
+            cmp /srv/tarball/bargee-x86_64 /usr/local/bin/bargee
+            test ! -e /usr/local/bin/bargee.new
+        done'
+}
+
 package_refuses_to_install_over_tarball() {
     guest '/srv/tarball/install.sh; bargee status >/dev/null
         if dpkg -i /srv/1.deb 2>error; then exit 1; fi
@@ -232,6 +242,7 @@ check package_passes_linters
 prepare_guest_files
 for ENGINE in "$@"; do
     create_guest
+    check installer_keeps_old_binary_if_new_one_does_not_run
     check package_refuses_to_install_over_tarball
     check install_starts_agent
     check workloads_start_after_reboot
