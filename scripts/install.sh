@@ -13,6 +13,7 @@
 # --uninstall keeps the configuration, data and containers; --purge also deletes configuration and
 # data.
 set -eu
+umask 022
 
 HERE=$(cd "$(dirname "$0")" && pwd)
 ROOT=

@@ -220,7 +220,7 @@ test_service() {
 
 # ---- the installer -------------------------------------------------------------------------------
 
-install_into() { sh scripts/install.sh --root "$WORK/root" --binary "$WORK/bin" "$@"; }
+install_into() (umask 077 && sh scripts/install.sh --root "$WORK/root" --binary "$WORK/bin" "$@")
 
 # has_mode OCTAL FILE
 has_mode() { [ "$(stat -c %a "$WORK/root$2")" = "$1" ]; }
@@ -237,6 +237,7 @@ test_install() {
     (cd "$WORK" && sha256sum bin >bin.sha256)
     check "install, sysv" install_into --init sysv
     check "install: the binary" has_mode 755 /usr/local/bin/bargee
+    check "install: directories ignore the umask" has_mode 755 /usr/local/bin
     check "install: the init script" has_mode 755 /etc/init.d/bargee
     check "install: the data directory is private" has_mode 700 /var/lib/bargee
     check "install, systemd" install_into --init systemd
