@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Functions that install.sh and the Debian package use to query the agent.
+# Functions that install.sh and the Debian package use to query and pause the agent.
 
 # Prints /etc/default/bargee as shell code. For systemd, an unquoted value is the rest of the line,
 # which a shell would split, expand or run as a command.
@@ -32,6 +32,7 @@ running_engine() { cli status -o yaml | field engine name | tr '[:upper:]' '[:lo
 # Holds the end of the pause that an upgrade began, so that the next attempt can tell the pause of a
 # failed upgrade from the user's.
 PAUSE_FILE=/run/bargee-upgrade-pause
+PAUSED=
 
 # Prints the end of the agent's pause in Unix milliseconds, or nothing if it is not paused.
 paused_until() { cli status -o yaml | field quiesced until; }
@@ -46,15 +47,17 @@ is_paused_by_upgrade() {
 pause_for_upgrade() {
     [ "$(cli config show -o yaml | field shutdown policy)" = drain ] || return 0
     [ -z "$(paused_until)" ] || is_paused_by_upgrade || return 0
-    if cli quiesce --for 10m >/dev/null; then paused_until >$PAUSE_FILE; fi
+    cli quiesce --for 10m >/dev/null || return 0
+    PAUSED=yes
+    paused_until >$PAUSE_FILE || true
 }
 
 # Ends the pause of this or an earlier upgrade, if the agent is running.
 resume_after_upgrade() {
-    is_paused_by_upgrade || return 0
+    [ -n "$PAUSED" ] || is_paused_by_upgrade || return 0
     if cli resume >/dev/null; then
         rm -f $PAUSE_FILE
     else
-        echo "warning: reconciliation is still paused: run 'bargee resume'" >&2
+        echo "warning: reconciliation stays paused for up to 10 minutes: see 'bargee resume'" >&2
     fi
 }
