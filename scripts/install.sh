@@ -292,13 +292,20 @@ uninstall() {
         ! have systemctl || systemctl daemon-reload 2>/dev/null || true
     fi
     if [ -n "$PURGE" ]; then
-        if [ "$(setting dataDir BARGEE_DATA_DIR)" = "$OPENWRT_DATA_DIR" ]; then
+        data_dir=$(setting dataDir BARGEE_DATA_DIR)
+        real_dir=$(readlink -f "$ROOT${data_dir:-/var/lib/bargee}") || true
+        if [ "$data_dir" = "$OPENWRT_DATA_DIR" ]; then
             delete_data_dir "$OPENWRT_DATA_DIR"
         fi
         delete_data_dir /var/lib/bargee
         rm -rf "$ROOT/etc/bargee" "$ROOT/etc/default/bargee" \
             "$ROOT/var/log/bargee.log" "$ROOT/var/log/bargee.log.1"
-        echo "Uninstalled bargee and deleted its configuration and data."
+        # A directory that the user chose may hold other files too.
+        if [ -n "$(ls -A "$real_dir" 2>/dev/null)" ]; then
+            echo "Uninstalled bargee and deleted its configuration. Kept the data in $real_dir."
+        else
+            echo "Uninstalled bargee and deleted its configuration and data."
+        fi
     else
         echo "Uninstalled bargee. Kept /etc/bargee and the data directory."
         echo "If you reinstall bargee, it adopts its existing containers."

@@ -280,6 +280,10 @@ test_install() {
     check "uninstall: data is kept" test -d "$WORK/root/var/lib/bargee"
     check "uninstall twice, and purge" install_into --uninstall --purge
     check "purge: nothing is left" no_files_in "$WORK/root"
+    install -D /dev/null "$WORK/root/srv/data/lock"
+    install -D /dev/stdin "$WORK/root/etc/bargee/config.yaml" <<<"dataDir: /srv/data"
+    check "purge: names a custom data directory that it keeps" \
+        grep -q "Kept the data in .*/srv/data" <(install_into --uninstall --purge)
     install -D /dev/stdin "$WORK/root/var/lib/dpkg/info/bargee.list" <<</usr/bin/bargee
     check "install: refused next to the Debian package" exits_with 1 install_into
     check "install: usage" exits_with 2 install_into --nonsense
