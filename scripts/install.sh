@@ -39,11 +39,12 @@ parse_arguments() {
     while [ $# -gt 0 ]; do
         case $1 in
             --binary | --init | --root)
-                [ $# -ge 2 ] || die "$1 requires a value"
+                # An empty --root, as from an unset variable, would select the running system.
+                [ -n "${2:-}" ] || die "$1 requires a value"
                 case $1 in
                     --binary) BINARY=$2 ;;
                     --init) INIT=$2 ;;
-                    --root) ROOT=${2%/} ;;
+                    --root) ROOT=$2 ;;
                 esac
                 shift
                 ;;
@@ -61,6 +62,7 @@ parse_arguments() {
         '' | systemd | openrc | procd | sysv) ;;
         *) die "--init must be systemd, openrc, procd or sysv, not '$INIT'" ;;
     esac
+    [ -z "$PURGE" ] || [ "$ACTION" = uninstall ] || die "--purge requires --uninstall"
     # A service installed under --root cannot be started.
     [ -z "$ROOT" ] || START=
 }

@@ -235,6 +235,9 @@ test_install() {
     local drop_in=/etc/systemd/system/bargee.service.d/podman.conf
     echo one >"$WORK/bin"
     (cd "$WORK" && sha256sum bin >bin.sha256)
+    # If the empty value is accepted, --help ends the script before it changes the host.
+    check "install: an empty --root is refused" exits_with 1 install_into --root '' --help
+    check "install: --purge alone is refused" exits_with 1 install_into --purge
     check "install, sysv" install_into --init sysv
     check "install: the binary" has_mode 755 /usr/local/bin/bargee
     check "install: directories ignore the umask" has_mode 755 /usr/local/bin
