@@ -289,6 +289,7 @@ uninstall() {
         "$ROOT$DROP_INS/podman.conf" "$ROOT/etc/runlevels/default/bargee" \
         "$ROOT/etc/rc.d/S99bargee" "$ROOT/etc/rc.d/K01bargee" \
         "$ROOT/etc/init.d/bargee" "$ROOT/etc/init.d/S95bargee" "$ROOT/usr/local/bin/bargee"
+    rmdir "$ROOT$DROP_INS" 2>/dev/null || true
     if [ -z "$ROOT" ]; then
         ! have update-rc.d || update-rc.d bargee remove >/dev/null 2>&1 || true
         ! have systemctl || systemctl daemon-reload 2>/dev/null || true
