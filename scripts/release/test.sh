@@ -202,6 +202,12 @@ reinstall_adopts_containers() {
     assert_same containers "$before" "$(containers)"
 }
 
+upgrade_works_without_init_script() {
+    guest 'mv /etc/init.d/bargee /srv/init-script'
+    apt_in_guest install --reinstall /srv/2.deb
+    guest 'mv /srv/init-script /etc/init.d/bargee'
+}
+
 upgrade_leaves_service_disabled() {
     guest 'systemctl disable --quiet --now bargee'
     apt_in_guest install --reinstall /srv/2.deb
@@ -252,6 +258,7 @@ for ENGINE in "$@"; do
     check upgrade_reads_variables_as_systemd_does
     check upgrade_fails_if_agent_does_not_start
     check reinstall_adopts_containers
+    check upgrade_works_without_init_script
     check upgrade_leaves_service_disabled
     check purge_leaves_tarball_installation_alone
     check purge_keeps_only_user_data
