@@ -1,4 +1,4 @@
-//! Checks the credentials, tokens and certificates that the configuration names, for
+//! Checks the credentials, tokens, certificates and group that the configuration names, for
 //! `bargee config check`.
 
 use super::server::{listeners, tokens};
@@ -10,6 +10,7 @@ use crate::config::Config;
 pub fn check_config_files(config: &Config) -> Result<Vec<String>, Vec<String>> {
     let mut results = vec![cluster::check_files(&config.cluster)];
     results.push(alerts::check_files(config).map_err(AgentError::Config));
+    results.push(listeners::socket_group(&config.access).map(drop));
     if config.access.listen.value.is_some() {
         results.push(tokens::check_files(&config.access).map_err(AgentError::Config));
         results.push(listeners::load_certificate(&config.access).map(drop));

@@ -23,12 +23,7 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     hosts.extend(config.cluster.advertised_host().map(str::to_owned));
     let access = Arc::new(AccessControl::new(hosts, settings.public.value.clone()));
     let tokens = Tokens::new(Arc::clone(&access));
-    let group = settings.group.value.as_deref().map(|name| {
-        let missing =
-            format!("api.group: group {name} does not exist; create it or use a numeric group ID");
-        group::id(name).ok_or(AgentError::Config(missing))
-    });
-    let group = group.transpose()?;
+    let group = socket_group(settings)?;
     let (mut network, mut tls) = (None, None);
     if let Some(address) = settings.listen.value {
         tokens.load(settings).map_err(AgentError::Config)?;
@@ -41,6 +36,14 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     let local = bind_unix_socket(&config.api_socket.value, group)?;
     let (private_dir, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
     Ok((ServerOptions { local, network, tls, private_dir, access, debug, cluster: None }, tokens))
+}
+
+/// Returns the ID of the group that `api.group` names, or `None` if it is not set.
+pub fn socket_group(settings: &AccessConfig) -> Result<Option<u32>, AgentError> {
+    let Some(name) = &settings.group.value else { return Ok(None) };
+    let missing =
+        format!("api.group: group {name} does not exist; create it or use a numeric group ID");
+    group::id(name).map(Some).ok_or(AgentError::Config(missing))
 }
 
 /// Returns the TLS settings of the API's TCP listener, or `None` if it serves plain HTTP.

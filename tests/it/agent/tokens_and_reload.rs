@@ -101,7 +101,9 @@ fn tokens_are_created_persisted_rotated_and_never_leaked() {
 fn socket_gets_configured_group_and_no_token_exists_without_tcp() {
     let mut device = Device::new();
     device.configure("api: {group: nobody-has-it}");
-    assert!(device.fail_to_start().err.contains("group nobody-has-it does not exist"));
+    for output in [device.cli(&["config", "check"]), device.fail_to_start()] {
+        assert!(output.err.contains("group nobody-has-it does not exist"), "{output:?}");
+    }
     // Only root can assign a file to an arbitrary group, so other users test with their own group.
     let group =
         if nix::unistd::geteuid().is_root() { 4_242 } else { nix::unistd::getegid().as_raw() };
