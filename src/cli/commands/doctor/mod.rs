@@ -82,7 +82,7 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
     let mut settings = Vec::new();
     match (cx.io.check_config)(global.config.as_deref()) {
         Ok(config) => {
-            let remedy = "correct the setting in the config file or the environment";
+            let remedy = "correct the setting, or use sudo if the config file is not readable";
             checks.extend(config.warnings.iter().map(|one| Check::warning("config", one, remedy)));
             if config.warnings.is_empty() {
                 checks.push(Check::ok("config", "valid"));
