@@ -40,6 +40,7 @@ Exit codes:
   4   Not found
   5   Conflict, or the request is queued but blocked
   10  Agent unreachable
+
 'exec' and 'run' exit with the code of the command they ran.";
 
 /// Keep the containers on this device in their desired state
