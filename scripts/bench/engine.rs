@@ -9,15 +9,17 @@ use bargee::domain::ids::{ContainerId, EngineKind};
 use bargee::engine::{Engine, Timeouts};
 use bargee::limits;
 
+use crate::Result;
 use crate::agent::{Agent, AgentLauncher, manifests, string_field};
+use crate::process::{self, MemoryGoals, report_memory};
 use crate::proxy::{HTTP2_CALL, Proxy};
 use crate::report::{Report, median};
 use crate::stopwatch::{now, pause};
-use crate::{Result, process};
 
 const WORKLOADS: usize = 100;
 const EVENTS: usize = 20;
 const LIST: &str = "GET /containers/json";
+const MEMORY_GOALS: MemoryGoals = MemoryGoals { rss: Some(12.0), anonymous: Some(4.0) };
 
 /// A real container engine to run the benchmarks on.
 #[derive(Clone)]
@@ -56,7 +58,7 @@ pub fn measure(
     let agent = launcher.start()?;
     // Wait until the agent has taken its first sample of workload CPU and memory usage.
     pause(Duration::from_secs(if quick { 2 } else { 12 }));
-    report_memory(report, "0 workloads", &agent, None)?;
+    report_memory(report, "0 workloads", agent.pid(), MemoryGoals::default())?;
 
     agent.apply(&manifests("idle", WORKLOADS))?;
     agent.wait_for("Running", WORKLOADS as u64)?;
@@ -70,25 +72,15 @@ pub fn measure(
     } else {
         measure_idle_minute(report, &agent, &proxy)?;
     }
-    report_memory(report, "100 workloads", &agent, Some(8.0))?;
+    report_memory(report, "100 workloads", agent.pid(), MEMORY_GOALS)?;
     measure_event_latency(report, &agent, &proxy, &engine)?;
     agent.stop_without_shutdown_exits();
 
     let agent = launcher.start()?;
     agent.wait_for("Running", (WORKLOADS - EVENTS) as u64)?;
     pause(Duration::from_secs(if quick { 2 } else { 12 }));
-    report_memory(report, "100 workloads, after agent restart", &agent, Some(8.0))?;
+    report_memory(report, "100 workloads, after agent restart", agent.pid(), MEMORY_GOALS)?;
     agent.remove_all()
-}
-
-fn report_memory(report: &mut Report, what: &str, agent: &Agent, goal: Option<f64>) -> Result<()> {
-    let memory = process::memory(agent.pid())?;
-    let mib = |kib: u64| kib as f64 / 1_024.0;
-    report.figure(&format!("memory, {what}: RSS"), mib(memory.rss), "MiB", goal);
-    report.figure(&format!("memory, {what}: PSS"), mib(memory.pss), "MiB", None);
-    report.figure(&format!("memory, {what}: peak"), mib(memory.peak), "MiB", None);
-    report.figure(&format!("memory, {what}: reserved"), mib(memory.data), "MiB", None);
-    Ok(())
 }
 
 /// Measures the agent during one idle minute, in which it lists all containers once and samples
@@ -103,8 +95,8 @@ fn measure_idle_minute(report: &mut Report, agent: &Agent, proxy: &Proxy) -> Res
     let total: u64 = usage.cpu_ns.values().sum();
     let stats = usage.cpu_ns.get("stats").copied().unwrap_or(0);
     let name = |what| format!("idle minute, 100 workloads: {what}");
-    report.figure(&name("CPU without stats"), percent(total - stats), "%", Some(0.05));
-    report.figure(&name("CPU with stats"), percent(total), "%", Some(0.1));
+    report.figure(&name("CPU without stats"), percent(total - stats), "%", None);
+    report.figure(&name("CPU with stats"), percent(total), "%", Some(0.05));
     report.figure(&name("bytes written"), usage.bytes_written as f64, "B", Some(0.0));
     report.figure(&name("wakeups"), usage.wakeups.values().sum::<u64>() as f64, "", None);
 

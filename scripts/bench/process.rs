@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use crate::Result;
+use crate::report::Report;
 
 /// Memory of a process in KiB.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +14,8 @@ pub struct Memory {
     /// Proportional set size: resident memory, with each shared page divided among the processes
     /// that use it.
     pub pss: u64,
+    /// Resident memory that no file backs, so that the kernel cannot evict it without swap.
+    pub anonymous: u64,
     /// Peak resident set size.
     pub peak: u64,
     /// The process's private writable memory (heap and stacks), whether used or not. The kernel
@@ -32,12 +35,35 @@ pub struct Usage {
     pub bytes_written: u64,
 }
 
+/// Upper limits for the memory usage of a process, in MiB.
+#[derive(Clone, Copy, Default)]
+pub struct MemoryGoals {
+    pub rss: Option<f64>,
+    pub anonymous: Option<f64>,
+}
+
+/// Prints the memory usage of process `pid`. `what` describes the state that it is in.
+pub fn report_memory(report: &mut Report, what: &str, pid: u32, goals: MemoryGoals) -> Result<()> {
+    let Memory { rss, pss, anonymous, peak, data } = memory(pid)?;
+    for (name, kib, goal) in [
+        ("RSS", rss, goals.rss),
+        ("anonymous", anonymous, goals.anonymous),
+        ("PSS", pss, None),
+        ("peak", peak, None),
+        ("reserved", data, None),
+    ] {
+        report.figure(&format!("memory, {what}: {name}"), kib as f64 / 1_024.0, "MiB", goal);
+    }
+    Ok(())
+}
+
 /// Reads the memory usage of process `pid`.
 pub fn memory(pid: u32) -> Result<Memory> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     Ok(Memory {
         rss: field(&status, "VmRSS:")?,
+        anonymous: field(&status, "RssAnon:")?,
         pss: field(&rollup, "Pss:")?,
         peak: field(&status, "VmHWM:")?,
         data: field(&status, "VmData:")?,

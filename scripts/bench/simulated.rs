@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use bargee::domain::ids::EngineKind;
 
+use crate::Result;
 use crate::agent::{Agent, AgentLauncher, manifests, string_field};
 use crate::engine::TargetEngine;
+use crate::process::{MemoryGoals, report_memory};
 use crate::report::{Report, median};
 use crate::scripted::ScriptedEngine;
 use crate::stopwatch::{now, pause, seconds_since};
-use crate::{Result, process};
 
 const WORKLOADS: usize = 1_000;
 const EVENTS: usize = 50;
+const MEMORY_GOALS: MemoryGoals = MemoryGoals { rss: None, anonymous: Some(12.0) };
 
 /// Runs the benchmarks on the fake engine and prints the results.
 pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
@@ -31,7 +33,7 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     // the agent does not retain all transitions when 1,000 workloads start at once.
     agent.wait_for("Running", WORKLOADS as u64)?;
     report.figure("scripted engine: 1000 to RUNNING", seconds_since(started), "s", None);
-    report_memory(report, "1000 workloads, after deploy", &agent)?;
+    report_memory(report, "1000 workloads, after deploy", agent.pid(), MEMORY_GOALS)?;
     measure_event_latency(report, &engine, &agent)?;
     agent.stop_without_shutdown_exits();
 
@@ -53,17 +55,7 @@ pub fn measure(report: &mut Report, program: &Path) -> Result<()> {
     // Before measuring the agent's memory, wait until the agent has sampled the workloads' resource
     // usage and read its stored workload records once more.
     pause(Duration::from_secs(12));
-    report_memory(report, "1000 workloads, after agent restart", &agent)
-}
-
-fn report_memory(report: &mut Report, what: &str, agent: &Agent) -> Result<()> {
-    let memory = process::memory(agent.pid())?;
-    let mib = |kib: u64| kib as f64 / 1_024.0;
-    report.figure(&format!("memory, {what}: RSS"), mib(memory.rss), "MiB", Some(16.0));
-    report.figure(&format!("memory, {what}: PSS"), mib(memory.pss), "MiB", None);
-    report.figure(&format!("memory, {what}: peak"), mib(memory.peak), "MiB", None);
-    report.figure(&format!("memory, {what}: reserved"), mib(memory.data), "MiB", None);
-    Ok(())
+    report_memory(report, "1000 workloads, after agent restart", agent.pid(), MEMORY_GOALS)
 }
 
 /// Measures the time from when the fake engine sends a container exit event until the API shows the
