@@ -35,15 +35,16 @@ pub struct Usage {
     pub bytes_written: u64,
 }
 
-/// Upper limits for the memory usage of a process, in MiB.
+/// The benchmark goals for the memory usage of a process, in MiB. `None` means no goal.
 #[derive(Clone, Copy, Default)]
 pub struct MemoryGoals {
     pub rss: Option<f64>,
     pub anonymous: Option<f64>,
 }
 
-/// Prints the memory usage of process `pid`. `what` describes the state that it is in.
-pub fn report_memory(report: &mut Report, what: &str, pid: u32, goals: MemoryGoals) -> Result<()> {
+/// Prints the memory usage of process `pid` next to `goals`. Each line includes `label`, such as
+/// "100 workloads".
+pub fn report_memory(report: &mut Report, label: &str, pid: u32, goals: MemoryGoals) -> Result<()> {
     let Memory { rss, pss, anonymous, peak, data } = memory(pid)?;
     for (name, kib, goal) in [
         ("RSS", rss, goals.rss),
@@ -52,7 +53,7 @@ pub fn report_memory(report: &mut Report, what: &str, pid: u32, goals: MemoryGoa
         ("peak", peak, None),
         ("reserved", data, None),
     ] {
-        report.figure(&format!("memory, {what}: {name}"), kib as f64 / 1_024.0, "MiB", goal);
+        report.figure(&format!("memory, {label}: {name}"), kib as f64 / 1_024.0, "MiB", goal);
     }
     Ok(())
 }

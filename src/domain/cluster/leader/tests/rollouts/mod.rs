@@ -67,7 +67,8 @@ impl Cluster {
         self.settle();
     }
 
-    /// Writes the update state of `web` on node `at` to the store, without running the leader.
+    /// Stores a report in which the node named `at` says how the update of the workload `web` is
+    /// going. The leader does not process the report yet.
     fn commit_update_report(&mut self, at: &str, update: UpdateState) {
         let Assignment { generation, controls, .. } = self.assignment(at, "web");
         let status = Some(InstanceStatus { generation, controls, update, ..Default::default() });
