@@ -264,8 +264,7 @@ restart_service() {
 # Starts the new agent while the workloads keep running.
 start_service() {
     [ -n "$START" ] || return 0
-    trap resume_after_upgrade EXIT
-    pause_for_upgrade
+    mark_upgrade
     restart_service
 }
 

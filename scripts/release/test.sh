@@ -164,18 +164,16 @@ upgrade_restarts_no_container() {
 upgrade_does_not_drain() {
     guest 'echo "shutdown: {policy: drain}" >/etc/bargee/config.yaml; systemctl restart bargee'
     wait_until_running
+    # The running agent still has the drain policy.
+    guest ': >/etc/bargee/config.yaml'
     restarts_only_agent install --reinstall /srv/2.deb
-    guest 'bargee status -o yaml >status; ! grep ^quiesced: status'
 }
 
-repeated_upgrade_ends_only_its_own_pause() {
+failed_restart_fails_upgrade() {
     guest 'dir=/run/systemd/system/bargee.service.d; mkdir -p $dir
         printf "[Service]\nExecStartPre=false\n" >$dir/fail.conf
         if dpkg -i /srv/2.deb; then exit 1; fi
-        rm -r $dir; dpkg --configure bargee
-        bargee status -o yaml >status; ! grep ^quiesced: status'
-    guest 'bargee quiesce; dpkg -i /srv/2.deb; bargee status -o yaml >status; grep ^quiesced: status
-        : >/etc/bargee/config.yaml; systemctl restart bargee; bargee resume'
+        rm -r $dir; dpkg --configure bargee; bargee status >/dev/null'
 }
 
 upgrade_reads_variables_as_systemd_does() {
@@ -254,7 +252,7 @@ for ENGINE in "$@"; do
     check workloads_start_after_reboot
     check upgrade_restarts_no_container
     check upgrade_does_not_drain
-    check repeated_upgrade_ends_only_its_own_pause
+    check failed_restart_fails_upgrade
     check upgrade_reads_variables_as_systemd_does
     check upgrade_fails_if_agent_does_not_start
     check reinstall_adopts_containers

@@ -218,9 +218,12 @@ spec: {image: "localtest/busybox:1", command: [sleep, "1000"], stop: {grace: 8s}
 END'
 }
 
+# The first installation changes the policy and the socket, so the settings no longer describe the
+# running agent. The second one restores them.
 reinstall_does_not_drain() {
-    guest "pid=\$(pidof sleep) && $INSTALL && kill -0 \$pid \
-        && ! bargee status -o yaml | grep ^quiesced:"
+    local pid
+    pid=$(guest 'pidof sleep') && install_with_watchdog BARGEE_API_SOCKET=/run/bargee/other.sock \
+        && install_with_watchdog BARGEE_SHUTDOWN_POLICY=drain && guest "kill -0 $pid"
 }
 
 drain_outlives_watchdog() {

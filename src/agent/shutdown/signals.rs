@@ -1,6 +1,7 @@
 //! Waits for a reason to shut the agent down: a signal (optionally followed by a drain, which stops
 //! all workloads), an engine migration, or an unexpected exit of the monitor thread.
 
+use std::path::Path;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, select};
@@ -13,6 +14,10 @@ use crate::domain::protocol::{DrainOutcome, Event};
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::service_manager::ServiceManager;
+
+/// A link to the installer's directory in `/proc`, so it resolves only while the installer runs.
+/// `scripts/service/functions.sh` creates it before it restarts the agent.
+const UPGRADE_MARKER: &str = "/run/bargee-upgrade";
 
 /// The reason why the agent's threads shut down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,8 +56,8 @@ pub struct ShutdownSignals<'a> {
 
 impl ShutdownSignals<'_> {
     /// Blocks until the agent should exit, and stops all workloads first if the shutdown policy
-    /// requires it. Meanwhile, calls `reload` for each SIGHUP. Fails if the monitor thread or the
-    /// coordinator's thread exits unexpectedly.
+    /// requires it and no upgrade is in progress. Meanwhile, calls `reload` for each SIGHUP. Fails
+    /// if the monitor thread or the coordinator's thread exits unexpectedly.
     pub fn wait(
         &self,
         config: &Config,
@@ -77,6 +82,8 @@ impl ShutdownSignals<'_> {
         self.service_manager.notify_stopping();
         if !config.cluster.runs_workloads() {
             log::info!("received signal {signal}; shutting down");
+        } else if Path::new(UPGRADE_MARKER).exists() {
+            log::info!("received signal {signal} during an upgrade; leaving workloads running");
         } else if config.shutdown_policy.value == ShutdownPolicy::Drain {
             log::info!("received signal {signal}; stopping workloads, then shutting down");
             self.drain(config)?;
