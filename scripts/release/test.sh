@@ -213,6 +213,12 @@ upgrade_leaves_service_disabled() {
     guest 'systemctl enable --quiet --now bargee'
 }
 
+upgrade_leaves_masked_service_running() {
+    guest 'agent=$(pgrep -fx "/usr/bin/bargee agent"); systemctl mask --quiet bargee
+        dpkg -i /srv/2.deb; kill -0 $agent
+        systemctl unmask --quiet bargee; systemctl restart bargee'
+}
+
 purge_leaves_tarball_installation_alone() {
     apt_in_guest remove bargee
     guest /srv/tarball/install.sh
@@ -258,6 +264,7 @@ for ENGINE in "$@"; do
     check reinstall_adopts_containers
     check upgrade_works_without_init_script
     check upgrade_leaves_service_disabled
+    check upgrade_leaves_masked_service_running
     check purge_leaves_tarball_installation_alone
     check purge_keeps_only_user_data
     remove_guest
