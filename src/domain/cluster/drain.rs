@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::desired::{ParsedWorkload, Placement};
+use super::leader;
 use super::rollout;
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeView};
-use crate::domain::ids::WorkloadKey;
+use crate::domain::ids::{InstanceId, WorkloadKey};
 
 /// The reason why an instance is still on a draining node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,7 +63,7 @@ pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a Workloa
                 DrainState::RolloutPaused
             }
             Placement::Selector { replicas: Some(replicas), .. } => {
-                replica_state(view, workload, replicas.count as usize)
+                replica_state(view, workload, replicas.count as usize, id)
             }
         };
         Some((&workload.manifest.key, state))
@@ -72,10 +73,16 @@ pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a Workloa
     states
 }
 
-fn replica_state(view: &ClusterView, workload: &ParsedWorkload, count: usize) -> DrainState {
+fn replica_state(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    count: usize,
+    id: &InstanceId,
+) -> DrainState {
     let assigned =
         || view.instances_of(&workload.manifest.key).filter(|it| it.assignment().is_some());
-    if assigned().filter(|placed| !placed.node.is_draining()).count() >= count {
+    let are_all_replaced = assigned().filter(|placed| !placed.node.is_draining()).count() >= count;
+    if are_all_replaced || leader::is_replaced(view, workload, count, id) {
         return DrainState::WaitingForReplacement;
     }
     let hosts: BTreeSet<_> = assigned().map(|placed| placed.node_name).collect();

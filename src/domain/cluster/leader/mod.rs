@@ -28,6 +28,8 @@ mod subscription;
 mod tests;
 mod writes;
 
+pub(super) use slots::is_replaced;
+
 /// The writes that the leader must make next.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {

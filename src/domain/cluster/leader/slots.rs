@@ -13,6 +13,7 @@ use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::rollout::{self, NodeProgress};
 use crate::domain::cluster::scheduler;
 use crate::domain::cluster::view::{ClusterView, PlacedInstance};
+use crate::domain::ids::InstanceId;
 use crate::domain::spec::Condition;
 
 /// Whether an instance stays or moves. The roles are ordered from the least to the most useful.
@@ -93,6 +94,24 @@ fn is_rejected(placed: PlacedInstance, assignment: &Assignment) -> bool {
     let report = placed.node.trusted_report(placed.id).filter(|report| report.status.is_none());
     let rejection = report.and_then(|report| report.rejection.as_ref());
     rejection.is_some_and(|rejection| rejection.generation == assignment.generation)
+}
+
+/// Returns true if the replica `id` should move, and needs no further node to do so. If only some of
+/// the moving replicas have a replacement, [`Slots::step`] keeps the most useful ones.
+///
+/// Any coordinator can call this, so it ignores the leader's timers and sees no [`Role::Lost`].
+pub(crate) fn is_replaced(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    count: usize,
+    id: &InstanceId,
+) -> bool {
+    let timers = DownTimers::default();
+    let taken = view
+        .instances_of(&workload.manifest.key)
+        .filter_map(|placed| Some((Slot::of(view, &timers, workload, placed)?, placed.id)));
+    let slots = Slots::new(workload, count, taken.collect());
+    slots.moving.iter().skip(slots.wanted()).any(|(_, other)| *other == id)
 }
 
 /// The slots of one workload. `T` identifies an instance.

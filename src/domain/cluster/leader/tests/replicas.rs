@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::domain::cluster::desired::Replicas;
+use crate::domain::cluster::drain::{self, DrainState};
 use crate::domain::cluster::report::AssignmentRejection;
 use crate::domain::time::Millis;
 
@@ -102,6 +103,19 @@ fn drain_removes_a_replica_once_its_replacement_runs() {
     assert_eq!(cluster.hosts(), "-a b c");
     cluster.drain("b");
     assert_eq!(cluster.hosts_after(0), "-a b c", "a replica with nowhere to go stays");
+}
+
+#[test]
+fn two_drains_with_one_spare_node_report_which_replica_moves() {
+    let mut cluster = running(replicas(2, None), None);
+    cluster.drain("a");
+    cluster.drain("b");
+    assert_eq!(cluster.hosts_after(0), "a b c");
+    let state = |name: &str| drain::remaining(&cluster.view, &cluster.node(name)).remove(0).1;
+    assert!(matches!(state("a"), DrainState::NoOtherNode(_)));
+    assert_eq!(state("b"), DrainState::WaitingForReplacement);
+    cluster.sync("c");
+    assert_eq!(cluster.hosts(), "a -b c");
 }
 
 #[test]
