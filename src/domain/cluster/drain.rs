@@ -6,6 +6,7 @@ use std::fmt;
 use super::desired::{ParsedWorkload, Placement};
 use super::leader;
 use super::rollout;
+use super::rollout::step::{Awaited, Rollout, Step};
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeView};
 use crate::domain::ids::{InstanceId, WorkloadKey};
@@ -21,6 +22,8 @@ pub enum DrainState {
     NoOtherNode(NotScheduled),
     /// The replica stays, because it is in the current batch of a paused rollout.
     RolloutPaused,
+    /// The replica stays, because it is stopped and its rollout's batch waits for it to start.
+    RolloutWaitingForStart,
     /// Another node fits, and the leader has not moved the replica yet.
     WaitingForLeader,
     /// The replica stays until its replacement and the other replicas are ready.
@@ -38,6 +41,9 @@ impl fmt::Display for DrainState {
             Self::PlacedOnEveryNode => "it runs on every matching node",
             Self::NoOtherNode(reason) => return write!(f, "no other node fits: {reason}"),
             Self::RolloutPaused => "it is in the batch of a paused rollout; resume or undo that",
+            Self::RolloutWaitingForStart => {
+                "it is stopped and its rollout waits for it; start it or undo the rollout"
+            }
             Self::WaitingForLeader => "waiting to be assigned to another node",
             Self::WaitingForReplacement => "waiting for the replicas on other nodes to be ready",
             Self::Removing => "being removed",
@@ -62,6 +68,11 @@ pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a Workloa
             {
                 DrainState::RolloutPaused
             }
+            _ if rollout::is_in_open_batch(view, workload, id)
+                && waits_for_start(view, workload) =>
+            {
+                DrainState::RolloutWaitingForStart
+            }
             Placement::Selector { replicas: Some(replicas), .. } => {
                 replica_state(view, workload, replicas.count as usize, id)
             }
@@ -71,6 +82,11 @@ pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a Workloa
     let mut states: Vec<_> = states.collect();
     states.sort_by_key(|(key, _)| *key);
     states
+}
+
+fn waits_for_start(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    Rollout::of(view, &workload.manifest.key)
+        .is_some_and(|rollout| rollout.next_step(false) == Step::Wait(Awaited::Start))
 }
 
 fn replica_state(

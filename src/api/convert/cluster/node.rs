@@ -43,7 +43,9 @@ pub fn drained_instances(view: &ClusterView, node: &NodeView) -> Vec<wire::Drain
             key: key.to_string(),
             phase: match state {
                 PlacedByName | PlacedOnEveryNode => wire::DrainPhase::Staying,
-                NoOtherNode(_) | RolloutPaused | WaitingForNode => wire::DrainPhase::Blocked,
+                NoOtherNode(_) | RolloutPaused | RolloutWaitingForStart | WaitingForNode => {
+                    wire::DrainPhase::Blocked
+                }
                 WaitingForLeader | WaitingForReplacement | Removing => wire::DrainPhase::Moving,
             },
             message: state.to_string(),

@@ -82,10 +82,14 @@ impl Slot {
 
 /// Returns true if a rollout's batch waits for the instance. Moving it would fail the batch.
 /// A paused rollout judges its batch only when it is resumed, so it needs the reports until then.
+/// A stopped instance stays too, because a batch of only stopped instances waits for their start.
 fn is_verifying(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
     rollout::is_in_open_batch(view, workload, placed.id)
         && (workload.stored.rollout.paused && placed.node.is_reachable()
-            || rollout::progress(view, workload, placed) == NodeProgress::Updating)
+            || matches!(
+                rollout::progress(view, workload, placed),
+                NodeProgress::Updating | NodeProgress::Stopped
+            ))
 }
 
 /// Returns true if the node refused to create the instance. A node that rejects an update keeps the

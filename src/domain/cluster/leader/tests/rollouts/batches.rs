@@ -156,6 +156,20 @@ fn drain_keeps_the_batch_of_a_paused_rollout_until_it_is_resumed() {
 }
 
 #[test]
+fn drain_keeps_a_stopped_batch_until_it_is_started() {
+    let mut cluster = rolling_out("placement: {replicas: 1}");
+    cluster.edit("web", |record| record.controls.stopped = true);
+    cluster.edit_settings("a", |node| (node.bypass, node.drain) = (true, true));
+    cluster.sync("a");
+    cluster.assert_rollout("2", Phase::Progressing, Some(Reason::WaitingForStart));
+    let remaining = drain::remaining(&cluster.view, &cluster.node("a"));
+    assert_eq!(remaining, [(&key("web"), DrainState::RolloutWaitingForStart)]);
+    cluster.edit("web", |record| record.controls.stopped = false);
+    cluster.sync("a");
+    cluster.assert_rollout("22", Phase::Complete, None);
+}
+
+#[test]
 fn stopped_instances_come_last_and_prove_nothing() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.report_update("b", UpdateState::Stopped);
