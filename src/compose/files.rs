@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use crate::limits::BODY_BYTES;
@@ -42,27 +43,44 @@ pub fn default_files(directory: &Path) -> Vec<PathBuf> {
 
 /// Reads a regular file. Reads at most one byte past the size limit, so that the caller can detect
 /// an oversized file. Also accepts `/dev/null`, which is the usual way to disable `.env`.
+///
+/// Rejects pipes, because one without a writer would block the agent's scan of its manifests
+/// directory forever.
 pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
     // Check the file type before opening the file, because opening a device can have side effects.
     match fs::metadata(path) {
-        Ok(meta) if meta.is_file() => {
-            open::file(path)?.take(BODY_BYTES as u64 + 1).read_to_end(&mut bytes)?;
-        }
-        Ok(_) if path == Path::new("/dev/null") => {}
-        Ok(meta) if meta.is_dir() => return Err(ErrorKind::IsADirectory.into()),
-        Ok(_) => return Err(io::Error::other("not a regular file")),
+        Ok(meta) if meta.is_file() => read_bounded(open::file(path)?),
+        Ok(_) if path == Path::new("/dev/null") => Ok(Vec::new()),
+        Ok(meta) if meta.is_dir() => Err(ErrorKind::IsADirectory.into()),
+        Ok(_) => Err(io::Error::other("not a regular file")),
         // Report a broken symlink as an error, so that an optional file is not silently skipped.
         Err(error) if error.kind() == ErrorKind::NotFound && path.is_symlink() => {
-            return Err(io::Error::other("the target of the symbolic link does not exist"));
+            Err(io::Error::other("the target of the symbolic link does not exist"))
         }
-        Err(error) => return Err(error),
+        Err(error) => Err(error),
     }
+}
+
+/// Like [`read_file`], but also reads a pipe that is one of `named_by_user`, as in
+/// `--env-file <(command)`. Blocks until the writer closes the pipe or exceeds the size limit.
+pub fn read_file_or_pipe(path: &Path, named_by_user: &[PathBuf]) -> io::Result<Vec<u8>> {
+    let is_named = named_by_user.iter().any(|named| named.as_path() == path);
+    if is_named && fs::metadata(path).is_ok_and(|meta| meta.file_type().is_fifo()) {
+        return read_bounded(fs::File::open(path)?);
+    }
+    read_file(path)
+}
+
+fn read_bounded(file: fs::File) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    file.take(BODY_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
 
     #[test]
@@ -78,5 +96,21 @@ mod tests {
             [ErrorKind::Other, ErrorKind::Other, ErrorKind::Other, ErrorKind::NotFound]
         );
         assert!(read_file(Path::new("/dev/null")).unwrap().is_empty());
+    }
+
+    #[test]
+    fn reads_a_pipe_up_to_the_size_limit_only_if_the_user_named_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let pipe = directory.path().join("pipe");
+        nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        assert!(read_file_or_pipe(&pipe, &[]).is_err());
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let written = fs::File::create(&pipe).unwrap().write_all(&vec![0; 4 * BODY_BYTES]);
+                assert_eq!(written.unwrap_err().kind(), ErrorKind::BrokenPipe);
+            });
+            let bytes = read_file_or_pipe(&pipe, std::slice::from_ref(&pipe)).unwrap();
+            assert_eq!(bytes.len(), BODY_BYTES + 1);
+        });
     }
 }

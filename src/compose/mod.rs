@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::domain::spec::ValidationError;
 use crate::util::text::digits;
@@ -93,11 +93,12 @@ pub fn is_compose(text: &str) -> bool {
 }
 
 /// Translates a Compose project to bargee manifests, reading the files that it refers to from disk.
+/// Only [`Input::env_files`] may be pipes.
 ///
 /// # Errors
 /// Returns the errors in the project's files, each with its file, line and field.
 pub fn read(input: &Input) -> Result<Project, Vec<ValidationError>> {
-    read_with(input, &mut read_file)
+    read_with(input, &mut |path: &Path| files::read_file_or_pipe(path, &input.env_files))
 }
 
 /// Like [`read`], but reads the files that the project refers to with `read_file`.
@@ -133,7 +134,7 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
 /// # Errors
 /// Returns the errors that prevent the Compose files from being merged.
 pub fn workload_keys(input: &Input) -> Result<Vec<String>, Vec<ValidationError>> {
-    let mut read_file = read_file;
+    let mut read_file = |path: &Path| files::read_file_or_pipe(path, &input.env_files);
     let mut loader = Loader::new(&mut read_file);
     let Some(loaded) = loader.load(input) else {
         return Err(loader.source_map.locate_all(loader.errors));
