@@ -83,7 +83,8 @@ impl InputArgs {
         };
         if let Some(input) = input {
             let keys = compose::workload_keys(&input);
-            contents.workloads.extend(keys.map_err(|errors| invalid(&errors, &input.files, io))?);
+            contents.services = keys.map_err(|errors| invalid(&errors, &input.files, io))?;
+            contents.workloads.extend_from_slice(&contents.services);
         }
         Ok(contents)
     }
@@ -156,6 +157,9 @@ fn invalid(errors: &[ValidationError], files: &[File], io: &mut Io) -> CliError 
 pub(crate) struct Contents {
     /// The `application/name` of each workload.
     pub(crate) workloads: Vec<String>,
+    /// The `workloads` that come from Compose files.
+    #[serde(skip)]
+    pub(crate) services: Vec<String>,
     /// The number of registries, models, knowledge bases, control planes and nodes.
     pub(crate) other_objects: usize,
     /// The engine's names of the workloads' named volumes, except for external ones.
@@ -213,6 +217,7 @@ impl Manifests {
         let volumes = volumes::owned_by(&workloads);
         Ok(Contents {
             workloads: keys().map(ToString::to_string).collect(),
+            services: self.project.as_ref().map(|it| it.workloads.clone()).unwrap_or_default(),
             other_objects,
             volumes,
         })

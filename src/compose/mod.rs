@@ -19,8 +19,8 @@ mod load;
 mod source_map;
 
 pub use files::{ReadFile, default_file_names, default_files, read_file};
-use load::Loader;
 pub use load::clean_path;
+use load::{Loaded, Loader};
 use source_map::SourceMap;
 
 /// The files and options that define a Compose project.
@@ -46,6 +46,8 @@ pub struct Input {
 pub struct Project {
     /// The application that the project's workloads belong to.
     pub application: String,
+    /// The project's workloads as `application/name`.
+    pub workloads: Vec<String>,
     /// The generated manifests as YAML text. They have not been validated.
     pub manifests: String,
     /// Problems in the Compose files that do not prevent the project from running.
@@ -110,6 +112,7 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
     let loaded = loader.load(input).and_then(|loaded| loader.resolve_environment(loaded));
     let Loader { source_map, errors, mut warnings, has_local_paths, .. } = loader;
     let errors = RefCell::new(errors);
+    let workloads = loaded.as_ref().map(keys_of).unwrap_or_default();
     let converted = loaded.and_then(|loaded| {
         convert::convert(&Field::root(&loaded.root, &errors), &loaded.name, &mut warnings)
     });
@@ -119,6 +122,7 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
     };
     Ok(Project {
         application: converted.application.to_string(),
+        workloads,
         manifests: converted.manifests,
         warnings: source_map.locate_all(warnings),
         sources: source_map.compose_files(),
@@ -139,6 +143,10 @@ pub fn workload_keys(input: &Input) -> Result<Vec<String>, Vec<ValidationError>>
     let Some(loaded) = loader.load(input) else {
         return Err(loader.source_map.locate_all(loader.errors));
     };
+    Ok(keys_of(&loaded))
+}
+
+fn keys_of(loaded: &Loaded) -> Vec<String> {
     let ignored_errors = RefCell::default();
-    Ok(convert::workload_keys(&Field::root(&loaded.root, &ignored_errors), &loaded.name))
+    convert::workload_keys(&Field::root(&loaded.root, &ignored_errors), &loaded.name)
 }

@@ -91,8 +91,30 @@ fn volumes_are_kept_and_named_by_default() {
 fn missing_workload_is_an_error_that_does_not_stop_the_others() {
     let server = agent();
     server.fake.set(|state| drop(state.views.pop()));
-    let terminal = Terminal { stdin: PROJECT, ..Terminal::of(&server) };
+    let manifests = ["db", "web"].map(|name| {
+        format!(
+            "{{apiVersion: bargee/v1, kind: Workload, \
+             metadata: {{name: {name}, application: shop}}, spec: {{image: a}}}}"
+        )
+    });
+    let stdin = manifests.join("\n---\n");
+    let terminal = Terminal { stdin: &stdin, ..Terminal::of(&server) };
     assert_eq!(terminal.run("delete -f -").exit, 4);
     assert!(server.fake.set(|state| state.views.is_empty()));
     assert_eq!(terminal.run("delete -f - --ignore-not-found").exit, 0);
+}
+
+#[test]
+fn compose_services_that_are_not_deployed_are_skipped() {
+    let stdin = "name: shop\n\
+                 services: {db: {image: a}, web: {image: a}, debug: {image: a, profiles: [dev]}}";
+    for command in ["delete -f - --profile *", "delete -f - --profile * --volumes"] {
+        let server = agent();
+        let terminal = Terminal { stdin, ..Terminal::of(&server) };
+        for warns in [false, true] {
+            let output = terminal.run(command);
+            assert_eq!((output.exit, output.err.contains("no service")), (0, warns), "{output:?}");
+            assert!(server.fake.set(|state| state.views.is_empty()));
+        }
+    }
 }

@@ -42,7 +42,7 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let scope = Scope::without_node(self.cluster);
         let deletes_named_volumes = self.volumes && !self.cluster;
-        let Contents { workloads: keys, other_objects, volumes: declared } =
+        let Contents { workloads: keys, services, other_objects, volumes: declared } =
             match deletes_named_volumes {
                 true => self.input.read(cx.io)?.validate(cx.io, &scope, None)?,
                 false => self.input.read_names(cx.io, &scope)?,
@@ -52,9 +52,15 @@ impl Args {
         let order = stages::plan(&existing, &[], Action::Remove).into_iter().flatten();
         let names: Vec<_> = order.map(|target| target.name).collect();
         let mut errors = ErrorCollector::new(cx.io.stderr_style());
-        for key in keys.iter().filter(|key| !self.ignore_not_found && !names.contains(key)) {
-            let error = CliError::new(Exit::NotFound, format!("workload '{key}' not found"));
-            errors.report(&error, cx.io.stderr);
+        if !self.ignore_not_found {
+            // Like `docker compose down`, skip the services that are not deployed.
+            for key in keys.iter().filter(|key| !names.contains(key) && !services.contains(key)) {
+                let error = CliError::new(Exit::NotFound, format!("workload '{key}' not found"));
+                errors.report(&error, cx.io.stderr);
+            }
+            if !services.is_empty() && !services.iter().any(|key| names.contains(key)) {
+                cx.io.warn("no service of the Compose project is deployed; check the project name");
+            }
         }
         if names.is_empty() && cx.format.is_structured() {
             cx.print_data(&List::<Task> { items: Vec::new() })?;
