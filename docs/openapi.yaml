@@ -3700,6 +3700,12 @@ components:
         message:
           type: string
           description: Describes the invalid value and what is allowed instead.
+        conflictFile:
+          type: string
+          description: The file of the other definition, if the error is a conflict between two.
+        conflictLine:
+          type: integer
+          description: The line of the other definition in `conflictFile`.
     Transition:
       description: "A change of a workload's state or health: one line of `/v1/events`."
       type: object

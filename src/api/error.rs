@@ -173,8 +173,9 @@ pub(super) fn catch_panic<T>(
 }
 
 fn wire_problem(problem: &ValidationError) -> wire::ManifestError {
-    let ValidationError { file, line, field, message } = problem.clone();
-    wire::ManifestError { file, line, field, message }
+    let ValidationError { file, line, field, message, conflict } = problem.clone();
+    let (conflict_file, conflict_line) = conflict.map(|other| (other.file, other.line)).unzip();
+    wire::ManifestError { file, line, field, message, conflict_file, conflict_line }
 }
 
 impl From<BackendError> for ApiError {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::domain::spec::ValidationError;
-use crate::util::text::digits;
+use crate::util::text::FileLine;
 use crate::yaml::field::Field;
 use crate::yaml::{self, Diagnostics, Value};
 
@@ -67,16 +67,17 @@ impl Project {
     /// that the manifest line came from.
     pub fn locate(&self, error: ValidationError) -> ValidationError {
         let (line, field) = self.origins.get(error.line).unwrap_or((0, error.field.as_str()));
-        // An error about conflicting definitions ends with the location of the other definition.
-        // Translate that location too.
-        let other = error.message.rsplit_once(&format!(" in {}:", error.file));
-        let message = other.and_then(|(start, line)| {
-            let (file, line) = self.source_map.locate(self.origins.get(digits(line)?)?.0);
-            Some(format!("{start} in {file}:{line}"))
+        let conflict = error.conflict.map(|other| match self.origins.get(other.line) {
+            // The other definition may also be in a native manifest, which needs no translation.
+            Some((line, _)) if other.file == error.file => {
+                let (file, line) = self.source_map.locate(line);
+                FileLine { file: file.to_owned(), line }
+            }
+            _ => other,
         });
         let (file, line) = self.source_map.locate(line);
         let (file, field) = (file.to_owned(), field.to_owned());
-        ValidationError { file, line, field, message: message.unwrap_or(error.message) }
+        ValidationError { file, line, field, message: error.message, conflict }
     }
 }
 

@@ -54,11 +54,11 @@ impl SourceMap {
         kept.dedup();
         if omitted > 0 {
             let message = format!("and {omitted} more");
-            kept.push(Diagnostic { line: 0, field: String::new(), message });
+            kept.push(Diagnostic::new(0, String::new(), message));
         }
-        let errors = kept.into_iter().map(|Diagnostic { line, field, message }| {
+        let errors = kept.into_iter().map(|Diagnostic { line, field, message, .. }| {
             let (file, line) = self.locate(line);
-            ValidationError { file: file.to_owned(), line, field, message }
+            ValidationError::new(file.to_owned(), line, field, message)
         });
         errors.collect()
     }

@@ -187,8 +187,8 @@ pub fn text(name: &str, bytes: Vec<u8>) -> Result<String, ValidationError> {
 }
 
 fn validation_error(file: &str, diagnostic: Diagnostic) -> ValidationError {
-    let Diagnostic { line, field, message } = diagnostic;
-    ValidationError { file: file.to_owned(), line, field, message }
+    let Diagnostic { line, field, message, conflict } = diagnostic;
+    ValidationError { file: file.to_owned(), line, field, message, conflict }
 }
 
 /// Collects the validation errors of manifest files that are applied together. The first ones are
@@ -209,8 +209,7 @@ impl ErrorList {
     }
 
     fn add_file_error(&mut self, file: &str, message: &str) {
-        let (line, field, message) = (0, String::new(), message.to_owned());
-        self.kept.push(validation_error(file, Diagnostic { line, field, message }));
+        self.kept.push(ValidationError::new(file.to_owned(), 0, String::new(), message.to_owned()));
     }
 
     /// Returns the collected manifest validation errors, or `None` if there are none.

@@ -1,8 +1,5 @@
 //! Checks that span all manifests that are applied together: duplicate names, duplicate host ports
 //! and conflicting network options.
-//!
-//! A message about a conflict must end with ` in FILE:LINE`, the location of the other definition.
-//! `compose::Project::locate` translates that suffix to a line of the Compose file.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -120,7 +117,7 @@ impl<'a> ParseContext<'a> {
     pub fn claim_name(&mut self, field: &Field, key: &WorkloadKey) -> bool {
         self.current_workload = Some(Rc::new(key.clone()));
         if let Some(Location { file, line }) = self.names.get(key) {
-            field.report(format_args!("{key} is already defined in {file}:{line}"));
+            field.report_conflict(format_args!("{key} is already defined"), file, *line);
             return false;
         }
         self.names.insert(key.clone(), Location { file: self.file, line: field.line() });
@@ -132,9 +129,10 @@ impl<'a> ParseContext<'a> {
     pub fn claim_registry(&mut self, metadata: &Field, name: &DnsLabel) -> bool {
         let location = Location { file: self.file, line: metadata.line() };
         let Some(first) = self.registries.insert(name.clone(), location) else { return true };
-        let message =
-            format!("registry {name} is already defined in {}:{}", first.file, first.line);
-        metadata.report_at("name", message);
+        let message = format!("registry {name} is already defined");
+        let members = metadata.mapping("a mapping");
+        let field = members.as_ref().and_then(|members| members.get("name"));
+        field.as_ref().unwrap_or(metadata).report_conflict(message, first.file, first.line);
         false
     }
 
@@ -143,7 +141,7 @@ impl<'a> ParseContext<'a> {
     pub fn claim_item(&mut self, field: &Field, key: &ItemKey) -> bool {
         let location = Location { file: self.file, line: field.line() };
         let Some(first) = self.items.insert(key.clone(), location) else { return true };
-        field.report(format_args!("{key} is already defined in {}:{}", first.file, first.line));
+        field.report_conflict(format_args!("{key} is already defined"), first.file, first.line);
         false
     }
 
@@ -152,10 +150,8 @@ impl<'a> ParseContext<'a> {
     pub fn claim_node(&mut self, field: &Field, name: &NodeName) -> bool {
         let location = Location { file: self.file, line: field.line() };
         let Some(first) = self.nodes.insert(name.clone(), location) else { return true };
-        field.report(format_args!(
-            "node {name} is already defined in {}:{}",
-            first.file, first.line
-        ));
+        let message = format!("node {name} is already defined");
+        field.report_conflict(message, first.file, first.line);
         false
     }
 
@@ -166,7 +162,7 @@ impl<'a> ParseContext<'a> {
         let Some(Location { file, line }) = self.control_plane.replace(location) else {
             return true;
         };
-        kind.report(format_args!("a ControlPlane is already defined in {file}:{line}"));
+        kind.report_conflict("a ControlPlane is already defined", file, line);
         false
     }
 
@@ -190,10 +186,11 @@ impl<'a> ParseContext<'a> {
             self.networks.entry(id).or_insert_with(|| (attachment.options.clone(), location));
         let agrees = *options == attachment.options;
         if !agrees {
-            field.report(format_args!(
+            let message = format!(
                 "the network {key} must have the same options in every workload that joins it, \
-                 but has other options in {file}:{line}"
-            ));
+                 but has other options"
+            );
+            field.report_conflict(message, file, *line);
         }
         agrees
     }
@@ -224,7 +221,7 @@ impl<'a> ParseContext<'a> {
             let owner = first.owner.as_ref().map(|key| format!(" by {key}")).unwrap_or_default();
             let Location { file, line } = first.location;
             let port = format!("host port {number}/{protocol}");
-            field.report(format_args!("{port} is already published{owner} in {file}:{line}"));
+            field.report_conflict(format_args!("{port} is already published{owner}"), file, line);
         }
         let location = Location { file: self.file, line: field.line() };
         let claim = PortClaim { location, owner: self.current_workload.clone() };

@@ -4,6 +4,21 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+/// A line of a file, displayed as `file:line`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FileLine {
+    /// The name of the file.
+    pub file: String,
+    /// The line number, starting at 1.
+    pub line: usize,
+}
+
+impl Display for FileLine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
+}
+
 /// Returns at most the first `max_bytes` bytes of `text`, without splitting a character.
 pub(crate) fn truncate(text: &str, max_bytes: usize) -> &str {
     let end = (0..=max_bytes.min(text.len())).rfind(|at| text.is_char_boundary(*at));

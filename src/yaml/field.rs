@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use super::nearest::nearest;
-use super::{Diagnostics, Entry, Node, Value};
-use crate::util::text::{must_be, quoted};
+use super::{Diagnostic, Diagnostics, Entry, Node, Value};
+use crate::util::text::{FileLine, must_be, quoted};
 
 /// A function that reads a YAML field's value. Returns `None` after reporting an error.
 pub trait Decoder<T>: FnOnce(&Field) -> Option<T> {}
@@ -101,6 +101,15 @@ impl<'a> Field<'a> {
     /// Reports a validation error at this YAML field's line and path.
     pub fn report(&self, message: impl Display) {
         self.diagnostics.borrow_mut().add(self.node.line, || self.path(), message);
+    }
+
+    /// Reports that this YAML field conflicts with the definition at `line` of `file`. `message`
+    /// is displayed with ` in FILE:LINE` appended.
+    pub fn report_conflict(&self, message: impl Display, file: &str, line: usize) {
+        self.diagnostics.borrow_mut().push(|| Diagnostic {
+            conflict: Some(FileLine { file: file.to_owned(), line }),
+            ..Diagnostic::new(self.node.line, self.path(), message.to_string())
+        });
     }
 
     /// Reports an error on `line` for a key of this YAML mapping, whether or not the key exists.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 pub(crate) use self::write::from_json;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_INDICATORS, MANIFEST_NODES};
-use crate::util::text::quoted;
+use crate::util::text::{FileLine, quoted};
 
 mod brackets;
 pub(crate) mod field;
@@ -85,6 +85,8 @@ pub struct Diagnostic {
     pub field: String,
     /// The error message: one sentence that says what was found and what is allowed.
     pub message: String,
+    /// The location of the other definition, if the error is a conflict between two.
+    pub conflict: Option<FileLine>,
 }
 
 /// Collects the errors of one YAML file. The first `MANIFEST_ERRORS` are kept and the rest are only
@@ -118,8 +120,12 @@ impl Diagnostics {
     /// Records an error in the YAML file. After `MANIFEST_ERRORS` errors, further ones are only
     /// counted.
     pub fn add(&mut self, line: usize, field: impl FnOnce() -> String, message: impl ToString) {
+        self.push(|| Diagnostic::new(line, field(), message.to_string()));
+    }
+
+    fn push(&mut self, diagnostic: impl FnOnce() -> Diagnostic) {
         if self.kept.len() < MANIFEST_ERRORS {
-            self.kept.push(Diagnostic { line, field: field(), message: message.to_string() });
+            self.kept.push(diagnostic());
         } else {
             self.omitted += 1;
         }
@@ -139,6 +145,11 @@ impl Diagnostics {
 }
 
 impl Diagnostic {
+    /// Creates an error that is not a conflict between two definitions.
+    pub(crate) fn new(line: usize, field: String, message: String) -> Self {
+        Self { line, field, message, conflict: None }
+    }
+
     /// Formats the error as `file:line: field: message`.
     pub(crate) fn format_with_file(&self, file: &impl std::fmt::Display) -> String {
         let line = if self.line > 0 { format!(":{}", self.line) } else { String::new() };
@@ -187,7 +198,7 @@ fn read_documents(text: &str, reader: read::Reader<'_>, bounds: Bounds) -> Vec<R
 /// Converts a file's bytes to text. Fails if there are more than `bytes_max` bytes or they are not
 /// UTF-8.
 pub(crate) fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Diagnostic> {
-    let file_error = |message| Diagnostic { line: 0, field: String::new(), message };
+    let file_error = |message| Diagnostic::new(0, String::new(), message);
     if bytes.len() > bytes_max {
         return Err(file_error(too_long(bytes_max)));
     }

@@ -49,7 +49,7 @@ impl Secrets {
         for manifest in documents.workloads.iter_mut().chain(&mut documents.control_plane) {
             self.add_digests(manifest).map_err(|message| {
                 let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
-                vec![ValidationError { file, line: 0, field: String::new(), message }]
+                vec![ValidationError::new(file, 0, String::new(), message)]
             })?;
         }
         Ok(documents)

@@ -106,6 +106,7 @@ fn invalid_utf8_error(error: &std::string::FromUtf8Error) -> ApiError {
         line,
         field: String::new(),
         message: "is not UTF-8 text".to_owned(),
+        conflict: None,
     }])
 }
 

@@ -118,6 +118,7 @@ mod tests {
             line,
             field: field.into(),
             message: "is not a port".into(),
+            conflict: None,
         };
         let (status, body) =
             status_of(BackendError::Invalid(vec![problem(3, "spec.ports[0]"), problem(0, "")]));

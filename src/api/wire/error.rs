@@ -6,6 +6,7 @@ use super::common::is_zero;
 
 /// A validation error in a manifest, with its location.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
 pub struct ManifestError {
     /// The name of the invalid manifest file, as given by the client.
     pub file: String,
@@ -19,6 +20,12 @@ pub struct ManifestError {
     pub field: String,
     /// Describes the invalid manifest value and what is allowed instead.
     pub message: String,
+    /// The file of the other definition, if the error is a conflict between two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflict_file: Option<String>,
+    /// The line of the other definition in `conflict_file`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflict_line: Option<usize>,
 }
 
 /// The body of every error response.

@@ -8,6 +8,7 @@ use crate::cli::io::Io;
 use crate::cli::style::Style;
 use crate::cli::text::{self, sanitize};
 use crate::domain::spec::ValidationError;
+use crate::util::text::FileLine;
 
 /// The longest manifest line that is quoted in a validation error. Longer lines are probably
 /// minified or generated, so showing them would not help.
@@ -65,8 +66,9 @@ pub(crate) fn report(
         return CliError::failed(&detail.message);
     }
     let count = text::count(problems.len(), "error", "errors");
-    for ManifestError { file, line, field, message } in problems {
-        print(&[locate(ValidationError { file, line, field, message })], files, io);
+    for ManifestError { file, line, field, message, conflict_file, conflict_line } in problems {
+        let conflict = conflict_file.zip(conflict_line).map(|(file, line)| FileLine { file, line });
+        print(&[locate(ValidationError { file, line, field, message, conflict })], files, io);
     }
     CliError::failed(format!("nothing was applied: {count}"))
 }
@@ -82,7 +84,8 @@ pub(crate) fn print(problems: &[ValidationError], files: &[(String, String)], io
 }
 
 fn render(problem: &ValidationError, source_line: Option<&str>, style: Style) -> String {
-    let ValidationError { file, line, field, message } = problem;
+    let ValidationError { file, line, field, .. } = problem;
+    let message = &problem.full_message();
     let location = if *line > 0 { format!("{file}:{line}") } else { file.clone() };
     let title = sanitize(&text::join_nonempty(&[&location, field, message], ": "));
     // The agent reports no column for a manifest error, so the whole line is underlined.

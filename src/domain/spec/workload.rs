@@ -16,6 +16,7 @@ use super::security::SecurityContext;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::time::Millis;
 use crate::limits;
+use crate::util::text::FileLine;
 
 /// A validated workload manifest, with defaults filled in.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -479,6 +480,23 @@ pub struct ValidationError {
     pub field: String,
     /// One sentence that says what is wrong in the manifest and what is allowed.
     pub message: String,
+    /// The location of the other definition, if the error is a conflict between two.
+    pub conflict: Option<FileLine>,
+}
+
+impl ValidationError {
+    /// Creates an error that is not a conflict between two definitions.
+    pub fn new(file: String, line: usize, field: String, message: String) -> Self {
+        Self { file, line, field, message, conflict: None }
+    }
+
+    /// Returns the message, followed by ` in FILE:LINE` for a conflict.
+    pub fn full_message(&self) -> String {
+        match &self.conflict {
+            Some(other) => format!("{} in {other}", self.message),
+            None => self.message.clone(),
+        }
+    }
 }
 
 impl std::fmt::Display for ValidationError {
@@ -488,9 +506,9 @@ impl std::fmt::Display for ValidationError {
             write!(f, ":{}", self.line)?;
         }
         if self.field.is_empty() {
-            write!(f, ": {}", self.message)
+            write!(f, ": {}", self.full_message())
         } else {
-            write!(f, ": {}: {}", self.field, self.message)
+            write!(f, ": {}: {}", self.field, self.full_message())
         }
     }
 }

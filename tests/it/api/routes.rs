@@ -269,6 +269,7 @@ fn backend_errors_map_to_http_errors() {
         line: 2,
         field: "spec.image".into(),
         message: "is missing".into(),
+        conflict: None,
     };
     let text = "because".to_owned();
     let cases = [

@@ -124,6 +124,7 @@ fn deploy_invalid(manifest: &str, errors: &[(usize, &str)]) -> String {
         line,
         field: field.into(),
         message: "invalid value".into(),
+        conflict: None,
     };
     let server = agent(Err(BackendError::Invalid(errors.iter().map(problem).collect())));
     Terminal { stdin: manifest, ..Terminal::of(&server) }.transcript(&["deploy -f -"])

@@ -74,6 +74,23 @@ fn errors_of_the_agent_and_of_validate_show_the_compose_line() {
 }
 
 #[test]
+fn conflict_that_the_agent_reports_names_both_compose_lines() {
+    let stdin = "name: shop\nservices:\n  a: {image: a, ports: ['80:80']}\n  \
+                 b: {image: a, ports: ['80:80']}\n";
+    let server = serve(FakeBackend::new());
+    let terminal = Terminal { stdin, ..Terminal::of(&server) };
+    terminal.run("deploy -f -");
+    server.fake.set(|state| {
+        let file = state.applied[0].0[0].clone();
+        let parsed = manifest::parse(&[(file.name, file.text)], None);
+        state.apply_results.push_back(Err(BackendError::Invalid(parsed.unwrap_err())));
+    });
+    let error = terminal.run("deploy -f -").err;
+    assert!(error.contains("standard input:4: services.b.ports"), "{error}");
+    assert!(error.contains("already published by shop/a in standard input:3"), "{error}");
+}
+
+#[test]
 fn compose_line_that_may_contain_a_secret_is_not_shown() {
     for service in ["PASSWORD: hunter2", "environment: {BARGEE_UID: hunter2}"] {
         let stdin = format!("name: shop\nservices:\n  web:\n    image: a\n    {service}\n");

@@ -364,14 +364,14 @@ fn parse(name: String, bytes: Vec<u8>, parser: &ManifestParser) -> FileState {
             let message = "a ControlPlane is not allowed in the manifests directory; deploy it \
                            with `bargee deploy`";
             let (field, message) = ("kind".to_owned(), message.to_owned());
-            FileState::Invalid([ValidationError { file: name, line, field, message }].into())
+            FileState::Invalid([ValidationError::new(name, line, field, message)].into())
         }
         Ok(documents) => valid_file(documents),
         Err(_) if compose::is_compose(&files[0].1) => {
             let message = "a Compose file needs its own subdirectory of the manifests directory; \
                            move it to PROJECT/compose.yaml";
             let (field, message) = (String::new(), message.to_owned());
-            FileState::Invalid([ValidationError { file: name, line: 0, field, message }].into())
+            FileState::Invalid([ValidationError::new(name, 0, field, message)].into())
         }
         Err(errors) => FileState::Invalid(errors.into()),
     }
@@ -387,6 +387,6 @@ pub(super) fn valid_file(Documents { workloads, registries, items, .. }: Documen
 
 pub(super) fn unreadable_file(file: String, error: &io::Error) -> FileState {
     let message = format!("cannot be read: {error}");
-    let problem = ValidationError { file, line: 0, field: String::new(), message };
+    let problem = ValidationError::new(file, 0, String::new(), message);
     FileState::Invalid([problem].into())
 }

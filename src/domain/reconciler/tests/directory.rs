@@ -27,9 +27,7 @@ pub(super) fn valid_file(workloads: &[&Arc<WorkloadManifest>]) -> FileState {
 
 pub(super) fn invalid_file() -> FileState {
     let (file, field) = ("/m/a.yaml".to_owned(), "spec.image".to_owned());
-    FileState::Invalid(
-        [ValidationError { file, line: 4, field, message: "is missing".to_owned() }].into(),
-    )
+    FileState::Invalid([ValidationError::new(file, 4, field, "is missing".to_owned())].into())
 }
 
 fn web_manifest(image: &str) -> Arc<WorkloadManifest> {

@@ -173,6 +173,7 @@ pub fn reject_files(
             line: 0,
             field: field.to_owned(),
             message: message.to_owned(),
+            conflict: None,
         };
         is_affected.then(|| (file.clone(), FileState::Invalid([error()].into())))
     });
@@ -337,7 +338,7 @@ impl<'a> SyncPlanner<'a> {
     fn conflict_error(&self, file: &str, name: UniqueName<'_>, message: String) -> ValidationError {
         let field = if let UniqueName::Host(_) = name { "spec.url" } else { "metadata.name" };
         let (file, field) = (format!("{}/{file}", self.path), field.to_owned());
-        ValidationError { file, line: 0, field, message }
+        ValidationError::new(file, 0, field, message)
     }
 
     /// Returns who currently defines the workload or registry `name`: the source (API or manifests

@@ -22,9 +22,7 @@ fn valid(names: &[&str]) -> FileState {
 
 fn invalid() -> FileState {
     let (file, field) = ("/m/x".to_owned(), "spec.image".to_owned());
-    FileState::Invalid(
-        [ValidationError { file, line: 3, field, message: "is missing".to_owned() }].into(),
-    )
+    FileState::Invalid([ValidationError::new(file, 3, field, "is missing".to_owned())].into())
 }
 
 fn listing(files: &[(&str, FileState)]) -> DirectoryListing {
@@ -305,6 +303,7 @@ fn summary_lists_first_error_of_each_file() {
         line,
         field: "spec.image".to_owned(),
         message: "is missing".to_owned(),
+        conflict: None,
     };
     let mut rejected = BTreeMap::from([("a.yaml".into(), vec![error(3), error(4)])]);
     assert_eq!(summarize_rejected(&rejected), "/m/a.yaml:3: spec.image: is missing (and 1 more)");
