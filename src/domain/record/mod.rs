@@ -252,6 +252,9 @@ pub struct Backoff {
 pub struct Errors {
     /// The workload's current error, or an empty string if there is none.
     pub current: Message,
+    /// The container exit that `current` reports, or `None` if the error has another cause. Has no
+    /// meaning while `current` is empty.
+    pub exit: Option<Box<Exit>>,
     /// The most recent error, kept after the workload has recovered.
     pub last: Message,
     /// When the workload's most recent error occurred, in Unix milliseconds, or 0 if there was

@@ -148,6 +148,8 @@ struct FailuresRow {
     backoff_until: Option<InstantRow>,
     #[serde(default, skip_serializing_if = "is_default")]
     error_message: String,
+    #[serde(skip_serializing_if = "is_default")]
+    error_exit: Option<ExitRow>,
     #[serde(default, skip_serializing_if = "is_default")]
     last_error: String,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -337,6 +339,7 @@ impl<'a> RecordRow<'a> {
                 crash_looping: runs.crash_looping,
                 backoff_until: backoff.until.as_ref().map(InstantRow::from_domain),
                 error_message: errors.current.full().into(),
+                error_exit: errors.exit.as_deref().map(ExitRow::from_domain),
                 last_error: errors.last.full().into(),
                 last_error_at_ms: errors.last_at_ms,
             },
@@ -400,6 +403,7 @@ impl<'a> RecordRow<'a> {
             },
             errors: Errors {
                 current: Message::from_stored(failures.error_message),
+                exit: failures.error_exit.map(|row| Box::new(row.into_domain())),
                 last: Message::from_stored(failures.last_error),
                 last_at_ms: failures.last_error_at_ms,
                 failed_update: self.failed_update.map(FailedUpdateRow::into_domain),

@@ -318,8 +318,12 @@ fn migration_adds_missing_journal_table() {
 
 #[test]
 fn journal_write_uses_one_transaction_and_few_pages() {
-    // Omit two optional manifests, so that each workload's row fits in one database page.
-    let full = |n| WorkloadRecord { pre_resize_manifest: None, next: None, ..full_record(n) };
+    // Omit some optional parts, so that each workload's row fits in one database page.
+    let full = |n| {
+        let mut record = full_record(n);
+        (record.pre_resize_manifest, record.next, record.errors.exit) = (None, None, None);
+        record
+    };
     let test_dir = store_with(&(1..=100).map(full).collect::<Vec<_>>());
     let mut opened = test_dir.open();
     commit_ok(&mut opened.store, false, vec![append_entry(1)]);

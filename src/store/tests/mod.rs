@@ -257,6 +257,7 @@ fn full_record(number: u64) -> WorkloadRecord {
         },
         errors: Errors {
             current: "exitCode=1 \u{0}\u{7f} \"end\"".into(),
+            exit: Some(Box::new(exit())),
             last: "läst".into(),
             last_at_ms: 13,
             failed_update: Some(FailedUpdate {

@@ -64,12 +64,16 @@ impl Workload {
         let exit = self.details(Slot::Current).and_then(|details| self.exit_of(details));
         let Some(exit) = exit.filter(|exit| exit.code() == Some(SIGKILL_CODE)) else { return };
         let corrected = Exit { oom_killed: true, ..exit.clone() };
-        let [old, new] = [exit, &corrected]
-            .map(|exit| Message::from(exit.failure_message().unwrap_or_default()));
         let record = self.record_mut();
-        for error in [&mut record.errors.current, &mut record.errors.last] {
-            if *error == old {
-                error.clone_from(&new);
+        let errors = &mut record.errors;
+        if let Some(reported) = &mut errors.exit
+            && reported.container == corrected.container
+            && reported.started_at_ns == corrected.started_at_ns
+        {
+            reported.oom_killed = true;
+            errors.last = corrected.failure_message().unwrap_or_default().into();
+            if !errors.current.is_empty() {
+                errors.current.clone_from(&errors.last);
             }
         }
         record.runs.last_exit = Some(corrected);
@@ -174,6 +178,7 @@ impl Workload {
                 self.save_exit_undo(context);
                 if let Some(text) = exit.failure_message() {
                     self.record_error(text, context);
+                    self.record.errors.exit = Some(Box::new(exit.clone()));
                 }
             }
             if self.record.manifest.spec.restart.max_retries.is_some() {
@@ -250,6 +255,7 @@ impl Workload {
         self.restart.failures += 1;
         let errors = &mut self.record_mut().errors;
         errors.current.clone_from(&text);
+        errors.exit = None;
         errors.last = text;
         errors.last_at_ms = context.now.wall_ms;
     }

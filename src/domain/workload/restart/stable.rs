@@ -134,6 +134,7 @@ impl Workload {
         self.mark_stable();
         self.record.backoff.exponent = 0;
         self.record_mut().errors.current = self.persistent_error();
+        self.record.errors.exit = None;
     }
 
     /// Saves the restart backoff before a container is marked stable, so that it can be restored if

@@ -57,11 +57,11 @@ impl Workload {
         let has_error = !record.errors.current.is_empty();
         let is_invalid = status.state == State::PendingStartingFailed;
         if has_error && (is_invalid || has_crashed && self.current_has_desired_spec()) {
-            let error = record.errors.current.redacted();
             // The recorded error of an exit has the format for ioFog clients, not for people.
-            let exit = record.runs.last_exit.as_ref();
-            let exit = exit.filter(|exit| exit.failure_message().as_ref() == Some(&error));
-            return failed(exit.map_or(error, Exit::description));
+            let exit = record.errors.exit.as_deref();
+            return failed(
+                exit.map_or_else(|| record.errors.current.redacted(), Exit::description),
+            );
         }
         let is_stable = record.current.as_ref().is_some_and(|current| current.stable)
             && self.limits_verified_at().is_none_or(|at| at <= now)

@@ -44,6 +44,15 @@ fn crash_without_a_rollback_target_is_a_failure() {
 }
 
 #[test]
+fn failure_describes_the_exit_after_a_late_oom_event() {
+    let (mut world, _) = node_with(&[&workload_with_policy("web", RestartPolicy::Never)]);
+    let (id, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
+    world.exit("web", 137);
+    world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::OutOfMemory }));
+    assert_eq!(update(&world), UpdateState::Failed("ran out of memory (exit code 137)".to_owned()));
+}
+
+#[test]
 fn new_limits_are_verified_like_a_new_container() {
     let limited = |mib: u64| workload("web", |spec| spec.resources.memory_bytes = Some(mib << 20));
     let (mut world, mut cluster) = verified(&limited(64));
