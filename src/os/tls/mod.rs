@@ -39,8 +39,11 @@ impl TlsError {
     }
 }
 
-/// Formats a connection error, and adds the likely cause if the TLS handshake failed. Works on
-/// the error's text, because each client library wraps the errors of rustls in its own way.
+/// Formats a connection error, and adds the likely cause if the TLS handshake failed.
+///
+/// Matches the text of rustls, not bargee's own. rustls has no variant for some of these causes,
+/// and some callers have only the text. A mismatch only loses the advice. Code that decides
+/// anything else must use the typed `certificate_problem`.
 pub fn explain(error: &impl Display) -> String {
     const ADVICE: [(&str, &str); 6] = [
         ("InvalidContentType", "the server does not use TLS on this port"),
@@ -60,7 +63,8 @@ pub fn explain(error: &impl Display) -> String {
 }
 
 /// Returns true if the text of a connection error says that the server's certificate comes from a
-/// CA that the client does not trust.
+/// CA that the client does not trust. Like [`explain`], matches the text of rustls, so use it only
+/// to choose a hint.
 pub fn is_unknown_ca(error: &str) -> bool {
     error.contains("UnknownIssuer")
 }
