@@ -30,6 +30,9 @@ pub const THROTTLED_DURATION: Duration = Duration::from_secs(80);
 /// How many bytes of a layer the registry sends per connection when it is set to drop connections.
 pub const BYTES_BEFORE_DISCONNECT: usize = 5 << 20;
 
+/// The first byte that a TLS client sends.
+const TLS_HANDSHAKE: u8 = 0x16;
+
 /// A registry that serves `shop/web:1` until the test process exits. The image contains `/busybox`.
 #[derive(Debug)]
 pub struct Registry {
@@ -415,6 +418,12 @@ fn tar(name: &str, content: &[u8]) -> Vec<u8> {
 
 fn serve(mut stream: TcpStream, shared: &Shared) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
+    // containerd 1.7 tries TLS first, and falls back to plain HTTP only if it gets an HTTP
+    // response. Real registries, which use Go's HTTP server, send this one.
+    if reader.fill_buf().is_ok_and(|start| start.first() == Some(&TLS_HANDSHAKE)) {
+        let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n");
+        return;
+    }
     while let Some(request) = read_request(&mut reader) {
         let Some(found) = shared.find(&request) else { return };
         let error = |code: &str| format!(r#"{{"errors":[{{"code":"{code}"}}]}}"#).into_bytes();
