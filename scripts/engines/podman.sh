@@ -85,6 +85,7 @@ write_podman_settings() {
     # default_ulimits: soft and hard limits are equal because Debian's Podman swaps them.
     # runtime: crun does not support hosts that mount both cgroup v1 and v2.
     # lock_type: the default shared-memory locks are shared by all Podman instances.
+    # firewall_driver: Podman 5 defaults to nftables, but `stop --now` deletes only iptables rules.
     # default_network: by default, all instances would use the bridge podman0.
     cat >"$DIR/containers.conf" <<SETTINGS
 [containers]
@@ -102,6 +103,7 @@ image_copy_tmp_dir = "$DIR/pulls"
 helper_binaries_dir = ["$DIR/helpers"$(printf ', "%s"' "${PODMAN_HELPER_DIRS[@]}")]
 [network]
 network_backend = "netavark"
+firewall_driver = "iptables"
 network_config_dir = "$DIR/networks"
 default_network = "bargee-$NET"
 default_subnet = "10.$NET.255.0/24"
