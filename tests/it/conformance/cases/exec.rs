@@ -83,7 +83,7 @@ pub fn exec_streams_output_as_it_is_written(engine: &EngineUnderTest) {
 
 pub fn exec_of_unrunnable_command_exits_126_or_127(engine: &EngineUnderTest) {
     let id = run_idle_container(engine, "without");
-    for (command, code) in [("nosuch", 127), ("/bin/nosuch", 127), ("/etc", 126)] {
+    for (command, code) in [("nosuch", 127), ("/bin/nosuch", 127), ("/etc/hosts", 126)] {
         let mut exec = engine.exec(&id, &[command.to_owned()]).unwrap();
         let result = read_until(engine, &mut *exec, |_| false);
         assert_eq!((result.out.as_str(), result.code), ("", code), "{command}: {result:?}");

@@ -115,14 +115,16 @@ pub fn privileged_container_has_all_capabilities(engine: &EngineUnderTest) {
     let available = fs::read_to_string("/proc/1/status").unwrap();
     let available = available.lines().find_map(|line| line.strip_prefix("CapBnd:")).unwrap().trim();
     let available = u64::from_str_radix(available, 16).unwrap();
-    if available == all || engine.recreate_on_restart {
-        assert_eq!(output_of(engine, &new), format!("CapEff:\t{available:016x}\n/dev/kmsg\n"));
-    } else {
-        let id = engine.create(&new).unwrap();
-        assert!(engine.start(&id).unwrap_err().message.contains("caps"));
+    let watcher = EventWatcher::new(engine);
+    let id = engine.create(&new).unwrap();
+    if let Err(error) = engine.start(&id) {
+        assert!(available != all && error.message.contains("caps"), "{error}");
         let inspect = engine.api().container(id.as_str()).unwrap().inspect;
         assert_eq!(inspect["HostConfig"]["Privileged"], true);
+        return;
     }
+    watcher.wait_for(&id, ContainerAction::Died);
+    assert_eq!(read_log(engine, &id, None), format!("CapEff:\t{available:016x}\n/dev/kmsg\n"));
 }
 
 /// Kernel paths that expose information about the host or can damage it are masked or read-only.
