@@ -22,8 +22,6 @@ from tools import Bargee, Compose, Nomad, Workload, find_program
 MIB = 1 << 20
 # bargee treats a container as stable after 30 s, and Docker after 10 s.
 STABLE_SECONDS = 35
-# Limits the deploy and boot rounds. The other measurements take about three minutes.
-ROUNDS_SECONDS = 8 * 60
 
 
 def rotated(tools, number):
@@ -168,13 +166,12 @@ def compare(options, directory):
 
     results = Results([tool.name for tool in tools])
     small, large, rounds, idle_seconds = (4, 8, 1, 10) if options.quick else (20, 100, 5, 60)
-    for completed in range(1, rounds + 1):
-        order = rotated(tools, completed)
-        measure_deploy(engine, order, results, small)
-        measure_deploy(engine, order, results, large)
-        measure_boot(engine, order, results, small)
-        if (time.monotonic() - began) / completed * (completed + 1) > ROUNDS_SECONDS:
-            break
+    for number in range(rounds):
+        measure_deploy(engine, rotated(tools, number), results, small)
+    measure_deploy(engine, tools, results, large)
+    boots = min(rounds, 3)
+    for number in range(boots):
+        measure_boot(engine, rotated(tools, number), results, small)
     measure_steady_state(engine, tools, results, small, rounds, idle_seconds)
     measure_size(tools, results, directory)
 
@@ -184,7 +181,7 @@ def compare(options, directory):
     print(f"Measured on {time.strftime('%-d %B %Y')} with {versions} and Docker {docker},")
     print(f"on {os.cpu_count()} {os.uname().machine} cores. Load average at the start: {load:.2f}.")
     print(f"Each tool runs {small} workloads unless noted.", end=" ")
-    print(f"Rounds: {completed} for deploy and boot, {rounds} for crash and update.")
+    print(f"Rounds: {rounds}, but {boots} for boot and 1 for {large} workloads.")
     print(f"\n{results.table()}")
     print(f"wrote {chart}; took {time.monotonic() - began:.0f}s", file=sys.stderr)
 
