@@ -164,7 +164,7 @@ upgrade_restarts_no_container() {
 upgrade_does_not_drain() {
     guest 'echo "shutdown: {policy: drain}" >/etc/bargee/config.yaml; systemctl restart bargee'
     wait_until_running
-    # The running agent still has the drain policy.
+    # Only the file changes, so the agent that the upgrade stops still has the drain policy.
     guest ': >/etc/bargee/config.yaml'
     restarts_only_agent install --reinstall /srv/2.deb
 }

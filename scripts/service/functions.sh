@@ -28,8 +28,9 @@ running_engine() {
     cli status -o yaml | sed -n '/^engine:/,/^[^ ]/s/^  name: //p' | tr '[:upper:]' '[:lower:]'
 }
 
-# Keeps the agent from draining until this script exits. The agent ignores `shutdown.policy` while
-# the link resolves, so a link that a killed script leaves behind has no effect.
+# Keeps the agent from draining until this script exits. Creates a symlink to the script's /proc
+# entry, and the agent ignores `shutdown.policy` only while that entry exists. A symlink that a
+# killed script leaves behind therefore has no effect.
 mark_upgrade() {
     mkdir -p /run
     ln -sfn "/proc/$$" /run/bargee-upgrade

@@ -68,7 +68,7 @@ impl Project {
     pub fn locate(&self, error: ValidationError) -> ValidationError {
         let (line, field) = self.origins.get(error.line).unwrap_or((0, error.field.as_str()));
         let conflict = error.conflict.map(|other| match self.origins.get(other.line) {
-            // The other definition may also be in a native manifest, which needs no translation.
+            // Map the conflicting line too, unless it is in a manifest that the user wrote.
             Some((line, _)) if other.file == error.file => {
                 let (file, line) = self.source_map.locate(line);
                 FileLine { file: file.to_owned(), line }

@@ -22,7 +22,8 @@ pub enum DrainState {
     NoOtherNode(NotScheduled),
     /// The replica stays, because it is in the current batch of a paused rollout.
     RolloutPaused,
-    /// The replica stays, because it is stopped and its rollout's batch waits for it to start.
+    /// The replica is not moved, because it is stopped and a rollout is waiting for the user to
+    /// start it.
     RolloutWaitingForStart,
     /// Another node fits, and the leader has not moved the replica yet.
     WaitingForLeader,

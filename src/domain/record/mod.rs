@@ -252,8 +252,8 @@ pub struct Backoff {
 pub struct Errors {
     /// The workload's current error, or an empty string if there is none.
     pub current: Message,
-    /// The container exit that `current` reports, or `None` if the error has another cause. Has no
-    /// meaning while `current` is empty.
+    /// The container exit that caused the current error, or `None` if the error has another cause.
+    /// Ignored while there is no current error.
     pub exit: Option<Box<Exit>>,
     /// The most recent error, kept after the workload has recovered.
     pub last: Message,

@@ -173,7 +173,7 @@ fn agent_starts_on_full_disk_and_keeps_managing_workloads() {
     device.start();
     device.deploy(&services(&["a"]));
     device.until_running(&["a"]);
-    // A new container can run before its ID is stored. A restarted agent would replace it.
+    // Wait until the container's ID is stored, or the restarted agent would replace the container.
     until("an empty journal", || device.journal().is_empty().then_some(()));
     device.kill9();
     let before = device.fingerprint();

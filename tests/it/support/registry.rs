@@ -419,7 +419,7 @@ fn tar(name: &str, content: &[u8]) -> Vec<u8> {
 fn serve(mut stream: TcpStream, shared: &Shared) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     // containerd 1.7 tries TLS first, and falls back to plain HTTP only if it gets an HTTP
-    // response. Real registries, which use Go's HTTP server, send this one.
+    // response. Real registries answer a TLS handshake with status 400.
     if reader.fill_buf().is_ok_and(|start| start.first() == Some(&TLS_HANDSHAKE)) {
         let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n");
         return;

@@ -103,7 +103,8 @@ fn is_rejected(placed: PlacedInstance, assignment: &Assignment) -> bool {
 /// Returns true if the replica `id` should move, and needs no further node to do so. If only some of
 /// the moving replicas have a replacement, [`Slots::step`] keeps the most useful ones.
 ///
-/// Any coordinator can call this, so it ignores the leader's timers and sees no [`Role::Lost`].
+/// Coordinators other than the leader call this function too. They do not know how long a node has
+/// been down, so no replica counts as [`Role::Lost`] here.
 pub(crate) fn is_replaced(
     view: &ClusterView,
     workload: &ParsedWorkload,
