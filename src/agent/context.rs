@@ -82,12 +82,12 @@ impl AgentContext {
     /// Sends an event to the reconciler, waiting while the inbox is full. Returns false if the
     /// monitor thread has exited. This cannot deadlock, because the monitor never waits for others.
     pub fn send(&self, event: Event) -> bool {
-        self.inbox.send(Message::Event(event)).is_ok()
+        self.inbox.send(Message::Event(Box::new(event))).is_ok()
     }
 
     /// Sends an event to the reconciler, or drops it if the inbox is full.
     pub fn try_send(&self, event: Event) {
-        let _ = self.inbox.try_send(Message::Event(event));
+        let _ = self.inbox.try_send(Message::Event(Box::new(event)));
     }
 
     /// Parses manifest files and validates them against the engine's capabilities, if the engine

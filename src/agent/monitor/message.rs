@@ -5,13 +5,15 @@ use crossbeam_channel::Sender;
 use crate::domain::protocol::{Event, Request, Response};
 
 /// A message in the monitor thread's inbox.
+///
+/// The payloads are boxed, because the inbox allocates all of its slots up front.
 #[derive(Debug)]
 pub enum Message {
     /// An event for the reconciler.
-    Event(Event),
+    Event(Box<Event>),
     /// An API request, with the channel for its response. The response comes with the store's
     /// revision (its count of desired-state changes) after the request.
-    Request(Request, Sender<(Response, u64)>),
+    Request(Box<Request>, Sender<(Response, u64)>),
     /// Tells the monitor thread to finish in-flight operations, write unsaved state, and exit.
     Stop,
 }

@@ -140,7 +140,7 @@ impl Monitor {
     /// reconciler's next deadline or the shutdown deadline is reached.
     fn next_message(&mut self) -> Option<Message> {
         if let Some(failure) = self.catalog.take_spawn_failure() {
-            return Some(Message::Event(failure));
+            return Some(Message::Event(Box::new(failure)));
         }
         let reconciler_deadline = self.reconciler.next_deadline().map(|tick| tick.0);
         let deadline = self.shutdown_deadline_ms.or(reconciler_deadline);
@@ -156,13 +156,13 @@ impl Monitor {
             Message::Event(event) => {
                 self.work.track_completion(&event);
                 self.catalog.track_completion(&event);
-                self.step(event);
+                self.step(*event);
             }
             Message::Request(request, response_sender) => {
                 self.last_request_id += 1;
                 let request_id = RequestId(self.last_request_id);
                 self.response_senders.insert(request_id, response_sender);
-                self.step(Event::Request(request_id, request));
+                self.step(Event::Request(request_id, *request));
             }
             Message::Stop => {
                 self.shutdown_deadline_ms =

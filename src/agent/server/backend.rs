@@ -60,7 +60,7 @@ impl AgentBackend {
     /// together with the store's revision (its count of desired-state changes) after the request.
     pub fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
         let (response_sender, response_receiver) = bounded(1);
-        match self.context.inbox.try_send(Message::Request(request, response_sender)) {
+        match self.context.inbox.try_send(Message::Request(Box::new(request), response_sender)) {
             Ok(()) => {}
             Err(TrySendError::Full(_)) => {
                 let text = "the agent is busy; retry in a few seconds".to_owned();

@@ -110,7 +110,7 @@ impl ShutdownSignals<'_> {
         let to_millis = |time: Duration| Millis(time.as_millis().try_into().unwrap_or(u64::MAX));
         let event = Event::Drain(config.shutdown_per_container.value.map(to_millis));
         let wait = Duration::from_millis(limits::DRAIN_BLOCKED_MS);
-        if self.inbox.send_timeout(Message::Event(event), wait).is_err() {
+        if self.inbox.send_timeout(Message::Event(Box::new(event)), wait).is_err() {
             log::warn!("failed to drain workloads: the monitor thread is not accepting messages");
             return Ok(Some(DrainOutcome::Incomplete));
         }
