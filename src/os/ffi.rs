@@ -35,6 +35,16 @@ pub fn use_one_arena() {
     }
 }
 
+/// Returns free heap memory to the kernel. On its own, glibc returns only the free memory at the end
+/// of the heap, so the buffers of a large request would stay resident.
+pub fn release_free_memory() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: `malloc_trim` is thread-safe and does not touch memory that is in use.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Makes threads spawned by libraries use small stacks too, unless `RUST_MIN_STACK` is already set.
 ///
 /// Must be called before any other thread is started.

@@ -33,7 +33,7 @@ use crate::domain::spec::Image;
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::cancel::Cancel;
-use crate::os::{clock, thread};
+use crate::os::{clock, ffi, thread};
 use crate::telemetry::log::writer;
 use message::Message;
 use summary::ReconcileLog;
@@ -190,6 +190,10 @@ impl Monitor {
             log::info!(target: writer::STATS_TARGET, "{line}");
         }
         self.apply(effects);
+        // The engine's container list arrives about once a minute, so this needs no timer.
+        if listed_at.is_some() {
+            ffi::release_free_memory();
+        }
         let elapsed_ms = clock::boot_us().saturating_sub(started_at) / 1_000;
         if elapsed_ms >= self.context.timing.slow_event.0 {
             log::warn!("the agent's main loop is slow: handling one event took {elapsed_ms} ms");
