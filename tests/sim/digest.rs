@@ -100,7 +100,7 @@ fn encode_record(record: &WorkloadRecord) -> String {
         counters.map(|counter| counter.to_string()).join(","),
         record.runs.last_exit.as_ref().and_then(|exit| exit.code()).unwrap_or(-1),
         encode_instances(&record.current),
-        encode_instances(&record.next),
+        encode_instances(record.next.as_deref()),
         encode_instances(record.previous.iter().map(|previous| &previous.container)),
         encode_instances(&record.retired),
     )

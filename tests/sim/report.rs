@@ -81,7 +81,7 @@ fn write(write: &Write) -> String {
                 record.generation,
                 record.desired,
                 record.current.as_ref().map(name),
-                record.next.as_ref().map(name),
+                record.next.as_deref().map(name),
                 record.retired.iter().map(name).collect::<Vec<_>>()
             )
         }

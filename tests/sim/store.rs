@@ -213,7 +213,7 @@ impl Store {
     pub fn is_known(&self, name: &str) -> bool {
         self.durable.records.values().any(|record| {
             let previous = record.previous.as_ref().map(|previous| &previous.container);
-            let mut known = record.current.iter().chain(&record.next).chain(previous);
+            let mut known = record.current.iter().chain(record.next.as_deref()).chain(previous);
             known.any(|instance| instance.name.as_str() == name)
         })
     }

@@ -27,7 +27,7 @@ struct StatusSummary {
 
 fn rollback_manifests(record: &WorkloadRecord) -> Vec<Arc<WorkloadManifest>> {
     let previous = record.previous.iter().map(|previous| &previous.container);
-    let all = record.current.iter().chain(&record.next).chain(previous);
+    let all = record.current.iter().chain(record.next.as_deref()).chain(previous);
     all.filter_map(|container| container.manifest.clone()).collect()
 }
 

@@ -61,6 +61,8 @@ impl Desired {
 }
 
 /// Everything that the store keeps about one workload.
+///
+/// The agent keeps every record in memory, so large fields that are usually `None` are boxed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadRecord {
     /// The workload's unique ID, which does not change on updates.
@@ -98,13 +100,13 @@ pub struct WorkloadRecord {
     pub current: Option<ContainerRecord>,
     /// The container that is being created: the workload's first one, or the replacement in an
     /// update.
-    pub next: Option<ContainerRecord>,
+    pub next: Option<Box<ContainerRecord>>,
     /// The manifest from before a live change of resource limits. It is restored if the engine
     /// rejects the new limits.
     pub pre_resize_manifest: Option<Arc<WorkloadManifest>>,
     /// The old container, which the agent keeps during an update. If the new container fails before
     /// it has run long enough to complete the update, the agent rolls back to the old one.
-    pub previous: Option<RollbackTarget>,
+    pub previous: Option<Box<RollbackTarget>>,
     /// Containers awaiting removal: replaced containers, containers of failed updates, and
     /// duplicates.
     pub retired: Vec<ContainerRecord>,
@@ -127,7 +129,7 @@ impl WorkloadRecord {
     pub fn containers(&self) -> impl Iterator<Item = &ContainerRecord> {
         let previous = self.previous.iter().map(|previous| &previous.container);
         let created = self.current.iter().chain(previous).filter(|one| one.id.is_some());
-        created.chain(&self.next).chain(&self.retired)
+        created.chain(self.next.as_deref()).chain(&self.retired)
     }
 
     /// Returns the record of the latest execution (from start to exit) that the agent observed for

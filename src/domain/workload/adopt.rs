@@ -81,7 +81,7 @@ impl Workload {
             // record. The agent still rolls that update back if the container fails before it is
             // stable.
             self.retire_slot(Slot::Next);
-            self.record.next = Some(found);
+            self.record.next = Some(Box::new(found));
             self.set_observation(Slot::Next, Observation::Unknown);
             return;
         }

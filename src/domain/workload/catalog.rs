@@ -36,7 +36,12 @@ impl Workload {
     ) -> impl Iterator<Item = (&Uid, Option<&Arc<WorkloadManifest>>)> {
         let record = &self.record;
         let previous = record.previous.iter().map(|previous| &previous.container);
-        let all = record.current.iter().chain(&record.next).chain(previous).chain(&record.retired);
+        let all = record
+            .current
+            .iter()
+            .chain(record.next.as_deref())
+            .chain(previous)
+            .chain(&record.retired);
         all.map(|one| (one.adopted_from.as_ref().unwrap_or(&record.uid), self.manifest_for(one)))
     }
 

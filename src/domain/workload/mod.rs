@@ -174,7 +174,7 @@ impl Workload {
         let is_created = |container: &&ContainerRecord| container.id.is_some();
         match slot {
             Slot::Current => self.record.current.as_ref().filter(is_created),
-            Slot::Next => self.record.next.as_ref(),
+            Slot::Next => self.record.next.as_deref(),
             Slot::Retired => self.record.retired.first(),
             Slot::Previous => {
                 self.record.previous.as_ref().map(|target| &target.container).filter(is_created)
@@ -191,7 +191,7 @@ impl Workload {
     fn container_mut(&mut self, slot: Slot) -> Option<&mut ContainerRecord> {
         match slot {
             Slot::Current => self.record.current.as_mut(),
-            Slot::Next => self.record.next.as_mut(),
+            Slot::Next => self.record.next.as_deref_mut(),
             Slot::Retired => self.record.retired.first_mut(),
             Slot::Previous => self.record.previous.as_mut().map(|target| &mut target.container),
         }

@@ -48,7 +48,7 @@ impl Workload {
     pub fn network_owner_names(&self) -> BTreeSet<DnsLabel> {
         let record = &self.record;
         let previous = record.previous.iter().map(|previous| &previous.container);
-        let containers = record.current.iter().chain(&record.next).chain(previous);
+        let containers = record.current.iter().chain(record.next.as_deref()).chain(previous);
         let older = containers.filter_map(|one: &ContainerRecord| one.manifest.as_ref());
         let declared = older.chain([&record.manifest]).filter_map(|one| one.spec.network.owner());
         let joined = Slot::IN_USE.into_iter().filter_map(|slot| self.joined_owner(slot));

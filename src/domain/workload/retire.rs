@@ -118,7 +118,7 @@ impl Workload {
         }
         let taken = match slot {
             Slot::Current => self.record.current.take(),
-            Slot::Next => self.record.next.take(),
+            Slot::Next => self.record.next.take().map(|next| *next),
             Slot::Previous => self.record.previous.take().map(|previous| previous.container),
             Slot::Retired => None,
         };

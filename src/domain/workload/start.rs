@@ -75,7 +75,7 @@ impl Workload {
             next.image_id.clone_from(&new.image_id);
             next.resources = new.resources.clone();
         } else {
-            self.record_mut().next = Some(new.clone());
+            self.record_mut().next = Some(Box::new(new.clone()));
             // The container name was just generated, so no container can have it yet.
             self.set_observation(Slot::Next, Observation::Absent);
         }

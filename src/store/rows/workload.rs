@@ -313,11 +313,11 @@ impl<'a> RecordRow<'a> {
             observed_generation: record.observed_generation,
             created_at_ms: record.created_at_ms,
             current: record.current.as_ref().map(ContainerRow::from_domain).transpose()?,
-            next: record.next.as_ref().map(ContainerRow::from_domain).transpose()?,
+            next: record.next.as_deref().map(ContainerRow::from_domain).transpose()?,
             pre_resize_manifest: pre_resize_manifest
                 .map(|old| as_raw_json(&old.json))
                 .transpose()?,
-            previous: record.previous.as_ref().map(RollbackTargetRow::from_domain).transpose()?,
+            previous: record.previous.as_deref().map(RollbackTargetRow::from_domain).transpose()?,
             retired: retired.collect::<Result<_, _>>()?,
             failed_update: errors.failed_update.as_ref().map(FailedUpdateRow::from_domain),
             stop_request: requests.stop.as_ref().map(StopRequestRow::from_domain),
@@ -378,8 +378,8 @@ impl<'a> RecordRow<'a> {
             anonymous_volumes: self.anonymous_volumes.into_iter().collect(),
             created_at_ms: self.created_at_ms,
             current: self.current.map(|row| row.into_domain(parse)),
-            next: self.next.map(|row| row.into_domain(parse)),
-            previous: self.previous.map(|row| row.into_domain(parse)),
+            next: self.next.map(|row| Box::new(row.into_domain(parse))),
+            previous: self.previous.map(|row| Box::new(row.into_domain(parse))),
             retired: self.retired.into_iter().map(|row| row.into_domain(parse)).collect(),
             requests: Requests {
                 stop: self.stop_request.map(StopRequestRow::into_domain),

@@ -79,11 +79,13 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
             desired: desired[large[4] as usize % 3],
             created_at_ms: large[5],
             current: parts[2].then(|| instance.clone()),
-            next: parts[3].then(|| instance.clone()),
-            previous: parts[11].then(|| RollbackTarget {
-                container: instance.clone(),
-                last_exit: parts[12].then(exit),
-                observed_generation: large[7],
+            next: parts[3].then(|| Box::new(instance.clone())),
+            previous: parts[11].then(|| {
+                Box::new(RollbackTarget {
+                    container: instance.clone(),
+                    last_exit: parts[12].then(exit),
+                    observed_generation: large[7],
+                })
             }),
             retired: vec![instance; usize::from(parts[4])],
             requests: Requests {

@@ -217,8 +217,12 @@ fn full_record(number: u64) -> WorkloadRecord {
             ..container_record(number)
         }),
         pre_resize_manifest: Some(minimal_record(number).manifest),
-        next: Some(ContainerRecord { id: None, run: None, ..container_record(number + 1) }),
-        previous: Some(RollbackTarget {
+        next: Some(Box::new(ContainerRecord {
+            id: None,
+            run: None,
+            ..container_record(number + 1)
+        })),
+        previous: Some(Box::new(RollbackTarget {
             container: ContainerRecord {
                 id: None,
                 manifest: Some(minimal_record(number + 5).manifest),
@@ -226,7 +230,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             },
             last_exit: Some(exit()),
             observed_generation: 1,
-        }),
+        })),
         retired: vec![container_record(number + 2), container_record(number + 3)],
         requests: Requests {
             stop: Some(StopRequest {

@@ -70,7 +70,8 @@ impl World {
     fn is_hidden_from_agent(&self, container: &FakeContainer) -> bool {
         let record = container.owner().and_then(|uid| self.store.durable.records.get(uid));
         let recorded = record.is_some_and(|record| {
-            let mut known = record.current.iter().chain(&record.next).chain(&record.retired);
+            let mut known =
+                record.current.iter().chain(record.next.as_deref()).chain(&record.retired);
             known.any(|instance| instance.name.as_str() == container.name)
         });
         !recorded && self.engine.omitted_from_list.contains(&container.id)
@@ -129,10 +130,11 @@ impl World {
         let (uid, labels) = (container.owner()?, container.labels.as_ref()?);
         let record = self.store.durable.records.get(uid)?;
         let previous = record.previous.iter().map(|previous| &previous.container);
-        let kept = record.current.iter().chain(previous).chain(&record.next).any(|instance| {
-            let from = instance.manifest.as_ref().unwrap_or(&record.manifest);
-            instance.spec_hash == labels.spec_hash && spec_hash(from) == labels.spec_hash
-        });
+        let kept =
+            record.current.iter().chain(previous).chain(record.next.as_deref()).any(|instance| {
+                let from = instance.manifest.as_ref().unwrap_or(&record.manifest);
+                instance.spec_hash == labels.spec_hash && spec_hash(from) == labels.spec_hash
+            });
         let is_current_manifest =
             record.current.is_none() && spec_hash(&record.manifest) == labels.spec_hash;
         (!kept && !is_current_manifest).then_some(violation)

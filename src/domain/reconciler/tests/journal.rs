@@ -124,7 +124,7 @@ fn created_replacement_takes_over_from_container_that_never_ran() {
     (replacement.name, replacement.id) = (next, Some(ContainerId::new("next")));
     (row.generation, row.manifest) = (2, web_manifest(2));
     replacement.spec_hash = crate::domain::spec::hash::spec_hash(&row.manifest);
-    row.next = Some(replacement);
+    row.next = Some(Box::new(replacement));
     world.crash_and_restart();
     world.advance(limits::RESTART_DELAY_MS);
     assert_eq!((world.call_count("create"), world.container_id("web").as_str()), (1, "next"));

@@ -277,7 +277,7 @@ fn failed_job_with_unrecorded_run_is_not_shown_as_retrying() {
     let container = world.engine.find_mut(id.as_str());
     (container.state, container.exit_code) = (ContainerState::Exited, 2);
     let row = world.store.durable.rows.values_mut().next().unwrap();
-    row.next = row.current.take();
+    row.next = row.current.take().map(Box::new);
     row.runs.boot = Some(crate::domain::ids::BootId::new("boot-0"));
     let next = row.next.as_mut().unwrap();
     (next.id, next.run) = (None, None);

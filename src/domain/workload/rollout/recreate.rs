@@ -188,7 +188,7 @@ impl Workload {
         if let Some(container) = revision.filter(|_| !self.is_verifying_rollout()) {
             let observed_generation = self.record.observed_generation;
             self.record.previous =
-                Some(RollbackTarget { container, last_exit, observed_generation });
+                Some(Box::new(RollbackTarget { container, last_exit, observed_generation }));
         }
         self.retire_slot(Slot::Current);
         self.clear_stop();
@@ -271,7 +271,7 @@ impl WorkloadRecord {
         let generation = self.generation;
         let previous = self.previous.as_mut().map(|previous| &mut previous.container);
         // Include the container that is being created, because it may still become the current one.
-        for container in self.current.iter_mut().chain(&mut self.next).chain(previous) {
+        for container in self.current.iter_mut().chain(self.next.as_deref_mut()).chain(previous) {
             let has_legacy_hash =
                 !is_comparable(&container.spec_hash) && container.generation >= generation;
             if container.spec_hash == new {

@@ -87,13 +87,13 @@ impl Workload {
         let last_exit = self.record.runs.last_exit.take();
         let rebuilds = &mut self.record.requests.rebuild;
         rebuilds.completed = rebuilds.completed.max(next.rebuild);
-        if let Some(old) = self.record.current.replace(next) {
+        if let Some(old) = self.record.current.replace(*next) {
             if old.id.is_none() {
                 self.inherit_revision(old);
             } else if keep_for_rollback {
                 let observed_generation = self.record.observed_generation;
-                self.record.previous =
-                    Some(RollbackTarget { container: old, last_exit, observed_generation });
+                let target = RollbackTarget { container: old, last_exit, observed_generation };
+                self.record.previous = Some(Box::new(target));
                 self.set_observation(Slot::Previous, old_observation);
             } else {
                 self.retire(old, old_observation);
