@@ -23,7 +23,7 @@ pub struct Exec {
 }
 
 /// Paths that exist in every container but cannot be executed.
-const DIRECTORIES: &[&str] = &["/etc"];
+const NOT_EXECUTABLE: &[&str] = &["/etc", "/etc/hosts"];
 const FIRST_PID: u32 = 6_000_000;
 
 impl EngineState {
@@ -67,8 +67,7 @@ impl EngineState {
         let Some(RunResult { written, end }) = started else {
             command.code = Some(126);
             let first = args.first().map_or("", String::as_str);
-            let is_directory = DIRECTORIES.contains(&first);
-            let reason = if is_directory {
+            let reason = if NOT_EXECUTABLE.contains(&first) {
                 "permission denied"
             } else {
                 "executable file not found in $PATH"
