@@ -83,14 +83,14 @@ fn check_custom_ca(kind: Kind) {
 fn check_insecure(kind: Kind) {
     let agent = Agent::on(shared_of(kind));
     let fronts = [
-        ("tls", "tls", RegistryProxy::tls as fn(&Registry) -> RegistryProxy),
-        ("plain", "connect", RegistryProxy::plain),
+        ("tls", RegistryProxy::tls as fn(&Registry) -> RegistryProxy),
+        ("plain", RegistryProxy::plain),
     ];
-    for (name, reason, start) in fronts {
+    for (name, start) in fronts {
         let registry = Registry::start();
         let front = start(&registry);
         agent.deploy(&[from_front_end(&front, name, &registry, "1")]);
-        wait_for_pull_error(&agent, name, reason);
+        wait_for_pull_error(&agent, name, "tls");
         deploy_tls_registry(&agent, &front, "insecure: true");
         agent.until_running(&[name]);
         let missing = format!("{name}-missing");
