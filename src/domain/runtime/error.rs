@@ -114,7 +114,7 @@ impl PullErrorReason {
             }
             Self::Tls => {
                 "the TLS connection to the registry is not trusted; check its certificate and \
-                 the `ca` in its manifest"
+                 the `ca` in its manifest, or mark a plain HTTP registry as insecure"
             }
             Self::ClockSkew => {
                 "the registry's certificate is not valid yet because this device's clock is \
