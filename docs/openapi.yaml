@@ -3702,10 +3702,10 @@ components:
           description: Describes the invalid value and what is allowed instead.
         conflictFile:
           type: string
-          description: The file of the other definition, if the error is a conflict between two.
+          description: If a name, port or network is defined twice, the file of the earlier definition.
         conflictLine:
           type: integer
-          description: The line of the other definition in `conflictFile`.
+          description: The line of the earlier definition in `conflictFile`.
     Transition:
       description: "A change of a workload's state or health: one line of `/v1/events`."
       type: object

@@ -96,7 +96,7 @@ pub fn is_compose(text: &str) -> bool {
 }
 
 /// Translates a Compose project to bargee manifests, reading the files that it refers to from disk.
-/// Only [`Input::env_files`] may be pipes.
+/// Files passed with `--env-file` may be pipes. All other files must be regular files.
 ///
 /// # Errors
 /// Returns the errors in the project's files, each with its file, line and field.

@@ -85,7 +85,7 @@ pub struct Diagnostic {
     pub field: String,
     /// The error message: one sentence that says what was found and what is allowed.
     pub message: String,
-    /// The location of the other definition, if the error is a conflict between two.
+    /// If a name, port or network is defined twice, the location of the earlier definition.
     pub conflict: Option<FileLine>,
 }
 

@@ -20,10 +20,10 @@ pub struct ManifestError {
     pub field: String,
     /// Describes the invalid manifest value and what is allowed instead.
     pub message: String,
-    /// The file of the other definition, if the error is a conflict between two.
+    /// If a name, port or network is defined twice, the file of the earlier definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict_file: Option<String>,
-    /// The line of the other definition in `conflict_file`.
+    /// The line of the earlier definition in `conflict_file`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict_line: Option<usize>,
 }

@@ -480,7 +480,7 @@ pub struct ValidationError {
     pub field: String,
     /// One sentence that says what is wrong in the manifest and what is allowed.
     pub message: String,
-    /// The location of the other definition, if the error is a conflict between two.
+    /// If a name, port or network is defined twice, the location of the earlier definition.
     pub conflict: Option<FileLine>,
 }
 
