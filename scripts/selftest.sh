@@ -345,6 +345,14 @@ containers_survive_podman_stop() {
         && [ "$(docker_on c inspect -f '{{.State.Status}}' web)" = running ]
 }
 
+# A Go program exits after SIGABRT as it does after a panic.
+podman_restarts_after_panic() {
+    local pid
+    pid=$(cat "$WORK/c/podman.pid")
+    kill -ABRT "$pid" && wait_gone "$pid" 50 \
+        && WAIT_S=30 eventually engine_answers "$WORK/c/podman.sock"
+}
+
 # Both engines create their first network while no bridge exists, so both call its bridge podman1.
 podman_engines_use_separate_bridges() {
     scripts/engines.sh start podman "$WORK/d" && scripts/engines.sh start podman "$WORK/e" \
@@ -409,6 +417,7 @@ test_engines() {
     check "a restarts after SIGKILL" restarts_after_kill
     check "b is unaffected by killing a" answers b 18982
     check "a restarts after a power cut" restarts_after_power_cut a 18981
+    check "c restarts after a panic" podman_restarts_after_panic
     check "the containers of c outlive its service" containers_survive_podman_stop
     check "c restarts after a power cut" restarts_after_power_cut c 18983
     check "a stops" scripts/engines.sh stop docker "$WORK/a"

@@ -122,6 +122,18 @@ SETTINGS
 
 # ---- start ---------------------------------------------------------------------------------------
 
+# run_restarting_after_panic PID_FILE COMMAND... : runs COMMAND, and runs it again if it exits with
+# 2, the status of a Go panic, unless PID_FILE was deleted. Podman 5.4 panics when it reads an event
+# that is only partly written.
+run_restarting_after_panic() {
+    while :; do
+        "${@:2}" &
+        echo $! >"$1"
+        wait $!
+        [ $? = 2 ] && [ -e "$1" ] || return 0
+    done
+}
+
 start_podman() {
     local pid n
     [ -e "$DIR/containers.conf" ] || write_podman_settings
@@ -131,10 +143,11 @@ start_podman() {
         rm -f "$DIR/podman.sock"
         CONTAINERS_CONF=$DIR/containers.conf CONTAINERS_STORAGE_CONF=$DIR/storage.conf \
             CONTAINERS_REGISTRIES_CONF=$DIR/registries.conf \
-            launch "$DIR/podman.log" nsenter --mount="$EXEC/view/mnt" \
+            launch "$DIR/podman.log" bash -c \
+            "$(declare -f run_restarting_after_panic); run_restarting_after_panic \"\$@\"" \
+            podman-service "$DIR/podman.pid" nsenter --mount="$EXEC/view/mnt" \
             podman --runroot "$EXEC/root" system service -t 0 "unix://$DIR/podman.sock"
         pid=$LAUNCHED_PID
-        echo "$pid" >"$DIR/podman.pid"
     fi
     for ((n = 0; n < 600; n++)); do
         engine_answers "$DIR/podman.sock" && return
@@ -152,8 +165,10 @@ image_podman() { load_image "$1"; }
 # stop_podman [--now]
 stop_podman() {
     local pid
-    end_process "$(podman_pid)" "${1:-}" 100
-    rm -f "$DIR/podman.pid" "$DIR/podman.sock"
+    pid=$(podman_pid)
+    rm -f "$DIR/podman.pid"
+    end_process "$pid" "${1:-}" 100
+    rm -f "$DIR/podman.sock"
     [ "${1:-}" = --now ] || return 0
     # Kill conmon before the containers, or it would record their exits, unlike in a power cut.
     for pid in $(mount_namespace_pids); do
