@@ -7,7 +7,7 @@ use std::mem;
 use rustc_hash::FxHashMap;
 
 use super::EngineMonitor;
-use crate::domain::ids::{ListId, Uid};
+use crate::domain::ids::{ListId, Uid, WorkloadKey};
 use crate::domain::journal::Journal;
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
@@ -55,7 +55,28 @@ impl EngineMonitor {
         let orphans = self.compare_all(cx, journal, &items, sent_at);
         self.set_connected(cx);
         self.mark_store_complete_if_possible(cx);
+        self.record_running_orphans(cx, &orphans);
         Some(orphans)
+    }
+
+    /// Returns true if a container that belongs to no workload still runs under the workload name
+    /// `key`. A new container would use the same volumes and ports, so it must wait for the removal.
+    pub fn has_running_orphan(&self, key: &WorkloadKey) -> bool {
+        self.running_orphans.contains(key)
+    }
+
+    fn record_running_orphans(&mut self, cx: &Cx, orphans: &[ContainerSummary]) {
+        // With an incomplete state database, such containers are adopted instead of removed.
+        let running = orphans.iter().filter(|it| it.state.is_live() && cx.store.is_complete());
+        let keys = running.map(|orphan| orphan.labels.key.clone()).collect();
+        let before = mem::replace(&mut self.running_orphans, keys);
+        // Only a container list shows that an orphan is gone. List again soon if a workload may wait
+        // for that, or if the orphan is new: the list may predate the removal of its workload.
+        let is_urgent = |key| !before.contains(key) || cx.workloads.by_key(key).is_some();
+        if !cx.env.suspended && self.running_orphans.iter().any(is_urgent) {
+            let soon = cx.now() + cx.env.timing.retry;
+            self.next_list_at = self.next_list_at.map(|at| at.min(soon));
+        }
     }
 
     fn compare_all(

@@ -61,6 +61,9 @@ pub(crate) struct EngineMonitor {
     /// The containers labeled with this node's name that the state database has no record of, by
     /// workload name.
     unclaimed: BTreeMap<WorkloadKey, ContainerSummary>,
+    /// The workload names on this agent's running containers that belong to no workload, for
+    /// example because the state database was restored from a backup.
+    running_orphans: BTreeSet<WorkloadKey>,
 
     /// Containers that the engine reports as running although their process is gone, each with the
     /// time at which that process started.

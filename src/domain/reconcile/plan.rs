@@ -24,7 +24,7 @@ pub struct PlanContext<'a> {
     /// True if the engine is reachable and its containers have been listed since the agent
     /// connected to it.
     pub engine_ready: bool,
-    /// True if an earlier workload with the same name is still being removed.
+    /// True if an earlier workload with the same name, or its container, is still being removed.
     pub old_workload_exists: bool,
     /// True if the application's network is being removed.
     pub network_being_removed: bool,

@@ -198,10 +198,12 @@ impl Reconciler {
                 record.desired != Desired::Deleted || record.containers().next().is_some();
             is_in_use && other.uid() != workload.uid()
         };
+        let waits_for_orphan = workload.has_no_container() && self.engine.has_running_orphan(key);
         PlanContext {
             context: self.cx.env.context(),
             engine_ready: self.engine.is_ready(),
-            old_workload_exists: is_active && self.cx.workloads.being_removed(key).next().is_some(),
+            old_workload_exists: is_active
+                && (waits_for_orphan || self.cx.workloads.being_removed(key).next().is_some()),
             network_being_removed: self.gc.is_removing_network(&key.application),
             foreign_container: self.engine.foreign_container(&self.cx, key),
             last_of_application: !is_active

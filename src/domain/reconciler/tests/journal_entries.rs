@@ -181,6 +181,22 @@ fn entry_records_error_of_failed_inspect() {
     }
 }
 
+/// After a restore from a backup, a container of an unknown workload can have a known workload's
+/// name, and with it the same volumes.
+#[test]
+fn workload_starts_only_after_running_orphan_with_its_name_is_removed() {
+    let mut world = World::new();
+    add_container(&mut world, &Uid::new("newer"), "web-newer", ContainerState::Running);
+    world.crash_and_restart();
+    world.apply(&[&workload("web", |_| {})]);
+    assert_eq!(world.status_of("web").reason, StatusReason::WaitingForOldWorkload);
+    for _ in 0..30 {
+        world.advance(limits::ENGINE_POLL_INTERVAL_MS);
+        assert!(world.running_count() <= 1, "{:?}", world.engine.calls);
+    }
+    assert_eq!((world.state("web"), world.container_count()), (State::RunningOk, 1));
+}
+
 #[test]
 fn container_of_another_node_is_not_an_orphan() {
     let mut world = World::new();
