@@ -113,7 +113,7 @@ fn compose_services_that_are_not_deployed_are_skipped() {
         let terminal = Terminal { stdin, ..Terminal::of(&server) };
         for warns in [false, true] {
             let output = terminal.run(command);
-            assert_eq!((output.exit, output.err.contains("no service")), (0, warns), "{output:?}");
+            assert_eq!((output.exit, output.err.contains("warning:")), (0, warns), "{output:?}");
             assert!(server.fake.set(|state| state.views.is_empty()));
         }
     }

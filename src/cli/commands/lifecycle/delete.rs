@@ -13,9 +13,9 @@ const HELP: &str = "\
 Dependent workloads are removed first. Registries, models and other objects in the files are kept. \
 Without --volumes, a Compose project does not have to be deployable.
 
-Like 'docker compose down --volumes', --volumes also deletes the named volumes that the files \
-declare, except for those that are external or still in use. With --cluster, it deletes only the \
-volumes that images declare.
+--volumes also deletes the named volumes of the workloads that are removed, unless they are \
+external or still in use. With --cluster, it deletes only the volumes that images declare. For the \
+volumes of a workload that was removed earlier, use 'bargee volume rm'.
 
 Examples:
   bargee delete -f web.yaml
@@ -59,7 +59,7 @@ impl Args {
                 errors.report(&error, cx.io.stderr);
             }
             if !services.is_empty() && !services.iter().any(|key| names.contains(key)) {
-                cx.io.warn("no service of the Compose project is deployed; check the project name");
+                cx.io.warn("no enabled service is deployed; check the project name and --profile");
             }
         }
         if names.is_empty() && cx.format.is_structured() {
