@@ -91,6 +91,13 @@ impl InputArgs {
 
     /// Reads the files, and separates the native manifests from the Compose project.
     fn read_files(&self, io: &mut Io) -> Result<(Vec<File>, Option<compose::Input>)> {
+        let reads_stdin = |paths: &[PathBuf]| {
+            paths.iter().any(|path| path == Path::new("-") || path == Path::new("/dev/stdin"))
+        };
+        if reads_stdin(&self.files) && reads_stdin(&self.env_files) {
+            let message = "'--file' and '--env-file' cannot both read standard input";
+            return Err(CliError::new(Exit::Usage, message));
+        }
         let files = manifest_files::read(&self.paths()?, io.stdin)?.files.into_iter();
         let (files, native): (Vec<File>, Vec<File>) = files
             .map(|file| (file.name, file.text))

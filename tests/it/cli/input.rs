@@ -59,6 +59,12 @@ fn current_directory_and_process_environment_are_the_defaults() {
 }
 
 #[test]
+fn standard_input_cannot_be_both_the_compose_file_and_the_env_file() {
+    let terminal = Terminal { stdin: "services: {web: {image: a}}", ..Terminal::without_agent() };
+    assert_eq!(terminal.run("convert -p shop -f - --env-file /dev/stdin").exit, 2);
+}
+
+#[test]
 fn errors_of_the_agent_and_of_validate_show_the_compose_line() {
     let stdin = "name: shop\nservices:\n  web:\n    image: a\n    init: true\n";
     let server = serve(FakeBackend::new());
