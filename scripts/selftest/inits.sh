@@ -226,7 +226,21 @@ reinstall_does_not_drain() {
         && install_with_watchdog BARGEE_SHUTDOWN_POLICY=drain && guest "kill -0 $pid"
 }
 
+# A dependent unit delays the restart until the installer has been interrupted.
+interrupted_reinstall_does_not_drain() {
+    local agent pid
+    agent=$(guest "$PRINT_AGENT") && pid=$(guest 'pidof sleep') \
+        && guest "systemd-run -p After=bargee.service -p Requires=bargee.service -p Type=oneshot \
+                -p RemainAfterExit=yes -p 'ExecStop=/bin/sh -c \"until [ -e /run/go ]; do :; done\"' true
+            timeout 60 $INSTALL &
+            until systemctl list-jobs | grep bargee || [ -z \"\$(jobs -r)\" ]; do :; done
+            kill \$!; wait; touch /run/go" \
+        && WAIT_S=60 eventually runs_other_than "$agent" && guest "kill -0 $pid"
+}
+
 drain_outlives_watchdog() {
+    # An expired upgrade marker must not prevent the drain.
+    guest 'touch -d "6 minutes ago" /run/bargee-upgrade' || return
     guest 'SECONDS=0; systemctl stop bargee && [ $SECONDS -ge 7 ] && [ -z "$(docker ps -q)" ] \
         && systemctl show -p Result bargee | grep -x Result=success'
 }
@@ -252,6 +266,7 @@ test_systemd() {
     check "systemd: start Docker" scripts/testbed.sh engine "$WORK/systemd" docker
     check "systemd: deploy with shutdown.policy drain" deploy_with_drain_policy
     check "systemd: reinstalling does not drain" reinstall_does_not_drain
+    check "systemd: an interrupted installer does not drain" interrupted_reinstall_does_not_drain
     check "systemd: a long drain does not trip the watchdog" drain_outlives_watchdog
     check "systemd: a stuck monitor thread trips the watchdog" restarts_when_monitor_is_stuck
     check "systemd: power off" scripts/testbed.sh remove "$WORK/systemd"

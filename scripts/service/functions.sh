@@ -28,11 +28,12 @@ running_engine() {
     cli status -o yaml | sed -n '/^engine:/,/^[^ ]/s/^  name: //p' | tr '[:upper:]' '[:lower:]'
 }
 
-# Keeps the agent from draining until this script exits. Creates a symlink to the script's /proc
-# entry, and the agent ignores `shutdown.policy` only while that entry exists. A symlink that a
-# killed script leaves behind therefore has no effect.
+# Makes the agent ignore `shutdown.policy` until this script ends, for at most five minutes.
 mark_upgrade() {
     mkdir -p /run
-    ln -sfn "/proc/$$" /run/bargee-upgrade
+    rm -f /run/bargee-upgrade
+    touch /run/bargee-upgrade
     trap 'rm -f /run/bargee-upgrade' EXIT
+    # Keep the marker after an interruption, because systemd finishes a restart that is queued.
+    trap 'trap - EXIT; exit 1' HUP INT TERM
 }

@@ -1,7 +1,8 @@
 //! Waits for a reason to shut the agent down: a signal (optionally followed by a drain, which stops
 //! all workloads), an engine migration, or an unexpected exit of the monitor thread.
 
-use std::path::Path;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, select};
@@ -13,11 +14,14 @@ use crate::domain::engine::migration::MigrationDecision;
 use crate::domain::protocol::{DrainOutcome, Event};
 use crate::domain::time::Millis;
 use crate::limits;
+use crate::os::clock;
 use crate::os::service_manager::ServiceManager;
 
-/// A link to the installer's directory in `/proc`, so it resolves only while the installer runs.
-/// `scripts/service/functions.sh` creates it before it restarts the agent.
+/// An empty file that `scripts/service/functions.sh` creates while it restarts the agent.
 const UPGRADE_MARKER: &str = "/run/bargee-upgrade";
+/// How long the upgrade marker is valid. An interrupted installer leaves the marker behind, and the
+/// init system may still carry out the restart that it requested.
+const UPGRADE_MARKER_VALID_SECONDS: u64 = 300;
 
 /// The reason why the agent's threads shut down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,6 +38,13 @@ pub enum ExitReason {
 /// agent to stop does not want it to re-execute itself.
 pub fn override_if_signaled(exit_reason: ExitReason, signals: &Receiver<i32>) -> ExitReason {
     if signals.try_recv().is_ok() { ExitReason::Shutdown } else { exit_reason }
+}
+
+/// Returns true if an installer has recently announced that it is restarting the agent.
+fn is_upgrading() -> bool {
+    let now = i64::try_from(clock::wall_ms() / 1_000).unwrap_or(i64::MAX);
+    fs::metadata(UPGRADE_MARKER)
+        .is_ok_and(|marker| marker.mtime().abs_diff(now) < UPGRADE_MARKER_VALID_SECONDS)
 }
 
 /// The channels on which the main thread waits for a reason to shut down.
@@ -82,7 +93,7 @@ impl ShutdownSignals<'_> {
         self.service_manager.notify_stopping();
         if !config.cluster.runs_workloads() {
             log::info!("received signal {signal}; shutting down");
-        } else if Path::new(UPGRADE_MARKER).exists() {
+        } else if is_upgrading() {
             log::info!("received signal {signal} during an upgrade; leaving workloads running");
         } else if config.shutdown_policy.value == ShutdownPolicy::Drain {
             log::info!("received signal {signal}; stopping workloads, then shutting down");
