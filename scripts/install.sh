@@ -89,7 +89,7 @@ verify_checksum() {
 # check_binary FILE : fails if the agent could not start from FILE. An empty file runs as a script
 # and succeeds, so the test is for output.
 check_binary() {
-    [ -z "$START" ] || [ -n "$(with_settings "$1" config show)" ] || {
+    [ -z "$START" ] || [ -n "$(with_settings "$1" config check)" ] || {
         echo "error: $BINARY does not run on this device, or rejects the configuration" >&2
         return 1
     }

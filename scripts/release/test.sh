@@ -183,7 +183,7 @@ upgrade_reads_variables_as_systemd_does() {
 }
 
 upgrade_fails_if_agent_does_not_start() {
-    guest 'echo "engine: nonsense" >/etc/bargee/config.yaml
+    guest 'echo "api: {group: nonsense}" >/etc/bargee/config.yaml
         if dpkg -i /srv/2.deb; then exit 1; fi
         systemctl is-active --quiet bargee || exit 1
         : >/etc/bargee/config.yaml; dpkg --configure bargee; bargee status >/dev/null'

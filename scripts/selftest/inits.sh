@@ -145,8 +145,9 @@ stops_at_shutdown_and_starts_at_boot() {
 }
 
 install_fails_with_bad_configuration() {
-    guest 'echo "workers: many" >/etc/bargee/config.yaml' \
-        && exits_with 1 guest "timeout 60 $INSTALL" \
+    local pid
+    pid=$(guest "$PRINT_AGENT") && guest 'echo "api: {group: nonsense}" >/etc/bargee/config.yaml' \
+        && exits_with 1 guest "timeout 60 $INSTALL" && [ "$(guest "$PRINT_AGENT")" = "$pid" ] \
         && guest 'rm /etc/bargee/config.yaml' && installs
 }
 
