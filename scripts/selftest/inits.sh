@@ -257,10 +257,33 @@ restarts_when_monitor_is_stuck() {
         && guest 'journalctl -b -u bargee | grep -F "the monitor thread has been stuck"'
 }
 
+installer_reads_variables_as_systemd_does() {
+    guest 'cat >/etc/default/bargee' <<'END' || return
+# T0=comment
+; T0=comment
+export T0=ignored
+ T1 = a b $(touch /executed) "c" it's\ \$
+T2="a$(touch /executed) `b` $c \$ \" \\ \n it's" # not a comment
+T3=a,\
+b
+T4='a \ "b"
+c' "d\
+e"
+T5=
+END
+    guest '. /root/scripts/service/functions.sh
+        print="set | grep ^T[0-9]= | sort"
+        systemd-run --wait -p EnvironmentFile=/etc/default/bargee bash -c "$print >/run/expected"
+        with_settings bash -c "$print" | diff /run/expected - && grep T5 /run/expected \
+            && rm /etc/default/bargee && test ! -e /executed'
+}
+
 test_systemd() {
     local INIT=systemd DETECTED=systemd RELOAD='systemctl reload bargee'
     check "systemd: boot" scripts/testbed.sh create "$WORK/systemd" container
     test_installed_service
+    check "systemd: the installer reads variables as systemd does" \
+        installer_reads_variables_as_systemd_does
     check "systemd: an unreachable engine does not trip the watchdog" outlives_watchdog
     check "systemd: a coordinator without its store does not trip the watchdog" outlives_watchdog \
         BARGEE_CLUSTER_ROLES=coordinator BARGEE_CLUSTER_STORE=etcd://127.0.0.1:1

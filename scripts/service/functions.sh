@@ -1,14 +1,53 @@
 # shellcheck shell=sh
 # Functions that install.sh and the Debian package use to query and upgrade the agent.
 
-# Prints /etc/default/bargee as shell code. For systemd, an unquoted value is the rest of the line,
-# which a shell would split, expand or run as a command.
+# Converts a file in the syntax of systemd's EnvironmentFile= to shell code. systemd expands nothing,
+# ignores lines that are not assignments, and reads an unquoted value up to the end of the line.
+environment_file_to_shell() {
+    # In a UTF-8 locale, gawk's patterns do not match invalid bytes.
+    LC_ALL=C awk -v single="'" '
+        # Removes the start of the input if it matches, and stores it in `part`.
+        function take(pattern) {
+            if (!match(text, "^(" pattern ")")) return 0
+            part = substr(text, 1, RLENGTH)
+            text = substr(text, RLENGTH + 1)
+            return 1
+        }
+        # Appends a literal string to the output.
+        function put(string) {
+            gsub(single, single "\"" single "\"" single, string)
+            printf "%s", single string single
+        }
+        { sub(/\r$/, ""); text = text $0 "\n" }
+        END {
+            for (; text != ""; take("[^\n]*\n")) {
+                if (!take("[ \t]*[A-Za-z_][A-Za-z0-9_]*[ \t]*=")) continue
+                gsub(/[ \t]/, "", part)
+                printf "%s", part
+                while (take("[ \t]*[\"" single "]")) {
+                    if (part ~ single) {
+                        if (take("[^" single "]+")) put(part)
+                        take(single)
+                    } else while (text != "" && !take("\"")) {
+                        if (take("\\\\[\"$`\\\\]")) put(substr(part, 2))
+                        else if (!take("\\\\\n") && take("[^\"\\\\]+|\\\\")) put(part)
+                    }
+                }
+                take("[ \t]+")
+                while (text !~ /^[ \t]*(\n|$)/) {
+                    if (take("\\\\[^\n]")) put(substr(part, 2))
+                    else if (!take("\\\\\n") && take("[^\\\\ \t\n]+|[ \t]+")) put(part)
+                }
+                print ""
+            }
+        }'
+}
+
+# Prints /etc/default/bargee as shell code. The init systems other than systemd source it.
 service_variables() {
     [ -r /etc/default/bargee ] || return 0
     if [ -d /run/systemd/system ]; then
-        sed "s/[[:space:]]*\$//; /^[[:space:]]*;/d
-            s/^[[:space:]]*\\([A-Za-z0-9_]*\\)[[:space:]]*=[[:space:]]*/\\1=/
-            /^[A-Za-z0-9_]*=[^\"']/{ s/'/'\\\\''/g; s/=\\(.*\\)/='\\1'/; }" /etc/default/bargee
+        environment_file_to_shell </etc/default/bargee
     else
         cat /etc/default/bargee
     fi
