@@ -67,6 +67,23 @@ parse_arguments() {
     [ -z "$ROOT" ] || START=
 }
 
+# Fails if a directory that this script changes is outside of --root. An absolute symlink in an OS
+# image would otherwise lead to the files of this machine.
+check_root() {
+    mkdir -p "$ROOT"
+    real_root=$(readlink -f "$ROOT")
+    [ "$real_root" != / ] || die "--root is the running system: leave the option out"
+    for dir in /etc/bargee /etc/default /etc/init.d /etc/rc.d /etc/runlevels/default "$DROP_INS" \
+        /etc/systemd/system/multi-user.target.wants /usr/local/bin /var/lib/bargee \
+        "$OPENWRT_DATA_DIR" ${PURGE:+/var/log}; do
+        until [ -e "$ROOT$dir" ] || [ -L "$ROOT$dir" ]; do dir=${dir%/*}; done
+        case $(readlink -f "$ROOT$dir")/ in
+            "$real_root"/*) ;;
+            *) die "$ROOT$dir does not resolve to a path in $ROOT: use a relative symlink" ;;
+        esac
+    done
+}
+
 find_binary() {
     [ -z "$BINARY" ] || return 0
     name=bargee-$(uname -m | sed 's/^armv[78]l$/armv7/')
@@ -86,8 +103,8 @@ verify_checksum() {
     [ "$expected" = "$actual" ] || die "$BINARY does not match $BINARY.sha256"
 }
 
-# check_binary FILE : fails if the agent could not start from FILE. An empty file runs as a script
-# and succeeds, so the test is for output.
+# check_binary FILE : fails if the agent could not start from FILE. A damaged file may run as a
+# script and succeed, so the test is for output.
 check_binary() {
     [ -z "$START" ] || [ -n "$(with_settings "$1" config check)" ] || {
         echo "error: $BINARY does not run on this device, or rejects the configuration" >&2
@@ -317,6 +334,7 @@ uninstall() {
 
 parse_arguments "$@"
 [ -n "$ROOT" ] || [ "$(id -u)" = 0 ] || die "run as root or with sudo, or pass --root DIR"
+[ -z "$ROOT" ] || check_root
 if grep -qsx /usr/bin/bargee "$ROOT/var/lib/dpkg/info/bargee.list"; then
     die "bargee is installed as a Debian package: use apt to upgrade or remove it"
 fi
@@ -327,6 +345,7 @@ fi
 # shellcheck source=scripts/service/functions.sh
 . "$HERE/service/functions.sh"
 find_binary
+[ -s "$BINARY" ] || die "$BINARY is missing or empty"
 verify_checksum
 [ -n "$INIT" ] || INIT=$(detect_init)
 install_files

@@ -230,6 +230,12 @@ installs_drop_in() {
     install_into --init systemd && exits_with "$1" test -e "$WORK/root$drop_in"
 }
 
+refuses_symlink_out_of_root() {
+    mkdir -p "$WORK"/{host/bargee,image/var} && ln -s "$WORK/host" "$WORK/image/var/lib" \
+        && exits_with 1 install_into --root "$WORK/image" --uninstall --purge \
+        && test -d "$WORK/host/bargee"
+}
+
 test_install() {
     local wants=/etc/systemd/system/multi-user.target.wants/bargee.service
     local drop_in=/etc/systemd/system/bargee.service.d/podman.conf
@@ -238,6 +244,8 @@ test_install() {
     # If the empty value is accepted, --help ends the script before it changes the host.
     check "install: an empty --root is refused" exits_with 1 install_into --root '' --help
     check "install: --purge alone is refused" exits_with 1 install_into --purge
+    check "install: an empty binary is refused" exits_with 1 install_into --binary /dev/null
+    check "install: a symlink out of --root is refused" refuses_symlink_out_of_root
     check "install, sysv" install_into --init sysv
     check "install: the binary" has_mode 755 /usr/local/bin/bargee
     check "install: directories ignore the umask" has_mode 755 /usr/local/bin
