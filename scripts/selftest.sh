@@ -172,6 +172,26 @@ rotates_output() {
     init restart && [ -s "$AGENT_DIR/output.1" ] && init stop
 }
 
+concurrent_starts_run_one_agent() {
+    init start &
+    init start && wait $! && one_agent && init stop && no_agent
+}
+
+inherits_nothing_from_caller() {
+    env -i -C "$AGENT_DIR" PATH="$TOOLS" DEFAULTS="$AGENT_DIR/defaults" TMPDIR="${TMPDIR:-/tmp}" \
+        BARGEE_HOST=other "$INIT_SHELL" sh "$TOP/scripts/service/bargee.init" start 7</dev/null \
+        || return
+    local process
+    process=/proc/$(agent_pid)
+    [ "$(readlink "$process/cwd")" = / ] && [ ! -e "$process/fd/7" ] \
+        && ! grep -q BARGEE_HOST "$process/environ" && init stop
+}
+
+starts_without_writable_output() {
+    echo OUTPUT=/proc/output >>"$AGENT_DIR/defaults"
+    init start && restarts_killed_agent && init stop
+}
+
 # test_init NAME : tests the init script. The caller sets the variables that `init` uses.
 test_init() {
     make_fake_agent "$AGENT_DIR"
@@ -193,6 +213,9 @@ test_init() {
     check "init, $1: start fails if the agent exits" start_reports_failure
     check "init, $1: no restart after exit code 78" gives_up_after_exit_78
     check "init, $1: output is rotated" rotates_output
+    check "init, $1: concurrent starts" concurrent_starts_run_one_agent
+    check "init, $1: nothing is inherited from the caller" inherits_nothing_from_caller
+    check "init, $1: output is not writable" starts_without_writable_output
     check "init, $1: an agent that ignores SIGTERM is killed" kills_agent_that_ignores_sigterm
     check "init, $1: usage" exits_with 2 init nonsense
 }
