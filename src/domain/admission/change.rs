@@ -13,14 +13,14 @@ use crate::domain::record::{
 };
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{ItemKey, Registries, RestartPolicy, WorkloadManifest};
-use crate::domain::state::{Cx, OldManifests};
+use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
 /// One change to the desired state. It is applied in memory only after it has been committed.
 #[derive(Clone, Debug)]
 pub(crate) enum PendingChange {
     Insert(Box<WorkloadRecord>),
-    UpdateSpec(Uid, Arc<WorkloadManifest>, OldManifests),
+    UpdateSpec(Uid, Arc<WorkloadManifest>),
     /// Sets new resource limits. The previous manifest is restored if the engine rejects them.
     SetResources(Uid, Arc<WorkloadManifest>),
     /// Restores the manifest that was in effect before the container engine rejected a change of
@@ -123,7 +123,7 @@ impl PendingChange {
     pub fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
         match self {
             Self::Insert(record) => record.manifest.key == *key,
-            Self::UpdateSpec(_, manifest, _) => manifest.key == *key,
+            Self::UpdateSpec(_, manifest) => manifest.key == *key,
             _ => false,
         }
     }
@@ -215,8 +215,8 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::RetryUpdate(_) => retry_update(record),
         PendingChange::CancelRemoval(_) => set_desired_running(record),
-        PendingChange::UpdateSpec(_, manifest, old_manifests) => {
-            record.preserve_revisions(manifest, *old_manifests == OldManifests::Kept);
+        PendingChange::UpdateSpec(_, manifest) => {
+            record.preserve_revisions(manifest);
             set_manifest(record, manifest);
             record.one_off = None;
         }

@@ -84,11 +84,7 @@ impl Validator<'_> {
                 other => other,
             };
             if change != Change::Unchanged {
-                changes.push(PendingChange::UpdateSpec(
-                    uid.clone(),
-                    manifest,
-                    self.cx.env.old_manifests,
-                ));
+                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest));
             }
             if record.desired == Desired::Deleted {
                 changes.push(PendingChange::CancelRemoval(uid.clone()));

@@ -7,7 +7,7 @@ use super::EngineMonitor;
 use crate::domain::ids::{ListId, Uid};
 use crate::domain::protocol::{ContainerAction, ContainerEvent, Effect};
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineInfo, ProbeResult};
-use crate::domain::state::{Cx, OldManifests};
+use crate::domain::state::Cx;
 use crate::domain::status::ConditionType;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::{EventOutcome, Workload};
@@ -27,8 +27,6 @@ impl EngineMonitor {
         self.missed_events &= !info.capabilities.live_restore;
         self.identity.set_reported_kind(&info.name);
         cx.env.capabilities = info.capabilities;
-        let needed = info.capabilities.recreate_on_restart || info.capabilities.agent_runs_probes;
-        cx.env.old_manifests = if needed { OldManifests::Kept } else { OldManifests::Dropped };
         self.info = info;
         // Only a container list can show what happened before the event stream was opened.
         self.next_list_at = Some(cx.now());

@@ -41,7 +41,7 @@ use crate::domain::sources::cluster::ClusterSource;
 use crate::domain::sources::directory::DirectorySource;
 use crate::domain::sources::managed::ManagedSource;
 use crate::domain::spec::Registries;
-use crate::domain::state::{Cx, Env, OldManifests, Outbox, WorkloadTable};
+use crate::domain::state::{Cx, Env, Outbox, WorkloadTable};
 use crate::domain::status::{ConditionType, NodeStatus, TransitionReason};
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Now};
@@ -160,7 +160,6 @@ impl Reconciler {
             now,
             timing,
             capabilities: Capabilities::default(),
-            old_manifests: OldManifests::Kept,
             suspended: false,
         };
         let identity =

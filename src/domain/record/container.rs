@@ -30,8 +30,8 @@ pub struct ContainerRecord {
     pub run: Option<Run>,
     /// True once the container has run for 30 s without exiting, or has completed as a job.
     pub stable: bool,
-    /// The manifest that the container was created from. Only kept if the desired manifest has
-    /// changed since and the container may have to be recreated.
+    /// The manifest that the container was created from. Only set if the desired manifest has
+    /// changed since.
     pub manifest: Option<Arc<WorkloadManifest>>,
     /// The image reference that the container was created from. Only kept if the desired manifest
     /// now names a different image.

@@ -34,10 +34,6 @@ pub(crate) struct Env {
     pub timing: Timing,
     /// How the connected engine differs from Docker. Only `EngineMonitor` changes this.
     pub capabilities: Capabilities,
-    /// Whether each container's record keeps the manifest that the container was created from. The
-    /// manifest is kept if restarting a container means recreating it, if the agent runs the health
-    /// checks, or if no engine has responded yet. Only `EngineMonitor` changes this field.
-    pub old_manifests: OldManifests,
     /// True while reconciliation is paused or the agent is stopping all workloads. The agent then
     /// starts no engine operations except to inspect containers and to carry out that stop. Only
     /// `NodeMode` changes this field.
@@ -50,18 +46,6 @@ impl Env {
     pub fn context(&self) -> Context<'_> {
         Context { now: self.now, boot: &self.boot, timing: &self.timing, engine: self.capabilities }
     }
-}
-
-/// Whether the record of an existing container keeps a copy of the old manifest when the workload's
-/// spec changes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum OldManifests {
-    /// Each container record keeps its manifest, because the container may have to be recreated
-    /// from it.
-    Kept,
-    /// Container records do not keep the manifest that they were created from, because the engine
-    /// can restart the existing containers without it.
-    Dropped,
 }
 
 /// The context that the reconciler passes to each component.

@@ -161,8 +161,8 @@ impl<'a> Candidate<'a> {
                 // next change to the manifest.
                 let comparable = manifest.with_secret_digests_from(&workload.record().manifest);
                 if classify_change(workload, &comparable).1 != Change::Unchanged {
-                    let (uid, old_manifests) = (workload.uid().clone(), cx.env.old_manifests);
-                    let update = PendingChange::UpdateSpec(uid, manifest.clone(), old_manifests);
+                    let update =
+                        PendingChange::UpdateSpec(workload.uid().clone(), manifest.clone());
                     self.changes.push(update);
                 }
                 self.plan_controls(workload, self.assignment.generation, self.one_off());

@@ -14,7 +14,7 @@ use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
 use crate::domain::sources::admit::{Admissible, admit};
 use crate::domain::spec::{Registries, Registry, WorkloadManifest};
-use crate::domain::state::{Cx, OldManifests};
+use crate::domain::state::Cx;
 use crate::domain::status::ManagedRejection;
 use crate::domain::workload::Workload;
 use crate::limits;
@@ -148,7 +148,7 @@ fn propose(
     let mut changes = Vec::new();
     if is_renamed || classify_change(workload, manifest).1 != Change::Unchanged {
         // The old manifest shows which secrets the old container needs until the update is done.
-        changes.push(PendingChange::UpdateSpec(uid.clone(), manifest.clone(), OldManifests::Kept));
+        changes.push(PendingChange::UpdateSpec(uid.clone(), manifest.clone()));
     }
     // A rebuild would start a workload that the device's user has stopped.
     if rebuild && !is_renamed && record.current.is_some() && record.desired == Desired::Running {
@@ -161,7 +161,7 @@ fn propose(
 /// in place, so the workload is created under its new name once the removal has finished.
 fn remove_if_renamed(cx: &Cx, change: PendingChange) -> PendingChange {
     match &change {
-        PendingChange::UpdateSpec(uid, manifest, _)
+        PendingChange::UpdateSpec(uid, manifest)
             if cx.workloads.get(uid).is_some_and(|old| *old.key() != manifest.key) =>
         {
             removal(uid)

@@ -14,7 +14,7 @@ use crate::domain::record::{
 };
 use crate::domain::runtime::{ContainerState, Observation};
 use crate::domain::spec::hash::{is_comparable, spec_hash};
-use crate::domain::spec::{Network, Resources, Spec, WorkloadManifest};
+use crate::domain::spec::{Resources, WorkloadManifest};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
@@ -246,27 +246,11 @@ impl WorkloadRecord {
     }
 
     /// Prepares the workload's record for a change of manifest to `new`. The records of containers
-    /// from the old manifest keep their image name, and the whole old manifest if `keep_manifest`
-    /// is true or the manifest has a tmpfs, so that the containers can be recreated. A manifest
-    /// that uses host ports is kept too, because it tells which ports the containers have. So is a
-    /// manifest whose networks or mounts need work before a start, such as models, knowledge bases,
-    /// inline config files and mounts with options.
-    pub fn preserve_revisions(&mut self, new: &WorkloadManifest, keep_manifest: bool) {
-        let Spec { ports, network, security_context, .. } = &self.manifest.spec;
-        let leaves_host_network = *network == Network::Host && !new.spec.ports.is_empty();
-        let uses_ports = !ports.is_empty() || leaves_host_network;
-        let Spec { catalog, configs, mounts, .. } = &self.manifest.spec;
-        let prepares_mounts = !catalog.is_empty()
-            || !configs.is_empty()
-            || mounts.iter().any(|mount| mount.options != Default::default());
-        let keep_manifest = keep_manifest || network.is_customized() || network.owner().is_some();
-        let keep_manifest =
-            keep_manifest || uses_ports || prepares_mounts || !security_context.tmpfs.is_empty();
+    /// from the old manifest keep that manifest and its image name, so that the containers can be
+    /// restarted or recreated after a failed update.
+    pub fn preserve_revisions(&mut self, new: &WorkloadManifest) {
         let old_image = &self.manifest.spec.image;
         let image = (new.spec.image != *old_image).then(|| old_image.clone());
-        // Keep the old manifest whenever the image changes. The user may retry the update with the
-        // strategy `remove-first`, whose rollback recreates the old container from that manifest.
-        let keep_manifest = keep_manifest || image.is_some();
         let (old, new) = (spec_hash(&self.manifest), spec_hash(new));
         let generation = self.generation;
         let previous = self.previous.as_mut().map(|previous| &mut previous.container);
@@ -279,7 +263,7 @@ impl WorkloadRecord {
                 continue;
             }
             let is_from_old = (container.spec_hash == old || has_legacy_hash) && old != new;
-            if is_from_old && keep_manifest && container.manifest.is_none() {
+            if is_from_old && container.manifest.is_none() {
                 container.manifest = Some(self.manifest.clone());
             }
             // A container record's `image` is unset while the container has the current manifest's

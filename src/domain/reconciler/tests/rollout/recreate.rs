@@ -310,16 +310,6 @@ fn old_manifest_is_kept_while_engine_capabilities_are_unknown() {
     assert_eq!(running_image(&world), "image:1");
 }
 
-/// On engines that can restart an exited container, a rollback restarts the old container. An
-/// update that only changes `user` therefore does not store the old manifest in the database.
-#[test]
-fn old_manifest_is_not_kept_when_engine_restarts_in_place() {
-    let mut world = stable_world(3_000, 1);
-    world.apply(&[&workload("web", |spec| spec.user = Some("1000".to_owned()))]);
-    world.advance(10_000);
-    assert!(world.stored_record("web").containers().all(|instance| instance.manifest.is_none()));
-}
-
 /// Once an update has recorded the old container's removal in the journal, the removal cannot be
 /// undone. The old manifest must be persisted by then so that a rollback can recreate the
 /// container.
