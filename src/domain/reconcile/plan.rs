@@ -343,6 +343,7 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
         _ if inputs.context.engine.recreate_on_restart => Decision::RetireForRestart,
         Some(Created | Exited) => Decision::Start(Slot::Current),
         Some(Damaged) => Decision::RetireForRestart,
+        _ if workload.keeps_old_revision() => Decision::RetireForRestart,
         Some(Dead | ProcessLost | Removing) => Decision::Retire(Slot::Current),
         None => Decision::Recreate,
     };

@@ -299,7 +299,7 @@ impl Workload {
                         // current one.
                         return;
                     }
-                } else if context.engine.recreate_on_restart {
+                } else if context.engine.recreate_on_restart || self.keeps_old_revision() {
                     self.set_observation(slot, Observation::Absent);
                     self.retire_for_restart(context);
                     self.clear_stop();

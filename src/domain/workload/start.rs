@@ -257,7 +257,7 @@ impl Workload {
             EngineErrorKind::NetworkNotFound
                 if slot == Slot::Current && !context.engine.recreate_on_restart =>
             {
-                self.retire_slot(slot)
+                self.retire_current(self.keeps_old_revision())
             }
             // The container is in a state that cannot be started, such as paused or partly removed.
             // Inspect it to find out which.

@@ -90,9 +90,8 @@ impl Workload {
             && matches!(error.kind, EngineErrorKind::Transient | EngineErrorKind::InvalidSpec)
             && !error.is_host_fault
             && (!container.stable || is_last_attempt)
-            // Keep a container that was created from an older manifest, because the agent could not
-            // create it again.
-            && self.is_desired_spec(&container.spec_hash)
+            && (self.is_desired_spec(&container.spec_hash)
+                || slot == Slot::Current && self.keeps_old_revision())
             && !self.is_superseded(slot);
         if replaces {
             self.restart.may_be_damaged = false;

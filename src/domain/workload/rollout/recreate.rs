@@ -154,11 +154,22 @@ impl Workload {
         current.is_some_and(|current| self.revision_of(current).is_some())
     }
 
+    /// Returns true if an update has failed, and the current container has the version from before
+    /// it. If that container is lost, the agent recreates it instead of starting the failed version.
+    pub fn keeps_old_revision(&self) -> bool {
+        let Some(current) = &self.record.current else { return false };
+        self.update_in_backoff()
+            && current.spec_hash != self.desired_hash
+            && self.revision_of(current).is_some()
+    }
+
     /// Queues the exited current container for removal, and keeps its spec so that an identical
     /// container can be created.
     pub fn retire_for_restart(&mut self, context: Context) {
         let is_damaged = self.is_in_state(Slot::Current, &ContainerState::Damaged);
-        self.retire_current(is_damaged || self.recreates_on_restart(context));
+        self.retire_current(
+            is_damaged || self.recreates_on_restart(context) || self.keeps_old_revision(),
+        );
     }
 
     /// Queues the current container for removal. With `keep_revision`, the next container gets the

@@ -227,6 +227,27 @@ fn rolls_back_when_new_container_vanishes() {
 }
 
 #[test]
+fn rolled_back_container_that_vanishes_is_recreated_with_old_version() {
+    for is_stopped in [false, true] {
+        let mut world = stable_world(3_000, 1);
+        world.apply(&[&web_manifest(2)]);
+        world.advance(MINUTE);
+        let (id, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
+        if is_stopped {
+            world.request_action("web", WorkloadAction::Stop);
+        }
+        world.engine.take(id.as_str());
+        world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
+        if is_stopped {
+            world.request_action("web", WorkloadAction::Start);
+        }
+        world.advance(MINUTE);
+        assert_eq!(running_image(&world), "image:1", "stopped: {is_stopped}");
+        assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+    }
+}
+
+#[test]
 fn job_update_is_verified_by_successful_exit() {
     let mut world = World::new();
     world.engine.exiting_images.insert("image:1".to_owned(), (1_000, 0));
