@@ -116,7 +116,12 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         if let Some(row) = engine_support::unsupported(spec, inputs.to).next() {
             return Wait(format!("{key}: {} {}", row.field, row.unsupported_message(inputs.to)));
         }
-        if workload.rollout.is_verifying || workload.rollout.failed_update.is_some() {
+        if workload.rollout.failed_update.is_some() {
+            return Wait(format!(
+                "{key}: its update has failed; deploy a fixed manifest or run `bargee rollback {key}`"
+            ));
+        }
+        if workload.rollout.is_verifying {
             return Wait(format!(
                 "{key}: its update is not stable yet, and the previous generation exists only on \
                  {from}"
@@ -125,7 +130,8 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
         match inputs.images.get(&spec.image_ref()) {
             Some(Ok(())) => {}
             Some(Err(missing)) if missing.retry_at > inputs.now => {
-                return Wait(format!("{key}: {}", missing.reason));
+                let (image, to, reason) = (&spec.image, inputs.to.as_str(), &missing.reason);
+                return Wait(format!("{key}: failed to provide {to} with image {image}: {reason}"));
             }
             _ => {
                 let may_pull = spec.pull != PullPolicy::Never;

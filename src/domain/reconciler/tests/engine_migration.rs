@@ -331,10 +331,7 @@ fn missing_image_is_retried_with_backoff_during_migration() {
             );
             images.insert(image.clone(), Err(missing));
             world.now += wait * 1_000 - 1;
-            assert_waits(
-                &next_step_from(&world, &statuses, &images, |_| {}),
-                "default/web: no route",
-            );
+            assert_waits(&next_step_from(&world, &statuses, &images, |_| {}), "image:1: no route");
             world.now += 1;
         }
     }
