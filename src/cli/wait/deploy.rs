@@ -31,8 +31,16 @@ pub(crate) fn wait_for_rollouts(
     let mut display = LiveDisplay::new(cx.io);
     let mut printed = BTreeMap::new();
     loop {
-        let workloads = fetch(cx, scope, &watches)?;
+        let fetched = fetch(cx, scope, &watches);
         let now_ms = cx.io.clock.now_ms();
+        let workloads = match fetched {
+            // The update continues after a restart of the agent, so the wait does too.
+            Err(error) if error.exit == Exit::Unreachable && now_ms - start_ms < timeout.0 => {
+                cx.io.clock.sleep_ms(limits::DEPLOY_POLL_MS);
+                continue;
+            }
+            other => other?,
+        };
         for watch in watches.iter_mut().filter(|watch| !watch.is_finished()) {
             let workload = workloads.iter().find(|workload| watch.is_for(workload));
             if let Some(workload) = workload.filter(|it| it.quiesced) {
