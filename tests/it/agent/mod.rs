@@ -6,6 +6,7 @@ mod alerts;
 mod catalog_download;
 mod concurrency;
 mod control_plane;
+mod deploy_wait;
 mod disk;
 mod doctor;
 mod engine_quirks;
