@@ -28,7 +28,7 @@
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
-#   arm           the smoke tests on the aarch64 binary under qemu, and `cargo check` for armv7
+#   arm           the smoke tests on the aarch64 and armv7 binaries under qemu
 #   minimal       the release binary without optional features, and `cargo check` of each feature
 #   scripts       the service files, the installer and scripts/engines.sh
 #   init          the installed service under systemd, sysvinit, OpenRC and busybox init
@@ -321,10 +321,11 @@ run_part() {
             ;;
         schemathesis) run_marked schemathesis 1 schemathesis ;;
         arm)
-            step "check armv7" scripts/build.sh --check armv7
-            step "build aarch64" scripts/build.sh aarch64
-            BARGEE_BIN=$TOP/target/dist/bargee-aarch64 BARGEE_RUNNER=qemu-aarch64-static \
-                BARGEE_TEST_ENGINE=docker run_marked arm 3 arm smoke
+            for kind in aarch64 armv7; do
+                step "build $kind" scripts/build.sh "$kind"
+                BARGEE_BIN=$TOP/target/dist/bargee-$kind BARGEE_RUNNER=qemu-${kind%v7}-static \
+                    BARGEE_TEST_ENGINE=docker run_marked "smoke $kind" 3 arm smoke
+            done
             ;;
         minimal)
             for kind in tls iofog catalog cluster dashboard; do

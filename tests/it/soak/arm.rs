@@ -1,4 +1,4 @@
-//! The life cycle of one workload, with the aarch64 release binary under qemu.
+//! The life cycle of one workload, with an ARM release binary under qemu.
 //! `scripts/test.sh --full arm` passes the binary in `BARGEE_BIN` and qemu in `BARGEE_RUNNER`.
 
 use serde_json::json;
