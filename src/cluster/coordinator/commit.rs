@@ -132,6 +132,8 @@ struct Prepared<'a> {
     objects: ObjectChanges,
     apply: Token,
     is_staged: bool,
+    /// The last object written under `staged/`. If the store has it, it has all of them.
+    last_staged: Option<Entry>,
     operation: Operation<'a>,
 }
 
@@ -150,6 +152,7 @@ impl<'a> Prepared<'a> {
         if !events.is_empty() {
             shared.commit(&operation.open())?;
         }
+        let mut last_staged = None;
         if is_staged {
             let counter = Processing { count: objects.len() };
             let counter = Entry::json(&Key::Processing(apply.clone()), &counter);
@@ -157,15 +160,16 @@ impl<'a> Prepared<'a> {
                 key: Key::Staged(apply.clone(), object.clone()).to_string(),
                 value: Some(value.clone().unwrap_or_else(|| encode(&()))),
             });
-            for writes in batches([counter].into_iter().chain(staged)) {
-                shared.commit(&Transaction { expected: operation.entries().to_vec(), writes })?;
-            }
+            let writes = [counter].into_iter().chain(staged);
+            let commit = &mut |transaction| shared.commit(&transaction);
+            last_staged = journal::commit_in_order(operation.entries(), writes, commit)?;
         }
-        Ok(Self { objects, apply, is_staged, operation })
+        Ok(Self { objects, apply, is_staged, last_staged, operation })
     }
 
     /// Commits the change by setting the key `apply/head` to `next`. Returns false if that key no
-    /// longer equals `head`, or if another coordinator took over the change's journal entries.
+    /// longer equals `head`, if another coordinator took over the change's journal entries, or if
+    /// the store has lost staged objects.
     fn commit(
         &self,
         shared: &Shared,
@@ -176,7 +180,8 @@ impl<'a> Prepared<'a> {
         if !self.is_staged {
             writes.extend(object_writes(&self.objects));
         }
-        let expected = self.operation.entries().iter().chain([head]).cloned().collect();
+        let expected = self.operation.entries().iter().chain([head]).chain(&self.last_staged);
+        let expected = expected.cloned().collect();
         shared.store.commit(&Transaction { expected, writes }).map_err(|error| match error {
             ClusterStoreError::Unreachable(_) => ClusterError::OutcomeUnknown(error.to_string()),
             _ => error.into(),

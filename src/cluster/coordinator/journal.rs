@@ -151,23 +151,43 @@ pub(super) fn finish(
     commit: &mut Commit,
 ) -> Result<(), WriteError> {
     let Some(JournalEntry { event, .. }) = decode(entry)? else { return Ok(()) };
-    let mut expected = vec![entry.clone()];
-    let mut writes = match event {
+    let unconditional = |writes| Transaction { expected: Vec::new(), writes };
+    let Transaction { mut expected, mut writes } = match event {
         JournalEvent::CreateWorkload { apply } | JournalEvent::ReplaceWorkload { apply } => {
             settle_staged(shared, &apply)?
         }
-        JournalEvent::CreateProcessing { apply } => vec![Entry::absent(&Key::Processing(apply))],
-        JournalEvent::AllocateWorkload { nodes } => repairs(shared, nodes),
-        JournalEvent::ReallocWorkload { workload } => repairs(shared, nodes_of(shared, &workload)),
-        JournalEvent::CreateLambda { workload, uid } => {
-            let change = mark_for_removal(shared, workload, &uid)?;
-            expected.extend(change.expected);
-            change.writes
+        JournalEvent::CreateProcessing { apply } => {
+            unconditional(vec![Entry::absent(&Key::Processing(apply))])
         }
+        JournalEvent::AllocateWorkload { nodes } => unconditional(repairs(shared, nodes)),
+        JournalEvent::ReallocWorkload { workload } => {
+            unconditional(repairs(shared, nodes_of(shared, &workload)))
+        }
+        JournalEvent::CreateLambda { workload, uid } => mark_for_removal(shared, workload, &uid)?,
     };
+    expected.push(entry.clone());
     writes.push(entry.deletion());
-    let mut batches = batches(writes).into_iter();
-    batches.try_for_each(|writes| commit(Transaction { expected: expected.clone(), writes }))
+    commit_in_order(&expected, writes, commit).map(drop)
+}
+
+/// Commits `writes` in as many transactions as they need, and returns the last write to a `staged/`
+/// key. Each transaction is conditional on `expected` and on the last such write before it.
+///
+/// The journal entry alone is not enough: a backup from the middle of the operation contains it, so
+/// after a restore the remaining writes would succeed although earlier ones are lost.
+pub(super) fn commit_in_order(
+    expected: &[Entry],
+    writes: impl IntoIterator<Item = Entry>,
+    commit: &mut Commit,
+) -> Result<Option<Entry>, WriteError> {
+    let mut last_staged = None;
+    for writes in batches(writes) {
+        let expected = expected.iter().chain(&last_staged).cloned().collect();
+        let staged = writes.iter().rfind(|write| write.key.starts_with("staged/"));
+        last_staged = staged.cloned().or(last_staged);
+        commit(Transaction { expected, writes })?;
+    }
+    Ok(last_staged)
 }
 
 /// Returns the writes that finish or discard the large applies whose journal entries the cluster
@@ -197,7 +217,7 @@ pub(super) fn settle_orphans(shared: &Shared) -> Result<Vec<Entry>, WriteError> 
     }
     let mut writes = Vec::new();
     for apply in applies {
-        writes.extend(settle_staged(shared, &apply)?);
+        writes.extend(settle_staged(shared, &apply)?.writes);
         let counter = shared.get(&Key::Processing(apply))?;
         writes.extend(counter.value.is_some().then(|| counter.deletion()));
     }
@@ -205,10 +225,13 @@ pub(super) fn settle_orphans(shared: &Shared) -> Result<Vec<Entry>, WriteError> 
 }
 
 /// Returns the writes that delete the temporary `staged/` objects of a large apply. If the apply
-/// was committed, each object is first copied to its final key.
-fn settle_staged(shared: &Shared, apply: &Token) -> Result<Vec<Entry>, WriteError> {
-    let head: Option<ApplyHead> = decode(&shared.get(&Key::ApplyHead)?)?;
+/// was committed, each object is first copied to its final key, on condition that the store still
+/// has that commit. The result may exceed the limits of one transaction.
+fn settle_staged(shared: &Shared, apply: &Token) -> Result<Transaction, WriteError> {
+    let stored_head = shared.get(&Key::ApplyHead)?;
+    let head: Option<ApplyHead> = decode(&stored_head)?;
     let committed = head.filter(|head| head.apply == *apply && head.staged);
+    let expected = Vec::from_iter(committed.is_some().then_some(stored_head));
     let (prefix, mut writes) = (staged_prefix(apply), Vec::new());
     for staged in shared.store.list(&prefix)? {
         if let Some(key) = staged.key.strip_prefix(&prefix).filter(|_| committed.is_some()) {
@@ -219,7 +242,7 @@ fn settle_staged(shared: &Shared, apply: &Token) -> Result<Vec<Entry>, WriteErro
     }
     let copied = committed.map(|head| ApplyHead { staged: false, ..head });
     writes.extend(copied.map(|head| Entry::json(&Key::ApplyHead, &head)));
-    Ok(writes)
+    Ok(Transaction { expected, writes })
 }
 
 /// Returns the writes that ask the leader to recompute the CPU and memory allocated on `nodes`.

@@ -114,6 +114,33 @@ fn delayed_commit_of_a_discarded_apply_has_no_effect() {
 }
 
 #[test]
+fn large_apply_stays_atomic_if_the_store_is_restored_while_it_runs() {
+    const WORKLOADS: usize = 70;
+    // The apply makes eight commits. The backup and the restore each happen just before one of them.
+    for (backup_at, restore_at) in (1..8).flat_map(|late| (0..late).map(move |early| (early, late)))
+    {
+        let (cluster, memory) = Cluster::in_memory();
+        let a = cluster.start("a");
+        let (commits, backup) = (AtomicUsize::new(0), Mutex::new(None));
+        a.store.set_hook(move |call, phase| {
+            if matches!((call, phase), (Call::Commit(_), Phase::Before)) {
+                let number = commits.fetch_add(1, Ordering::Relaxed);
+                if number == backup_at {
+                    *backup.lock() = Some(memory.backup());
+                } else if number == restore_at {
+                    memory.restore(backup.lock().as_ref().unwrap());
+                }
+            }
+            Ok(())
+        });
+        let result = a.handle.execute(apply(&fleet(0..WORKLOADS, 8)));
+        cluster.settle(&[&a]);
+        let count = cluster.workloads().len();
+        assert!(count == 0 || count == WORKLOADS, "{backup_at}, {restore_at}: {count}, {result:?}");
+    }
+}
+
+#[test]
 fn request_is_not_answered_from_a_stale_view() {
     let (cluster, _) = Cluster::in_memory();
     let (a, b) = (cluster.start("a"), cluster.member("b"));
