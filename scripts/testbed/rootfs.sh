@@ -133,11 +133,12 @@ make_disk_image() {
 # Builds BED, unless it was built by the current version of this file.
 build() {
     local version
+    # The guests need these tools also if BED was built on another machine.
+    need_commands ssh=openssh-client strip=binutils pkill=procps ip=iproute2
     version=$(cat "$TOP"/scripts/{testbed/rootfs.sh,engines/image.sh} | sha256sum)
     [ "$(cat "$BED/version" 2>/dev/null)" != "$version" ] || return 0
     [ "$(uname -m)" = x86_64 ] || die "the test beds need an x86_64 host"
-    need_commands debootstrap=debootstrap mkfs.ext4=e2fsprogs ssh=openssh-client strip=binutils \
-        pkill=procps ip=iproute2
+    need_commands debootstrap=debootstrap mkfs.ext4=e2fsprogs
     busybox >/dev/null
     say "building the test beds' root file system; the log is $BED/build.log"
     rm -rf --one-file-system "$BED"
