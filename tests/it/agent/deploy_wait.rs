@@ -5,13 +5,14 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixListener;
 use std::process::Stdio;
 
+use crate::support::agent::write_file;
 use crate::support::device::{Device, service};
 use crate::support::until;
 
 #[test]
 fn deploy_wait_continues_after_agent_restart() {
     let mut device = Device::started();
-    fs::write(device.path("web.yaml"), service("web")).unwrap();
+    write_file(&device.path("web.yaml"), service("web").as_bytes());
     let mut command = device.command();
     command.args(["deploy", "--wait", "-f"]).arg(device.path("web.yaml"));
     let mut client = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
