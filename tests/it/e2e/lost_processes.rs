@@ -8,6 +8,7 @@ use nix::unistd::Pid;
 
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
+use crate::support::frozen::Frozen;
 use crate::support::manifest::Manifest;
 use crate::support::timing::SHORT;
 use crate::support::until;
@@ -18,23 +19,6 @@ pub fn parent_pid(pid: i32) -> i32 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("PPid:")).unwrap();
     line.trim().parse().unwrap()
-}
-
-/// A guard that keeps a process stopped with SIGSTOP and resumes it when dropped, even if the test
-/// fails.
-struct Frozen(Pid);
-
-impl Frozen {
-    fn new(pid: i32) -> Self {
-        kill(Pid::from_raw(pid), Signal::SIGSTOP).unwrap();
-        Self(Pid::from_raw(pid))
-    }
-}
-
-impl Drop for Frozen {
-    fn drop(&mut self) {
-        let _ = kill(self.0, Signal::SIGCONT);
-    }
 }
 
 #[test]

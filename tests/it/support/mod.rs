@@ -26,6 +26,7 @@ pub mod docker_api;
 pub mod docker_registry;
 pub mod engine;
 pub mod fake_backend;
+pub mod frozen;
 pub mod manifest;
 pub mod model_registry;
 pub mod permits;
