@@ -1,8 +1,6 @@
 //! Tests of restart policies and backoff, and of recovery from containers being stopped, killed or
 //! removed outside bargee.
 
-use serde_json::Value;
-
 use crate::support::agent::Agent;
 use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
@@ -112,7 +110,7 @@ fn b08_recovers_containers_removed_killed_or_stopped_externally() {
     agent.signal(&before[1].container_id, "SIGKILL");
     match &before[2].container_id {
         id if recreate_on_restart => agent.signal(id, "SIGTERM"),
-        id => drop(agent.docker().post(&format!("/containers/{id}/stop?t=10"), &Value::Null)),
+        id => agent.stop_container(id),
     }
     for workload in before {
         let again = agent.until(&workload.name, "running again", |now| {

@@ -102,7 +102,7 @@ fn assert_repairs_external_changes(agent: &Agent, proxy: &Proxy) {
         (container_of("w03"), container_of("w04"), container_of("w05"));
     proxy.take_requests();
     let duplicate_id = create_duplicate(agent, &duplicated);
-    assert!(docker.delete(&format!("/containers/{}?force=1", removed.id)));
+    agent.remove(&removed.id);
     post(&stopped, "stop?t=1");
     post(&killed, "kill");
     post(&paused, "pause");

@@ -29,6 +29,7 @@ use tempfile::TempDir;
 
 use super::docker_api::{Container, DockerApi};
 use super::engine::{Kind, TestEngine};
+use super::frozen::Frozen;
 use super::manifest::Manifest;
 use super::{DEADLINE, cri, timing, until};
 
@@ -473,12 +474,25 @@ impl Agent {
         }
     }
 
+    /// Stops a container directly through Docker or Podman, bypassing the agent.
+    pub fn stop_container(&self, id: &str) {
+        let _frozen = self.freeze();
+        self.docker().post(&format!("/containers/{id}/stop?t=10"), &serde_json::Value::Null);
+    }
+
     /// Force-removes a container directly through the engine, bypassing the agent.
     pub fn remove(&self, id: &str) {
+        let _frozen = self.freeze();
         match &self.containerd {
             Some(containerd) => containerd.remove(id).unwrap(),
             None => assert!(self.docker().delete(&format!("/containers/{id}?force=1&v=1"))),
         }
+    }
+
+    /// Suspends the agent, if it runs, for an engine call that has several steps. Otherwise the
+    /// agent could restart or remove the exited container first, which would make that call fail.
+    fn freeze(&self) -> Option<Frozen> {
+        self.process.as_ref().map(|process| Frozen::new(process.id().try_into().unwrap()))
     }
 
     /// Returns the container of the workload `name`, and asserts that there is exactly one.
