@@ -132,7 +132,8 @@ struct Prepared<'a> {
     objects: ObjectChanges,
     apply: Token,
     is_staged: bool,
-    /// The last object written under `staged/`. If the store has it, it has all of them.
+    /// The last object that this apply wrote under `staged/`. The commit requires it to exist,
+    /// which proves that no earlier staged object was lost.
     last_staged: Option<Entry>,
     operation: Operation<'a>,
 }

@@ -183,7 +183,8 @@ pub(super) fn commit_in_order(
     let mut last_staged = None;
     for writes in batches(writes) {
         let expected = expected.iter().chain(&last_staged).cloned().collect();
-        let staged = writes.iter().rfind(|write| write.key.starts_with("staged/"));
+        let staged =
+            writes.iter().rfind(|write| matches!(Key::parse(&write.key), Some(Key::Staged(..))));
         last_staged = staged.cloned().or(last_staged);
         commit(Transaction { expected, writes })?;
     }
