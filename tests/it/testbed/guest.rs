@@ -115,7 +115,16 @@ impl Guest {
     }
 
     /// Calls `poll` until it succeeds. Panics with its last error after [`DEADLINE`].
-    pub fn until<T, E: Debug>(&self, mut poll: impl FnMut() -> Result<T, E>) -> T {
+    pub fn until<T, E: Debug>(&self, poll: impl FnMut() -> Result<T, E>) -> T {
+        self.within(DEADLINE, poll)
+    }
+
+    /// Calls `poll` until it succeeds. Panics with its last error after `deadline`.
+    pub fn within<T, E: Debug>(
+        &self,
+        deadline: Duration,
+        mut poll: impl FnMut() -> Result<T, E>,
+    ) -> T {
         let started_ms = clock::boot_ms();
         loop {
             let error = match poll() {
@@ -123,7 +132,7 @@ impl Guest {
                 Err(error) => error,
             };
             let waited = Duration::from_millis(clock::boot_ms() - started_ms);
-            assert!(waited < DEADLINE, "timed out in {self:?}: {error:#?}");
+            assert!(waited < deadline, "timed out in {self:?}: {error:#?}");
             // Poll a VM less often, because it is emulated and each poll takes CPU time from it.
             pause(Duration::from_millis(if is_vm() { 2_000 } else { 200 }));
         }

@@ -17,6 +17,10 @@ use crate::support::{pause, size_from_env};
 
 const WORKLOADS: u64 = 4;
 
+/// The timeout for the recovery from one power cut. Docker may need several restarts to release its
+/// host ports, and each takes more than a minute under emulation.
+const RECOVERY_DEADLINE: Duration = Duration::from_secs(600);
+
 /// Serves `$VERSION` over HTTP, but only if the files of both upper image layers are complete.
 const SERVE: &str = "[ $(cat /one/* /two/* | wc -c) = 2000000 ] || exit 1; \
                      echo $VERSION >/tmp/index.html; exec httpd -f -p 80 -h /tmp";
@@ -79,6 +83,18 @@ impl Acknowledged {
         } else {
             self.deploy(guest, index, self.last_image_tag);
         }
+    }
+
+    /// Waits until the VM runs the acknowledged versions.
+    fn wait_for_recovery(&self, guest: &Guest) {
+        // Once an update is rolled back, only the shorter default timeout applies. A workload that
+        // recovers only through the periodic retry of its update therefore fails the test.
+        let has_rollback = || {
+            let workloads = guest.workloads().unwrap_or_default();
+            workloads.iter().any(|workload| workload.rollout.phase == RolloutPhase::RolledBack)
+        };
+        guest.within(RECOVERY_DEADLINE, || if has_rollback() { Ok(()) } else { self.check(guest) });
+        guest.until(|| self.check(guest));
     }
 
     /// Compares the workloads in the VM with the deploys and removals that the agent acknowledged,
@@ -146,7 +162,7 @@ fn acknowledged_versions_run_exactly_once_after_each_power_cut() {
         }
         guest.cut_power();
         guest.boot();
-        guest.until(|| acknowledged.check(&guest));
+        acknowledged.wait_for_recovery(&guest);
         let report = guest.ok("cut -d ' ' -f 1 /proc/uptime; journalctl -b -u bargee -o cat");
         println!("cut {round}: recovered after {report}");
     }
