@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use crate::support::agent::write_file;
 use crate::support::device::{Device, service};
-use crate::support::until;
+use crate::support::{close_listener, until};
 
 #[test]
 fn deploy_wait_continues_after_agent_restart() {
@@ -27,7 +27,7 @@ fn deploy_wait_continues_after_agent_restart() {
     until("a poll", || {
         (listener.accept().is_ok() || client.try_wait().unwrap().is_some()).then_some(())
     });
-    drop(listener);
+    close_listener(listener);
     device.start();
     assert!(client.wait().unwrap().success(), "{:?}", progress.collect::<Vec<_>>());
 }

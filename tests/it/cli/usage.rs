@@ -8,6 +8,7 @@ use bargee::config::Flags;
 use insta::assert_snapshot;
 
 use crate::cli::terminal::{ClosedPipe, Terminal};
+use crate::support::close_listener;
 
 /// Appends the help of `command` and of all subcommands that it lists.
 fn collect_help(command: &str, all: &mut Vec<String>) {
@@ -195,7 +196,7 @@ fn missing_socket_exits_with_code_10() {
 fn stale_socket_exits_with_code_10() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("a.sock");
-    drop(UnixListener::bind(&socket).unwrap());
+    close_listener(UnixListener::bind(&socket).unwrap());
     let output = Terminal::at(&socket).run("stop web");
     assert_eq!(output.exit, 10);
     assert!(output.err.contains("a.sock: connection refused"), "{}", output.err);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::fd::AsRawFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -14,6 +15,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use bargee::os::clock;
+use nix::sys::socket::{Shutdown, shutdown};
 use serde::de::DeserializeOwned;
 
 pub mod agent;
@@ -77,12 +79,19 @@ pub fn free_port() -> u16 {
         // An abstract socket reserves the port against other test processes until this one exits.
         let name = SocketAddr::from_abstract_name(format!("bargee-test-port-{port}")).unwrap();
         if let Ok(reservation) = UnixDatagram::bind_addr(&name)
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+            && let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
         {
+            close_listener(listener);
             std::mem::forget(reservation);
             return port;
         }
     }
+}
+
+/// Closes a listening socket, so that it refuses connections and frees its port at once. Dropping
+/// it is not enough: a process that another test is spawning keeps it open until it calls exec.
+pub fn close_listener(listener: impl AsRawFd) {
+    shutdown(listener.as_raw_fd(), Shutdown::Both).unwrap();
 }
 
 /// The setting that turns image garbage collection off, so that no test depends on how full the

@@ -13,7 +13,7 @@ use crate::conformance::helpers::{
     EventWatcher, container, inspect_existing, on_network, read_log, run, run_to_exit, shell,
     with_spec,
 };
-use crate::support::until;
+use crate::support::{close_listener, until};
 
 fn server(name: &str) -> bargee::domain::protocol::operation::NewContainer {
     container(name, &["httpd", "-f", "-p", "8080", "-h", "/etc"])
@@ -112,7 +112,7 @@ pub fn port_conflict_is_a_transient_error(engine: &EngineUnderTest) {
     let id = engine.create(&new).unwrap();
     assert_eq!(engine.start(&id).unwrap_err().kind, EngineErrorKind::Transient);
     assert_eq!(inspect_existing(engine, &id).pid, 0);
-    drop(listener);
+    close_listener(listener);
     engine.start(&id).unwrap();
     assert_eq!(inspect_existing(engine, &id).ports, [format!("127.0.0.1:{number}->8080/tcp")]);
 }

@@ -6,6 +6,7 @@ use std::net::{TcpListener, UdpSocket};
 use serde_json::{Map, Value, json};
 
 use super::engine_state::{Container, EngineState, HttpError};
+use crate::support::close_listener;
 
 impl EngineState {
     /// Returns the host ports that a container publishes when it starts, by container port.
@@ -68,7 +69,11 @@ impl EngineState {
 fn bind(protocol: &str, ip: &str, number: u16) -> Option<u16> {
     let address = match protocol {
         "udp" => UdpSocket::bind((ip, number)).and_then(|socket| socket.local_addr()),
-        _ => TcpListener::bind((ip, number)).and_then(|socket| socket.local_addr()),
+        _ => TcpListener::bind((ip, number)).and_then(|listener| {
+            let address = listener.local_addr();
+            close_listener(listener);
+            address
+        }),
     };
     address.ok().map(|address| address.port())
 }
