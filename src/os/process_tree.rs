@@ -195,6 +195,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "test.sh system"]
     fn kills_all_processes_in_the_session() {
         let script = "sleep 1000 & while :; do sleep 1000; done";
         let mut shell =
@@ -213,6 +214,7 @@ mod tests {
         shell.wait().unwrap();
     }
     #[test]
+    #[ignore = "test.sh system"]
     fn kills_session_whose_leader_has_exited() {
         let script = "sh -c 'sleep 1000; true' >/dev/null 2>&1 & echo $!";
         let output = Command::new("setsid").args(["--wait", "sh", "-c", script]).output().unwrap();

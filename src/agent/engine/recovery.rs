@@ -78,6 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "test.sh system"]
     fn reports_the_result_and_records_the_run_for_the_next_agent() {
         let directory = tempfile::tempdir().unwrap();
         let shell = |script: &str| RecoveryCommand {

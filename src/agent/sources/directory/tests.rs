@@ -288,14 +288,7 @@ impl Fixture {
 
     /// Passes the pending change notifications to the reader, and returns true if there were any.
     fn notify(&mut self) -> bool {
-        self.notify_until(0)
-    }
-
-    /// Like [`Self::notify`], but waits for a notification until `deadline_ms` on the boot clock.
-    fn notify_until(&mut self, deadline_ms: u64) -> bool {
-        let WakeReason::Changed(changes) = self.watch.wait(deadline_ms, false).unwrap() else {
-            return false;
-        };
+        let WakeReason::Changed(changes) = self.watch.wait(0, false).unwrap() else { return false };
         self.reader.record_changes(&changes, self.now);
         true
     }
@@ -361,8 +354,6 @@ fn project_is_not_loaded_while_an_input_is_open_for_writing() {
     fixture.scan_after(0);
     assert_eq!(fixture.describe_after(10 * DEBOUNCE_MS), "shop:...");
     drop(file);
-    // A process that another test is spawning keeps the file open until it has called exec.
-    assert!(fixture.notify_until(crate::os::clock::boot_ms() + 60_000));
     assert_eq!(fixture.settle(), "shop:web");
 }
 
