@@ -468,6 +468,8 @@ impl Agent {
         match &self.containerd {
             Some(containerd) => containerd.signal(&ContainerId::new(id), signal).unwrap(),
             None => {
+                // After SIGKILL, Docker and Podman respond only once they see the container exited.
+                let _frozen = self.freeze();
                 let path = format!("/containers/{id}/kill?signal={signal}");
                 self.docker().post(&path, &serde_json::Value::Null);
             }
