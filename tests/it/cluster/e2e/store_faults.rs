@@ -95,7 +95,7 @@ fn wiped_store_removes_nothing_and_an_export_restores_it() {
 #[test]
 #[ignore = "test.sh cluster-e2e"]
 fn store_restored_from_an_old_backup_removes_nothing() {
-    let mut cluster = TestCluster::start(SHORT_LEADERSHIP);
+    let mut cluster = TestCluster::start(STEADY);
     let coordinator = cluster.coordinator();
     let node = cluster.node(&coordinator);
     coordinator.deploy_to_cluster(&[service("old", &node)]);
