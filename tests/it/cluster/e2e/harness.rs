@@ -182,9 +182,14 @@ impl Agent {
 
     /// Asserts that this coordinator has never shown a workload as disconnected.
     pub fn assert_no_node_was_down(&self) {
+        self.assert_no_node_was_down_after(0);
+    }
+
+    /// Like [`Self::assert_no_node_was_down`], but ignores the first `count` state transitions.
+    pub fn assert_no_node_was_down_after(&self, count: usize) {
         let all = self.cluster_transitions();
         assert!(all.iter().any(|(_, state)| state == RUNNING), "{all:?}");
-        assert!(all.iter().all(|(_, state)| state != DISCONNECTED), "{all:?}");
+        assert!(all[count..].iter().all(|(_, state)| state != DISCONNECTED), "{all:?}");
     }
 
     /// Waits until this node's status condition `kind` is set, or cleared if `is_set` is false.

@@ -34,6 +34,8 @@ fn nodes_reboot_and_restart_containers_while_the_store_is_unreachable() {
     let web = service("web", &rebooted).with("dependsOn.db", "running");
     coordinator.deploy_to_cluster(&[service("db", &steady), web]);
     coordinator.until_instance("web", RUNNING);
+    // On a loaded machine, a short heartbeat may have expired while the containers were starting.
+    let earlier_transitions = coordinator.cluster_transitions().len();
 
     cluster.store.stop();
     steady.until_condition(UNAVAILABLE, true);
@@ -55,7 +57,7 @@ fn nodes_reboot_and_restart_containers_while_the_store_is_unreachable() {
     for (node, before) in [&steady, &rebooted].into_iter().zip(before) {
         assert!(fingerprint(node).contains(&before[0]), "{}", node.node());
     }
-    coordinator.assert_no_node_was_down();
+    coordinator.assert_no_node_was_down_after(earlier_transitions);
 }
 
 /// Waits until `coordinator` shows a node with the condition `ClusterStoreChanged`, and then runs
