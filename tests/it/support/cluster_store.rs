@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use super::certificates::Certificates;
-use super::{free_port, until};
+use super::{DEADLINE, free_port, until};
 
 /// A real cluster store. Dropping it kills its processes and deletes its data.
 pub struct StoreServer {
@@ -182,6 +182,11 @@ impl StoreServer {
     /// separated by spaces.
     pub fn run(&self, arguments: &str) -> String {
         let mut command = self.cli(self.credentials.as_ref());
+        if self.kind == StoreKind::Etcd {
+            // The defaults of 2 s and 5 s are too short for a loaded machine.
+            let timeout = |name| format!("--{name}-timeout={}s", DEADLINE.as_secs());
+            command.args(["dial", "command"].map(timeout));
+        }
         let output = command.args(arguments.split(' ')).output().unwrap();
         assert!(output.status.success(), "{arguments}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
