@@ -102,8 +102,12 @@ fn b08_recovers_containers_removed_killed_or_stopped_externally() {
     // Use SIGKILL as the stop signal: Podman begins a forced removal by sending that signal, and
     // SIGTERM would cause a clean exit.
     let removed = quick("removed").with("stop.signal", "SIGKILL");
-    agent.deploy(&[removed, quick("killed"), quick("stopped")]);
+    let line = "trap 'exit 0' TERM; echo ready; sleep 100000 & wait";
+    let stopped = quick("stopped").with("command", vec!["sh", "-c", line]);
+    agent.deploy(&[removed, quick("killed"), stopped]);
     let before = agent.until_running(&["removed", "killed", "stopped"]);
+    // The kernel discards a SIGTERM that a container's PID 1 has no handler for yet.
+    until("the SIGTERM handler", || (agent.ok(&["logs", "stopped"]) == "ready\n").then_some(()));
     let recreate_on_restart = Kind::from_env().recreates_on_restart();
 
     agent.remove(&before[0].container_id);
