@@ -115,8 +115,11 @@ impl Device {
         let readable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(temp_dir, readable.clone()).unwrap();
         // Copy the bargee binary, because the unprivileged user may not be able to read the build
-        // directory.
-        fs::copy(env!("CARGO_BIN_EXE_bargee"), temp_dir.join("bargee")).unwrap();
+        // directory. Another process writes the copy: if this one did, a child of another test
+        // could inherit the descriptor, and executing the copy would fail with ETXTBSY.
+        let mut install = Command::new("install");
+        install.arg(env!("CARGO_BIN_EXE_bargee")).arg(temp_dir.join("bargee"));
+        assert!(install.status().unwrap().success());
         for subdirectory in ["data", "run"] {
             fs::create_dir(temp_dir.join(subdirectory)).unwrap();
             chown(
