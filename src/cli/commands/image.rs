@@ -150,10 +150,10 @@ fn load(cx: &mut Context, file: &Path) -> Result {
         error => error.into(),
     })?;
     if cx.format.is_structured() || loaded.items.is_empty() {
-        return cx.print_data_or(&loaded, "the archive was loaded");
+        return cx.print_data_or(&loaded, "loaded the archive");
     }
     for image in &loaded.items {
-        cx.io.println(&format!("{} was loaded ({})", tags(image), short_id(image)))?;
+        cx.io.println(&format!("loaded {} ({})", tags(image), short_id(image)))?;
     }
     Ok(())
 }

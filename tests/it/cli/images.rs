@@ -162,7 +162,7 @@ fn load_streams_the_archive_and_reports_errors() {
     let archive = "x".repeat(3 << 20);
     let output = Terminal { stdin: &archive, ..Terminal::of(&server) }.run("image load -");
     assert_eq!((output.exit, output.err.as_str()), (0, ""));
-    assert!(output.out.ends_with("a:1, b:2 was loaded (0b0b0b0b0b0b)\n"), "{}", output.out);
+    assert!(output.out.ends_with("loaded a:1, b:2 (0b0b0b0b0b0b)\n"), "{}", output.out);
     let junk = format!("junk{archive}");
     let output = Terminal { stdin: &junk, ..Terminal::of(&server) }.run("image load -");
     assert_eq!((output.exit, output.err.contains("it is no archive")), (1, true), "{}", output.err);

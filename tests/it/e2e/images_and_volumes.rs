@@ -94,7 +94,7 @@ fn loaded_image_runs_and_is_not_pruned() {
     let file = file.to_str().unwrap();
     for _ in 0..2 {
         let stdout = agent.ok(&["image", "load", file]);
-        assert!(stdout.starts_with(&format!("{image} was loaded (")), "{stdout}");
+        assert!(stdout.starts_with(&format!("loaded {image} (")), "{stdout}");
     }
     agent.deploy(&[web("web", image).with("pull", "never")]);
     agent.until_running(&["web"]);

@@ -121,7 +121,7 @@ fn loads_and_runs_image_from_zstd_archive() {
     let file = agent.data_dir().join("image.tar");
     write_file(&file, &archive_compressed(image, zstd));
     let output = agent.ok(&["image", "load", file.to_str().unwrap()]);
-    assert!(output.starts_with(&format!("{image} was loaded (")), "{output}");
+    assert!(output.starts_with(&format!("loaded {image} (")), "{output}");
     let web = Manifest::new("web", &["/busybox", "sleep", "100000"]).application("loaded");
     agent.deploy(&[web.with("image", image).with("stop.signal", "SIGKILL")]);
     agent.until_running(&["web"]);
