@@ -133,6 +133,17 @@ fn batch_whose_instances_are_removed_fails() {
 }
 
 #[test]
+fn draining_the_only_node_of_a_batch_while_it_is_down_fails_the_batch() {
+    let mut cluster = rolling_out("placement: {replicas: 1}");
+    cluster.take_down("a");
+    cluster.edit_settings("a", |node| (node.bypass, node.drain) = (true, true));
+    cluster.settle();
+    cluster.assert_rollout("21", Phase::Progressing, None);
+    cluster.sync("b");
+    cluster.assert_rollout("1", Phase::Paused, Some(Reason::NodesRemoved));
+}
+
+#[test]
 fn drain_moves_a_replica_only_after_it_has_verified_its_update() {
     let mut cluster = rolling_out("placement: {replicas: 1}");
     cluster.edit_settings("a", |node| (node.bypass, node.drain) = (true, true));
