@@ -247,7 +247,7 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
         if workload.catalog_wait().is_some() && !workload.is_pulling() {
             return Decision::Nothing;
         }
-        if workload.never_ran() && !workload.is_verifying_rollout() {
+        if workload.never_ran() && !workload.is_verifying_rollout() && !workload.is_pulling() {
             // The container being replaced never ran, so the update has nothing to roll back to.
             // Treat the update as a first deployment.
             return Decision::Retire(Slot::Current);

@@ -50,9 +50,9 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
 fn plan_recreate(workload: &Workload, context: Context) -> Decision {
     let now = context.now.instant;
     if workload.container_id(Slot::Next).is_some() {
-        // On an engine that cannot restart containers, the agent never creates a workload's new
-        // container next to its old one, so this extra container came from elsewhere and must be
-        // removed.
+        // Remove a new container that already exists, because this update creates one only after
+        // recording the old version as the rollback target. One can exist if the old container
+        // vanished during the update.
         return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
     }
     if workload.rebuild_pending() && workload.must_pull_before_create() {

@@ -128,7 +128,9 @@ impl Workload {
     /// Returns true if an update saves the old revision for a rollback instead of keeping the old
     /// container.
     pub fn updates_without_old_container(&self, context: Context) -> bool {
-        context.engine.recreate_on_restart || self.revision_to_recreate().is_some()
+        context.engine.recreate_on_restart
+            || self.revision_to_recreate().is_some()
+            || self.is_absent(Slot::Current)
     }
 
     /// Returns the record of `container` without its ID, from which it can be recreated, or `None`
@@ -154,13 +156,11 @@ impl Workload {
         current.is_some_and(|current| self.revision_of(current).is_some())
     }
 
-    /// Returns true if an update has failed, and the current container has the version from before
-    /// it. If that container is lost, the agent recreates it instead of starting the failed version.
+    /// Returns true if the current container predates a pending or failed update and its manifest
+    /// is known, so that the old version can be recreated if the container is lost.
     pub fn keeps_old_revision(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
-        self.update_in_backoff()
-            && current.spec_hash != self.desired_hash
-            && self.revision_of(current).is_some()
+        current.spec_hash != self.desired_hash && self.revision_of(current).is_some()
     }
 
     /// Queues the exited current container for removal, and keeps its spec so that an identical

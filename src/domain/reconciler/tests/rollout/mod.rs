@@ -40,6 +40,13 @@ fn make_stable(mut world: World, ms: u64, code: i32) -> World {
     world
 }
 
+/// Removes the container of `web` outside the agent.
+fn vanish(world: &mut World) {
+    let (id, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
+    world.engine.take(id.as_str());
+    world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
+}
+
 /// Returns the images of all containers, sorted, with running containers last.
 fn container_images(world: &World) -> Vec<&str> {
     let mut containers: Vec<&FakeContainer> = world.engine.model.all().collect();
@@ -232,17 +239,51 @@ fn rolled_back_container_that_vanishes_is_recreated_with_old_version() {
         let mut world = stable_world(3_000, 1);
         world.apply(&[&web_manifest(2)]);
         world.advance(MINUTE);
-        let (id, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
         if is_stopped {
             world.request_action("web", WorkloadAction::Stop);
         }
-        world.engine.take(id.as_str());
-        world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
+        vanish(&mut world);
         if is_stopped {
             world.request_action("web", WorkloadAction::Start);
         }
         world.advance(MINUTE);
         assert_eq!(running_image(&world), "image:1", "stopped: {is_stopped}");
+        assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+    }
+}
+
+#[test]
+fn update_rolls_back_to_old_version_whose_container_vanished_during_restart_backoff() {
+    for mut world in
+        [stable_world(3_000, 1), make_stable(World::with_recreate_on_restart(), 3_000, 1)]
+    {
+        world.exit("web", 1);
+        world.advance(1_000);
+        vanish(&mut world);
+        assert_eq!(world.running_count(), 0, "the restart must be delayed");
+        world.apply(&[&web_manifest(2)]);
+        world.advance(MINUTE);
+        assert_eq!(running_image(&world), "image:1");
+        assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+    }
+}
+
+#[test]
+fn update_rolls_back_to_old_version_whose_container_vanished_during_the_pull() {
+    for uptime in [1_000, MINUTE] {
+        let mut world = World::new();
+        world.engine.exiting_images.insert("image:2".to_owned(), (3_000, 1));
+        world.apply(&[&web_manifest(1)]);
+        world.advance(uptime);
+        world.engine.missing_images.push("image:2".to_owned());
+        world.faults.hanging_calls.push("pull");
+        world.apply(&[&web_manifest(2)]);
+        vanish(&mut world);
+        world.advance(MINUTE);
+        assert_eq!(running_image(&world), "image:1", "the old version must run during the pull");
+        world.release_responses();
+        world.advance(MINUTE);
+        assert_eq!(running_image(&world), "image:1");
         assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
     }
 }
