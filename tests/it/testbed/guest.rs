@@ -23,6 +23,9 @@ use crate::support::pause;
 /// failed update, so a workload that only recovers through that retry fails the test.
 const DEADLINE: Duration = Duration::from_secs(240);
 
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(15);
+
 /// A running test VM or container. It is removed when this value is dropped.
 #[derive(Debug)]
 pub struct Guest {
@@ -125,16 +128,18 @@ impl Guest {
         deadline: Duration,
         mut poll: impl FnMut() -> Result<T, E>,
     ) -> T {
+        let since = |start_ms| Duration::from_millis(clock::boot_ms() - start_ms);
         let started_ms = clock::boot_ms();
         loop {
+            let polled_ms = clock::boot_ms();
             let error = match poll() {
                 Ok(found) => return found,
                 Err(error) => error,
             };
-            let waited = Duration::from_millis(clock::boot_ms() - started_ms);
-            assert!(waited < deadline, "timed out in {self:?}: {error:#?}");
-            // Poll a VM less often, because it is emulated and each poll takes CPU time from it.
-            pause(Duration::from_millis(if is_vm() { 2_000 } else { 200 }));
+            assert!(since(started_ms) < deadline, "timed out in {self:?}: {error:#?}");
+            // In an emulated VM, a poll can take seconds of the only CPU. Leave most of the time to
+            // the agent and the engine.
+            pause((3 * since(polled_ms)).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL));
         }
     }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bargee::api::wire::{JournalEntry, List, RolloutPhase, State};
+use bargee::api::wire::{JournalEntry, List, RolloutPhase, State, Workload};
 use serde_json::json;
 
 use super::guest::{Guest, deploy_command};
@@ -89,18 +89,18 @@ impl Acknowledged {
     fn wait_for_recovery(&self, guest: &Guest) {
         // Once an update is rolled back, only the shorter default timeout applies. A workload that
         // recovers only through the periodic retry of its update therefore fails the test.
-        let has_rollback = || {
-            let workloads = guest.workloads().unwrap_or_default();
-            workloads.iter().any(|workload| workload.rollout.phase == RolloutPhase::RolledBack)
-        };
-        guest.within(RECOVERY_DEADLINE, || if has_rollback() { Ok(()) } else { self.check(guest) });
-        guest.until(|| self.check(guest));
+        let is_rolled_back = |it: &Workload| it.rollout.phase == RolloutPhase::RolledBack;
+        guest.within(RECOVERY_DEADLINE, || match guest.workloads() {
+            Some(workloads) if workloads.iter().any(is_rolled_back) => Ok(()),
+            workloads => self.check(guest, workloads),
+        });
+        guest.until(|| self.check(guest, guest.workloads()));
     }
 
-    /// Compares the workloads in the VM with the deploys and removals that the agent acknowledged,
-    /// and describes the first difference.
-    fn check(&self, guest: &Guest) -> Result<(), String> {
-        let workloads = guest.workloads().ok_or("the agent does not answer")?;
+    /// Compares the agent's `workloads` and the processes in the VM with the deploys and removals
+    /// that the agent acknowledged, and describes the first difference.
+    fn check(&self, guest: &Guest, workloads: Option<Vec<Workload>>) -> Result<(), String> {
+        let workloads = workloads.ok_or("the agent does not answer")?;
         let names: BTreeSet<_> = workloads.iter().map(|workload| workload.name.clone()).collect();
         if names != self.workloads.keys().map(|index| format!("w{index}")).collect() {
             return Err(format!("expected {:?}, found {names:?}", self.workloads));
@@ -148,7 +148,7 @@ fn acknowledged_versions_run_exactly_once_after_each_power_cut() {
     guest.install();
     let mut acknowledged = Acknowledged::default();
     acknowledged.deploy_new_image(&guest, 0);
-    guest.until(|| acknowledged.check(&guest));
+    acknowledged.wait_for_recovery(&guest);
 
     for round in 1..=size_from_env("BARGEE_POWER_CUTS", 10) as u64 {
         let mut random = Random::new(&[seed, round]);
