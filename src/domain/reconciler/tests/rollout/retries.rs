@@ -60,7 +60,9 @@ fn rejected_update_is_not_retried_until_new_generation() {
         assert_eq!(running_image(&world), "image:1", "{call:?}");
         assert_eq!(world.status_of("web").next_attempt, None);
         assert_reason!(world.status_of("web"), StatusReason::RolledBack { next_attempt: None, .. });
-        assert_eq!(update_attempt_times(&mut world, 24 * 60 * MINUTE), [0; 0]);
+        let creates = world.call_count("create image:2");
+        world.advance(24 * 60 * MINUTE);
+        assert_eq!(world.call_count("create image:2"), creates);
         let mut world = world.restart_agent(BOOT);
         assert_eq!(update_attempt_times(&mut world, 60 * MINUTE), [0; 0]);
         world.apply(&[&web_manifest(3)]);
