@@ -60,8 +60,8 @@ impl Workload {
         }
     }
 
-    /// Marks the given rebuild as failed because its container never ran, unless a newer rebuild
-    /// was requested.
+    /// Marks the given rebuild as failed because its container was rolled back, unless a newer
+    /// rebuild was requested.
     pub(super) fn fail_rebuild_if_latest(&mut self, rebuild: u64) {
         if rebuild > 0 && rebuild == self.record.requests.rebuild.requested {
             self.rollout.rebuild_failed = rebuild;

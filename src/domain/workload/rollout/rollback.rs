@@ -163,7 +163,7 @@ impl Workload {
         let failed = current.and_then(|current| current.id.clone());
         match current {
             None => self.fail_rebuild(),
-            Some(new) if self.recreates_on_rollback(context) && new.run.is_none() => {
+            Some(new) if self.recreates_on_rollback(context) => {
                 let rebuild = new.rebuild;
                 self.fail_rebuild_if_latest(rebuild);
             }

@@ -125,6 +125,18 @@ fn reverting_to_pull_always_revision_creates_new_container() {
     assert_eq!(container_images(&world), ["image:1", "image:1"]);
 }
 
+#[test]
+fn rebuild_of_a_succeeded_job_fails_if_the_new_container_fails_at_once() {
+    for mut world in [World::new(), World::with_recreate_on_restart()] {
+        world.apply(&[&job_manifest(1)]);
+        world.advance(MINUTE);
+        world.exit("web", 0);
+        world.engine.crashing_images.push("image:1".to_owned());
+        let task = world.request_action("web", WorkloadAction::Rebuild);
+        assert_eq!(world.task_state(task), TaskState::Failed);
+    }
+}
+
 /// If the registry is unreachable, a rebuild must not remove the container of a failed job.
 #[test]
 fn rebuild_keeps_failed_container_when_pull_fails() {
