@@ -152,7 +152,7 @@ impl Workload {
     pub fn discard(&mut self, slot: Slot) {
         if slot == Slot::Current && self.needs_update() {
             // The old revision's restart backoff does not apply to the new revision.
-            self.record.backoff.until = None;
+            self.record.backoff = Default::default();
         }
         self.retire_slot(slot);
         self.promote_if_created();

@@ -289,6 +289,20 @@ fn update_rolls_back_to_old_version_whose_container_vanished_during_the_pull() {
 }
 
 #[test]
+fn rejections_of_the_old_version_during_the_pull_do_not_block_the_new_one() {
+    let mut world = World::new();
+    world.apply(&[&web_manifest(1)]);
+    world.engine.missing_images.push("image:2".to_owned());
+    world.engine.rejected_images.push("image:1".to_owned());
+    world.faults.hanging_calls.push("pull");
+    world.apply(&[&web_manifest(2)]);
+    vanish(&mut world);
+    world.advance(9 * MINUTE);
+    world.release_responses();
+    assert_eq!(running_image(&world), "image:2");
+}
+
+#[test]
 fn job_update_is_verified_by_successful_exit() {
     let mut world = World::new();
     world.engine.exiting_images.insert("image:1".to_owned(), (1_000, 0));
