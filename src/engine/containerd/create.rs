@@ -20,7 +20,7 @@ use crate::domain::runtime::EngineErrorKind::{
 };
 use crate::domain::runtime::EngineResult;
 use crate::domain::runtime::container::label;
-use crate::domain::spec::{Spec, image_ref};
+use crate::domain::spec::{Port, Spec, image_ref};
 use crate::engine::host::paths;
 use crate::limits::SILENT_PULL_TIMEOUT_MS;
 
@@ -57,10 +57,13 @@ impl Containerd {
         if let Some(message) = unsupported_setting(spec, &image, &settings) {
             return Err(rpc.error(InvalidSpec, message));
         }
-        let inputs = prepare_inputs(&self.dirs, new, &image, cgroup_driver).map_err(|error| {
-            let message = format!("failed to create a log or volume directory: {error}");
-            rpc.error(Transient, message)
-        })?;
+        let ports = if new.networks.is_empty() { &[] } else { &spec.ports[..] };
+        let ports = ports::assign_host_ports(&self.client, &rpc, ports)?;
+        let inputs =
+            prepare_inputs(&self.dirs, new, &image, ports, cgroup_driver).map_err(|error| {
+                let message = format!("failed to create a log or volume directory: {error}");
+                rpc.error(Transient, message)
+            })?;
         let (sandbox, mut container) = config::build_configs(new, inputs);
         container.mounts.extend(anonymous_volumes);
         match_declared_paths(&mut container.mounts, &image.volumes);
@@ -129,13 +132,13 @@ fn prepare_inputs<'a>(
     dirs: &StateDirs,
     new: &NewContainer,
     image: &'a convert::Image,
+    ports: Vec<Port>,
     cgroup_driver: convert::CgroupDriver,
 ) -> io::Result<CreateInputs<'a>> {
     let spec = &new.manifest.spec;
-    let ports = if new.networks.is_empty() { &[] } else { &spec.ports[..] };
     Ok(CreateInputs {
         image,
-        ports: ports::assign_host_ports(ports)?,
+        ports,
         log_directory: dirs.create_log_dir(new.name.as_str())?,
         volumes: dirs.create_volumes(spec, &new.volume_prefix)?,
         has_seccomp: Path::new("/proc/sys/kernel/seccomp").exists(),

@@ -4,7 +4,6 @@
 //! publish the same port without an error, and the first one receives all traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 
 use parking_lot::Mutex;
 
@@ -28,12 +27,27 @@ pub(super) struct PortReservation<'a> {
     ports: Vec<Port>,
 }
 
-/// Assigns a free host port to each port that does not specify one. Fails if the host has no free
-/// port.
-pub(super) fn assign_host_ports(ports: &[Port]) -> io::Result<Vec<Port>> {
+/// Assigns a free host port to each port that does not specify one. Fails with a `Transient` error
+/// if the host has no free port.
+pub(super) fn assign_host_ports(
+    client: &Client,
+    rpc: &Rpc,
+    ports: &[Port],
+) -> EngineResult<Vec<Port>> {
     let mut assigned = ports::without_wildcards(ports);
+    if assigned.iter().all(|port| port.host_port.is_some()) {
+        return Ok(assigned);
+    }
+    let sandboxes = client.list_sandboxes(None)?;
+    let others = sandboxes.iter().flat_map(|item| Annotations::decode(&item.annotations).ports);
+    let mut published: BTreeSet<_> =
+        others.chain(assigned.clone()).filter_map(|port| port.host_port).collect();
     for port in assigned.iter_mut().filter(|port| port.host_port.is_none()) {
-        port.host_port = Some(ports::find_free(port)?);
+        let number = ports::find_free(port, &published).map_err(|error| {
+            rpc.error(EngineErrorKind::Transient, format!("failed to assign a host port: {error}"))
+        })?;
+        published.insert(number);
+        port.host_port = Some(number);
     }
     Ok(assigned)
 }

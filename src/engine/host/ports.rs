@@ -3,12 +3,19 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
+use std::ops::RangeInclusive;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{io, slice};
 
 use crate::domain::protocol::HostListener;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{Port, Protocol};
-use crate::os::sockets;
+use crate::os::{random, sockets};
+
+/// The host ports that the agent assigns on containerd. CNI binds no socket to a published port, so
+/// the range lies above Linux's default ephemeral ports, which the kernel may give to any process.
+const ASSIGNED_PORTS: RangeInclusive<u16> = 61_000..=65_535;
 
 /// Prefixes of the names of the processes that hold a published port for a container engine. Such a
 /// port belongs to a container, or the engine has failed to release it.
@@ -79,9 +86,26 @@ pub fn check(ports: &[Port]) -> EngineResult<()> {
     Ok(())
 }
 
-/// Returns a host port that is currently free for the address and protocol of `port`.
-pub(crate) fn find_free(port: &Port) -> io::Result<u16> {
-    try_bind(&Port { host_port: Some(0), ..port.clone() })
+/// Returns a number in [`ASSIGNED_PORTS`] that is not in `published`, and that no socket uses with
+/// the address and protocol of `port`. Fails if there is none, or if the address is not local.
+pub(crate) fn find_free(port: &Port, published: &BTreeSet<u16>) -> io::Result<u16> {
+    // Concurrent creates share this counter, so they get different ports. The random start keeps
+    // two agents on one host apart.
+    static NEXT: LazyLock<AtomicUsize> =
+        LazyLock::new(|| AtomicUsize::new(random::number().unwrap_or_default() as usize));
+    for _ in ASSIGNED_PORTS {
+        let offset = NEXT.fetch_add(1, Ordering::Relaxed) % ASSIGNED_PORTS.len();
+        let number = ASSIGNED_PORTS.start() + offset as u16;
+        if published.contains(&number) {
+            continue;
+        }
+        match try_bind(&Port { host_port: Some(number), ..port.clone() }) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            result => return result.map(|()| number),
+        }
+    }
+    let (first, last) = ASSIGNED_PORTS.into_inner();
+    Err(io::Error::other(format!("all ports from {first} to {last} are in use")))
 }
 
 /// Returns `ports` with the wildcard host addresses `0.0.0.0` and `::` removed, and without the
@@ -100,14 +124,13 @@ pub(crate) fn without_wildcards(ports: &[Port]) -> Vec<Port> {
     merged
 }
 
-/// Binds a host port, releases it again, and returns the bound port number.
-fn try_bind(port: &Port) -> io::Result<u16> {
+/// Binds a host port and releases it again.
+fn try_bind(port: &Port) -> io::Result<()> {
     let address = (address(port), port.host_port.unwrap_or_default());
-    let bound = match port.protocol {
-        Protocol::Tcp => TcpListener::bind(address)?.local_addr(),
-        Protocol::Udp => UdpSocket::bind(address)?.local_addr(),
-    };
-    bound.map(|address| address.port())
+    match port.protocol {
+        Protocol::Tcp => TcpListener::bind(address).map(drop),
+        Protocol::Udp => UdpSocket::bind(address).map(drop),
+    }
 }
 
 fn address(port: &Port) -> IpAddr {
@@ -167,6 +190,17 @@ mod tests {
         assert!(check(&[non_local]).is_err());
         let any = Port { host_port: None, ..port(Protocol::Tcp, 0) };
         check(std::slice::from_ref(&any)).unwrap();
-        assert_ne!(find_free(&any).unwrap(), 0);
+    }
+
+    #[test]
+    fn assigned_port_is_not_ephemeral_published_or_bound() {
+        let any = Port { host_port: None, ..port(Protocol::Tcp, 0) };
+        let number = find_free(&any, &BTreeSet::new()).unwrap();
+        assert!(number > 60_999, "{number}");
+        assert_ne!(find_free(&any, &BTreeSet::new()).unwrap(), number);
+        let others = ASSIGNED_PORTS.filter(|other| *other != number).collect();
+        assert_eq!(find_free(&any, &others).unwrap(), number);
+        let _listener = TcpListener::bind(("127.0.0.1", number)).unwrap();
+        assert!(find_free(&any, &others).is_err());
     }
 }
