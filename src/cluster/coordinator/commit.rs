@@ -132,8 +132,8 @@ struct Prepared<'a> {
     objects: ObjectChanges,
     apply: Token,
     is_staged: bool,
-    /// The last object that this apply wrote under `staged/`. The commit requires it to exist,
-    /// which proves that no earlier staged object was lost.
+    /// The last object that this apply wrote under `staged/`. The commit fails if it is missing.
+    /// Checking this one is enough, because each staged write required the previous one to exist.
     last_staged: Option<Entry>,
     operation: Operation<'a>,
 }

@@ -50,9 +50,8 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
 fn plan_recreate(workload: &Workload, context: Context) -> Decision {
     let now = context.now.instant;
     if workload.container_id(Slot::Next).is_some() {
-        // Remove a new container that already exists, because this update creates one only after
-        // recording the old version as the rollback target. One can exist if the old container
-        // vanished during the update.
+        // If the old container vanished during the update, the new one may exist already. Remove
+        // it, so that the old version is recorded as the rollback target before the new one starts.
         return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
     }
     if workload.rebuild_pending() && workload.must_pull_before_create() {

@@ -243,8 +243,8 @@ impl StoreServer {
         command.args(["--initial-cluster", &peers.collect::<Vec<_>>().join(",")]);
         // With this election timeout, the shortest TTL that etcd grants is one second.
         command.args(["--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4"]);
-        // On a busy disk, an fsync can outlast the agent's store timeout. Since 3.4.16, etcd still
-        // writes its log with this flag, so killing the process loses no data.
+        // Disable fsync, which can outlast the agent's store timeout on a busy disk. etcd 3.4.16
+        // and later still write to the page cache, so killing etcd loses no data.
         command.arg("--unsafe-no-fsync");
         if let Some(Certificates { ca, server_cert, server_key, .. }) = &self.certificates {
             command.arg("--client-cert-auth").arg("--trusted-ca-file").arg(ca);

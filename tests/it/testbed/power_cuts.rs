@@ -85,10 +85,10 @@ impl Acknowledged {
         }
     }
 
-    /// Waits until the VM runs the acknowledged versions.
+    /// Waits until each workload runs the version of the last deploy that the agent acknowledged.
     fn wait_for_recovery(&self, guest: &Guest) {
-        // Once an update is rolled back, only the shorter default timeout applies. A workload that
-        // recovers only through the periodic retry of its update therefore fails the test.
+        // After a rollback, wait only for the default timeout, which is shorter than the delay of
+        // an update retry. The test must fail if a workload needs that retry to recover.
         let is_rolled_back = |it: &Workload| it.rollout.phase == RolloutPhase::RolledBack;
         guest.within(RECOVERY_DEADLINE, || match guest.workloads() {
             Some(workloads) if workloads.iter().any(is_rolled_back) => Ok(()),
