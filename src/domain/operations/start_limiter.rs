@@ -73,6 +73,11 @@ impl StartLimiter {
 }
 
 impl Operations {
+    /// Returns true if any container start has not returned yet.
+    pub fn has_start_in_flight(&self) -> bool {
+        !self.start_limiter.in_flight.is_empty()
+    }
+
     /// Returns true if the workload may start its container now. Otherwise it waits, because too
     /// many starts are in flight or another workload comes first, and is reconciled again when its
     /// turn comes.

@@ -296,7 +296,7 @@ impl Reconciler {
             self.catalog.next_deadline(&self.cx, self.can_commit_changes()),
             self.dependencies.remote.startup_deadline(),
             self.engine.next_deadline(),
-            self.engine_recovery.next_deadline().filter(|_| self.can_clean_up()),
+            self.engine_recovery.next_deadline().filter(|_| self.can_restart_engine()),
             self.images.next_deadline(),
             self.journal.next_deadline(self.can_clean_up()),
             self.mode.next_deadline(),
@@ -335,12 +335,17 @@ impl Reconciler {
     }
 
     fn advance_engine_recovery(&mut self) {
-        let may_run = self.can_clean_up();
+        let may_run = self.can_restart_engine();
         self.engine_recovery.advance(&mut self.cx, may_run);
     }
 
-    /// Returns true if containers and networks that belong to no workload may be removed now, and
-    /// if the engine may be restarted.
+    /// Returns true if the command that restarts the engine may run now. It waits for container
+    /// starts in flight, because Docker can leak the host ports of a start that it interrupts.
+    fn can_restart_engine(&self) -> bool {
+        self.can_clean_up() && !self.operations.has_start_in_flight()
+    }
+
+    /// Returns true if containers and networks that belong to no workload may be removed now.
     fn can_clean_up(&self) -> bool {
         self.engine.is_ready() && !self.cx.env.suspended
     }

@@ -119,6 +119,21 @@ fn command_is_rate_limited_across_agent_restarts() {
 }
 
 #[test]
+fn command_waits_for_the_start_of_another_workload() {
+    let mut world = running_world(None);
+    world.fail_next(FaultPoint::Start, &[RestartRequired]);
+    update(&mut world);
+    world.faults.hanging_calls.push("start");
+    world.apply(&[&workload("other", |_| {})]);
+    world.faults.hanging_calls.clear();
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 100]);
+    world.advance(5_000);
+    assert_eq!((is_restart_required(&world), world.call_count("recover")), (true, 0));
+    world.release_responses();
+    assert_eq!(world.call_count("recover"), 1);
+}
+
+#[test]
 fn command_waits_while_reconciliation_is_paused() {
     let mut world = running_world(None);
     world.faults.hanging_calls.push("start");
