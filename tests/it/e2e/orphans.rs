@@ -86,6 +86,9 @@ fn removes_only_own_orphans_and_only_after_two_minutes() {
         }
         assert!(agent.find(&orphan).is_some());
     }
+    // If the first list came before the orphan was created, its removal is still two minutes away,
+    // which is as long as a single wait may take.
+    pause(Duration::from_millis(limits::FULL_COMPARE_MS));
     until("the orphan to be removed", || agent.find(&orphan).is_none().then_some(()));
     assert_eq!(inspect_all(&agent, &kept), before);
     until("the journal entry to be resolved", || {
