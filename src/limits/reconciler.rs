@@ -114,6 +114,9 @@ pub const ENGINE_REPLACED_CONTAINERS: usize = 2;
 pub const ENGINE_RECOVERY_INTERVAL_MS: u64 = 600_000;
 /// How long the command that restarts the engine may run before it is killed.
 pub const ENGINE_RECOVERY_TIMEOUT_MS: u64 = 300_000;
+/// How long the reconciler waits for the result of the command that restarts the engine. It is
+/// longer than the command's timeout, so it only expires if the command cannot be killed.
+pub const ENGINE_RECOVERY_RESULT_WAIT_MS: u64 = ENGINE_RECOVERY_TIMEOUT_MS + 30_000;
 /// Default value of `spec.schedule`, the start order.
 pub const DEFAULT_SCHEDULE: u32 = 100;
 /// Maximum number of concurrent container starts. Other engine calls are limited separately.

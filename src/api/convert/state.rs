@@ -34,7 +34,10 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
     use StatusReason as Detail;
     match &status.reason {
         Detail::NotInspected => Reason::NotInspected,
-        Detail::Accepted | Detail::AboutToStart { .. } | Detail::StartQueued => Reason::Queued,
+        Detail::Accepted
+        | Detail::AboutToStart { .. }
+        | Detail::StartQueued
+        | Detail::WaitingForEngineRestart => Reason::Queued,
         Detail::WaitingForDependencies(_)
         | Detail::Updating(_, UpdateStep::WaitingForDependencies(_)) => {
             Reason::WaitingForDependency

@@ -196,6 +196,7 @@ impl DependencyGraph {
         let is_updating = waits_for.is_empty()
             && (is_waiting && should_run
                 || workload.is_deferred(Deferral::StartSlot)
+                || workload.is_deferred(Deferral::EngineRestart)
                 || workload.is_being_replaced(cx.now()));
         cx.update(uid, |workload, _| workload.wait_for(waits_for, blockers));
         if is_state_known && !is_updating {

@@ -10,8 +10,10 @@ use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
 use crate::domain::status::{ConditionType, Transition, TransitionReason};
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::{InFlightKind, Workload};
-use crate::limits::{ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES};
+use crate::domain::workload::{Deferral, InFlightKind, Workload};
+use crate::limits::{
+    ENGINE_RECOVERY_RESULT_WAIT_MS, ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES,
+};
 
 /// Limits how often the command that restarts the engine may run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,9 +75,30 @@ impl EngineRecovery {
         }
     }
 
+    /// Returns true while the command that restarts the engine is running.
+    pub fn is_command_running(&self) -> bool {
+        self.running_for.is_some()
+    }
+
+    /// Returns when the reconciler stops waiting for the running engine restart command.
+    pub fn command_deadline(&self) -> Option<BootInstant> {
+        let started = self.rate_limit?.last_run.filter(|_| self.is_command_running())?;
+        Some(started + Millis(ENGINE_RECOVERY_RESULT_WAIT_MS))
+    }
+
+    /// Treats the engine restart command as failed if its result is overdue, so that a command that
+    /// cannot be killed does not block container starts forever.
+    pub fn abandon_overdue_command(&mut self, cx: &mut Cx) {
+        if self.command_deadline().is_some_and(|at| at <= cx.now()) {
+            let wait = Millis(ENGINE_RECOVERY_RESULT_WAIT_MS).to_compact_string();
+            let error = format!("no result after {wait}; containers start without waiting for it");
+            self.on_command_done(cx, &Err(error));
+        }
+    }
+
     /// Returns when the recovery command is due, if it is configured and needed.
     pub fn next_deadline(&self) -> Option<BootInstant> {
-        let is_needed = !self.blocked.is_empty() && self.running_for.is_none();
+        let is_needed = !self.blocked.is_empty() && !self.is_command_running();
         let limit = self.rate_limit.filter(|_| is_needed)?;
         Some(limit.last_run.map_or(BootInstant(0), |at| at + limit.min_interval))
     }
@@ -123,6 +146,7 @@ impl EngineRecovery {
                 cx.update_and_mark(&uid, |workload, _| workload.on_engine_restarted());
             }
         }
+        cx.workloads.mark_if(|workload| workload.is_deferred(Deferral::EngineRestart));
         if result.is_ok() { cx.out.info(text) } else { cx.out.warn(text) }
     }
 }

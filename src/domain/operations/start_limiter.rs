@@ -73,7 +73,7 @@ impl StartLimiter {
 }
 
 impl Operations {
-    /// Returns true if any container start has not returned yet.
+    /// Returns true if a call to start a container is still waiting for the engine's response.
     pub fn has_start_in_flight(&self) -> bool {
         !self.start_limiter.in_flight.is_empty()
     }

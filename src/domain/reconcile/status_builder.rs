@@ -380,6 +380,9 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
         Some(InFlightKind::Create) => (RuntimeState::Creating, StatusReason::Creating),
         Some(InFlightKind::Start(_)) => (RuntimeState::Starting, StatusReason::Starting),
         _ if workload.is_deferred(Deferral::StartSlot) => (idle, StatusReason::StartQueued),
+        _ if workload.is_deferred(Deferral::EngineRestart) => {
+            (idle, StatusReason::WaitingForEngineRestart)
+        }
         _ if workload.is_pulling() => (pulling_or_idle, StatusReason::Pulling(pull(workload))),
         _ if workload.needs_update() => (RuntimeState::Updating, updating(workload, context)),
         _ => return summarize_idle(workload, context),
@@ -521,6 +524,7 @@ fn updating(workload: &Workload, context: Context) -> StatusReason {
             UpdateStep::WaitingForDependents(dependencies.blocking_dependents.clone())
         }
         _ if workload.is_deferred(Deferral::StartSlot) => UpdateStep::StartQueued,
+        _ if workload.is_deferred(Deferral::EngineRestart) => UpdateStep::WaitingForEngineRestart,
         _ if workload.is_deferred(Deferral::Quiesced) => UpdateStep::Quiesced,
         Some(InFlightKind::Preflight(_)) => UpdateStep::Preflight,
         Some(InFlightKind::Create) => UpdateStep::Creating,

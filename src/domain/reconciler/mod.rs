@@ -297,6 +297,7 @@ impl Reconciler {
             self.dependencies.remote.startup_deadline(),
             self.engine.next_deadline(),
             self.engine_recovery.next_deadline().filter(|_| self.can_restart_engine()),
+            self.engine_recovery.command_deadline(),
             self.images.next_deadline(),
             self.journal.next_deadline(self.can_clean_up()),
             self.mode.next_deadline(),
@@ -323,6 +324,7 @@ impl Reconciler {
         self.with_possible_resume(|Self { cx, mode, .. }| mode.end_quiesce_if_expired(cx));
         self.engine.check_list_deadline(&mut self.cx);
         self.engine.expire_waits(&mut self.cx);
+        self.engine_recovery.abandon_overdue_command(&mut self.cx);
     }
 
     fn advance_downloads(&mut self) {

@@ -143,6 +143,13 @@ impl Reconciler {
             let starts = decision::leads_to_start(workload, &decision);
             let is_urgent = plan::is_stopping_for_disconnect(workload, self.cx.now());
             if !self.mode.is_draining() && !is_urgent {
+                // Docker can leak the host ports of a container that starts while the daemon shuts
+                // down. Defer the start before the dependency check, which would be remembered as
+                // passed although the restart stops the dependencies too.
+                if starts && self.engine_recovery.is_command_running() {
+                    self.cx.update(uid, |workload, _| workload.defer(Deferral::EngineRestart));
+                    break;
+                }
                 is_waiting = match self.ports.check(&mut self.cx, uid, &decision) {
                     PortGate::Open => !self.dependencies.allows(&mut self.cx, uid, &decision),
                     PortGate::Closed => true,

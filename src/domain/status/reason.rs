@@ -71,6 +71,8 @@ pub enum StatusReason {
     Pulling(Pull),
     /// The workload waits to start because the limit on concurrent container starts is reached.
     StartQueued,
+    /// The workload waits to start until the command that restarts the engine has ended.
+    WaitingForEngineRestart,
     /// The agent is about to start the container, either for the first time or after an
     /// interruption such as a reboot.
     AboutToStart {
@@ -246,6 +248,8 @@ pub enum UpdateStep {
     WaitingForCluster(LeaseProblem),
     /// The update waits for its turn, because the number of concurrent starts is limited.
     StartQueued,
+    /// The update waits until the command that restarts the engine has ended.
+    WaitingForEngineRestart,
     /// The update waits because the user has paused reconciliation.
     Quiesced,
     /// The update's preconditions, such as free host ports, are being checked before the old
@@ -323,6 +327,7 @@ impl StatusReason {
             Self::EngineLost { volumes } => engine_lost(volumes, &when),
             Self::Pulling(pull) => pull.to_string().into(),
             Self::StartQueued => UpdateStep::StartQueued.to_string().into(),
+            Self::WaitingForEngineRestart => UpdateStep::WaitingForEngineRestart.to_string().into(),
             Self::AboutToStart { interrupted: false } => "about to start".into(),
             Self::AboutToStart { interrupted: true } => {
                 format!("interrupted; about to start again{when}").into()
@@ -406,6 +411,9 @@ impl fmt::Display for UpdateStep {
             Self::StartQueued => {
                 let limit = limits::MAX_CONCURRENT_STARTS;
                 write!(f, "waiting for other containers to start ({limit} at a time)")
+            }
+            Self::WaitingForEngineRestart => {
+                f.write_str("waiting for engineRecovery.command to finish")
             }
             Self::Quiesced => f.write_str("paused (reconciliation is quiesced)"),
             Self::Preflight => f.write_str("checking preconditions"),

@@ -24,6 +24,8 @@ pub enum Deferral {
     /// The workload's start is postponed because too many containers are starting at once, or
     /// because another workload must start first.
     StartSlot,
+    /// The workload's start is postponed until the command that restarts the engine has ended.
+    EngineRestart,
     /// Reconciliation is paused.
     Quiesced,
 }

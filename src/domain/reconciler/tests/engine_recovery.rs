@@ -5,6 +5,7 @@ use super::*;
 use crate::domain::engine::recovery::RecoveryRateLimit;
 use crate::domain::spec::{Condition, Dependency};
 use crate::domain::status::ConditionType;
+use crate::limits::ENGINE_RECOVERY_RESULT_WAIT_MS;
 use EngineErrorKind::{RestartRequired, Transient};
 
 const MIN_INTERVAL_MS: u64 = 600_000;
@@ -55,7 +56,8 @@ fn update_cut_by_a_power_loss_completes_after_the_engine_restart() {
         let status = world.status_of("web");
         assert_eq!((status.state, status.observed_generation), (State::RunningOk, 2));
         assert_eq!((status.failures.restart_count, is_restart_required(&world)), (0, false));
-        assert_eq!(world.transitions.last().unwrap().message, "engineRecovery.command succeeded");
+        let mut events = world.transitions.iter();
+        assert!(events.any(|event| event.message == "engineRecovery.command succeeded"));
     }
 }
 
@@ -98,6 +100,7 @@ fn blocked_workload_starts_after_its_dependency() {
     world.engine.calls.clear();
     world.faults.hanging_calls.push("start");
     revive_engine(&mut world);
+    world.feed(Event::EngineRecoveryDone(Ok(())));
     assert_eq!(world.call_count("start"), 1);
     world.release_responses();
     assert_eq!(world.state("proxy"), State::RunningOk);
@@ -133,6 +136,59 @@ fn command_waits_for_the_start_of_another_workload() {
     assert_eq!(world.call_count("recover"), 1);
 }
 
+/// Returns a test world in which a failed update of `web` has just started the recovery command.
+fn world_with_running_command() -> World {
+    let mut world = running_world(None);
+    world.apply(&[&workload("db", |_| {})]);
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 2]);
+    update(&mut world);
+    world.advance(5_000);
+    assert_eq!(world.call_count("recover"), 1);
+    world.engine.calls.clear();
+    world
+}
+
+#[test]
+fn no_container_starts_until_the_command_has_ended_or_is_overdue() {
+    for result in [Some(Ok(())), Some(Err("exit code 1".to_owned())), None] {
+        let mut world = world_with_running_command();
+        world.apply(&[&workload("other", |_| {})]);
+        world.advance(ENGINE_RECOVERY_RESULT_WAIT_MS - 1);
+        assert_eq!(world.call_count("start"), 0);
+        assert_eq!(world.status_of("other").reason, StatusReason::WaitingForEngineRestart);
+        match result {
+            Some(result) => world.feed(Event::EngineRecoveryDone(result)),
+            None => world.advance(1),
+        }
+        assert_eq!([world.state("web"), world.state("other")], [State::RunningOk; 2]);
+    }
+}
+
+#[test]
+fn command_delays_an_update_but_not_a_drain() {
+    let mut world = world_with_running_command();
+    world.apply(&[&workload("db", |spec| spec.image = "image:2".to_owned())]);
+    assert_eq!((world.running_count(), world.call_count("SIGTERM")), (1, 0));
+    world.drain();
+    assert_eq!(world.running_count(), 0);
+}
+
+#[test]
+fn start_that_waited_for_the_command_also_waits_for_its_restarted_dependency() {
+    let mut world = world_with_running_command();
+    let condition = Condition::Running;
+    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let db = workload("db", |_| {}).key.clone();
+    world.apply(&[&workload("proxy", |spec| spec.depends_on.extend([(db, dependency)]))]);
+    kill_engine(&mut world);
+    revive_engine(&mut world);
+    world.faults.hanging_calls.push("start");
+    world.feed(Event::EngineRecoveryDone(Ok(())));
+    assert_eq!(world.call_count("start"), 2, "only web and db may start");
+    world.release_responses();
+    assert_eq!(world.state("proxy"), State::RunningOk);
+}
+
 #[test]
 fn command_waits_while_reconciliation_is_paused() {
     let mut world = running_world(None);
@@ -161,7 +217,7 @@ fn error_that_survives_the_engine_restart_rolls_the_update_back() {
 
     // From now on the old revision fails too. Each revision gets one engine restart.
     world.fail_next(FaultPoint::Start, &[RestartRequired; 100]);
-    world.advance(3 * MIN_INTERVAL_MS);
+    world.advance(MIN_INTERVAL_MS);
     assert_eq!(world.call_count("recover"), 2);
     world.feed(Event::EngineRecoveryDone(Ok(())));
     world.advance(3 * MIN_INTERVAL_MS);
