@@ -10,7 +10,7 @@ use crate::support::docker_api::Container;
 use crate::support::engine::{IMAGE, Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::proxy::{Proxy, is_change};
-use crate::support::{cri, pause, until};
+use crate::support::{DEADLINE, cri, pause, until, within};
 
 /// Creates and starts a container with the given labels directly on the engine, bypassing the
 /// agent. Returns its ID.
@@ -86,10 +86,10 @@ fn removes_only_own_orphans_and_only_after_two_minutes() {
         }
         assert!(agent.find(&orphan).is_some());
     }
-    // If the first list came before the orphan was created, its removal is still two minutes away,
-    // which is as long as a single wait may take.
-    pause(Duration::from_millis(limits::FULL_COMPARE_MS));
-    until("the orphan to be removed", || agent.find(&orphan).is_none().then_some(()));
+    // If the agent first listed the containers before the orphan was created, the removal is still
+    // two minutes away.
+    let deadline = DEADLINE + Duration::from_millis(2 * limits::FULL_COMPARE_MS);
+    within(deadline, "the orphan to be removed", || agent.find(&orphan).is_none().then_some(()));
     assert_eq!(inspect_all(&agent, &kept), before);
     until("the journal entry to be resolved", || {
         (agent.status().journal.entries == 0).then_some(())

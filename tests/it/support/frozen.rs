@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 pub struct Frozen(Pid);
 
 impl Frozen {
-    /// Stops the process `pid`.
+    /// Suspends the process `pid` with SIGSTOP.
     pub fn new(pid: i32) -> Self {
         kill(Pid::from_raw(pid), Signal::SIGSTOP).unwrap();
         Self(Pid::from_raw(pid))

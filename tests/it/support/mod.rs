@@ -52,7 +52,16 @@ const LOG_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
 /// Calls `poll` until it returns a value. Panics after [`DEADLINE`] with a message that includes
 /// `description`.
-pub fn until<T>(description: impl Display, mut poll: impl FnMut() -> Option<T>) -> T {
+pub fn until<T>(description: impl Display, poll: impl FnMut() -> Option<T>) -> T {
+    within(DEADLINE, description, poll)
+}
+
+/// Like [`until`], but panics after `deadline`. Use it to wait for one of the agent's long timers.
+pub fn within<T>(
+    deadline: Duration,
+    description: impl Display,
+    mut poll: impl FnMut() -> Option<T>,
+) -> T {
     let started_ms = clock::boot_ms();
     loop {
         if let Some(found) = poll() {
@@ -60,7 +69,7 @@ pub fn until<T>(description: impl Display, mut poll: impl FnMut() -> Option<T>) 
         }
         let waited = Duration::from_millis(clock::boot_ms() - started_ms);
         assert!(
-            waited < DEADLINE,
+            waited < deadline,
             "timed out after {} s waiting for {description}",
             waited.as_secs()
         );
