@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
 use crate::support::docker_api::DockerApi;
-use crate::support::engine::shared;
+use crate::support::engine::{MIN_PROBE_TIMEOUT_S, shared};
 use crate::support::manifest::Manifest;
 use crate::support::{pause, until};
 use bargee::api::wire;
@@ -14,7 +14,8 @@ use bargee::api::wire;
 /// Returns the manifest of a service whose health check runs every second and marks it unhealthy
 /// after two failures.
 fn with_health_check(name: &str, test: impl Into<Value>) -> Manifest {
-    let check = json!({"test": test.into(), "interval": "1s", "timeout": "5s", "retries": 2});
+    let timeout = format!("{MIN_PROBE_TIMEOUT_S}s");
+    let check = json!({"test": test.into(), "interval": "1s", "timeout": timeout, "retries": 2});
     Manifest::service(name).fast_restart().with("healthCheck", check)
 }
 
@@ -130,11 +131,11 @@ fn b41_report_only_and_image_health_checks_do_not_restart() {
 fn b43_hanging_probes_are_killed_and_do_not_accumulate() {
     let agent = Agent::on(shared());
     let hangs = with_report_only_check("web", json!(["CMD", "sleep", "500"]));
-    agent.deploy(&[hangs.with("healthCheck.timeout", "1s")]);
+    agent.deploy(&[hangs]);
     let web = agent
         .until("web", "unhealthy", |workload| workload.health == Some(wire::Health::Unhealthy));
-    let message = "unhealthy: exitCode=-1 output=Health check exceeded timeout (1s)";
-    assert_eq!(web.error_message, message);
+    let output = format!("Health check exceeded timeout ({MIN_PROBE_TIMEOUT_S}s)");
+    assert_eq!(web.error_message, format!("unhealthy: exitCode=-1 output={output}"));
     let path = format!("/containers/{}", web.container_id);
     let streak = || {
         let state = agent.docker().read(&format!("{path}/json"));

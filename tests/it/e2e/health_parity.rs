@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
-use crate::support::engine::{Kind, TestEngine, shared, shared_of};
+use crate::support::engine::{Kind, MIN_PROBE_TIMEOUT_S, TestEngine, shared, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 use bargee::api::wire;
@@ -32,11 +32,14 @@ fn exec(agent: &Agent, name: &str, line: &str) -> String {
 fn failing_or_hanging_check_causes_restart_with_backoff() {
     let agent = Agent::on(shared());
     let fails = with_health_check("fails", "echo no good; exit 3");
-    let hangs = with_health_check("hangs", json!(["CMD", "sleep", "500"]));
-    agent.deploy(&[fails, hangs.with("healthCheck.timeout", "1s")]);
+    let hangs = with_health_check("hangs", json!(["CMD", "sleep", "500"]))
+        .with("healthCheck.timeout", format!("{MIN_PROBE_TIMEOUT_S}s"))
+        .with("healthCheck.retries", 1);
+    agent.deploy(&[fails, hangs]);
+    let timed_out = format!("Health check exceeded timeout ({MIN_PROBE_TIMEOUT_S}s)");
     for (name, message) in [
-        ("fails", "unhealthy: exitCode=3 output=no good"),
-        ("hangs", "unhealthy: exitCode=-1 output=Health check exceeded timeout (1s)"),
+        ("fails", "unhealthy: exitCode=3 output=no good".to_owned()),
+        ("hangs", format!("unhealthy: exitCode=-1 output={timed_out}")),
     ] {
         let waiting = agent.until(name, "in restart backoff", |workload| {
             workload.full_state() == "Pending(Starting)" && workload.next_attempt_at > 0
@@ -79,10 +82,11 @@ fn workload_becomes_healthy_again_when_check_recovers() {
 #[ignore = "test.sh --full docker podman containerd"]
 fn two_hundred_probes_leak_no_processes() {
     let agent = Agent::on(shared());
-    // Use a longer timeout on Docker, which waits forever for a probe that takes longer to start
-    // than its timeout.
-    let (timeout, probe_count) =
-        if agent.engine() == "docker" { ("2s", 10) } else { ("100ms", 200) };
+    let (timeout, probe_count) = if agent.engine() == "docker" {
+        (format!("{MIN_PROBE_TIMEOUT_S}s"), 8)
+    } else {
+        ("100ms".to_owned(), 200)
+    };
     let frequently_probed = |name: &str, then: &str| {
         let check = json!({"test": format!("echo >> /tmp/probes; {then}"), "interval": "100ms",
             "timeout": timeout, "onUnhealthy": "none"});

@@ -11,6 +11,11 @@ use std::sync::OnceLock;
 /// The image that `scripts/engines.sh` loads into every engine that it starts.
 pub const IMAGE: &str = "localtest/busybox:1";
 
+/// The shortest health check timeout that a test may use on Docker, in seconds. Docker 20.10 counts
+/// the start of a probe toward its timeout. If the timeout expires during that start, Docker can
+/// stop answering requests for the container, and a start can take seconds on a busy machine.
+pub const MIN_PROBE_TIMEOUT_S: u64 = 10;
+
 /// The kinds of engine that `scripts/engines.sh` can start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {

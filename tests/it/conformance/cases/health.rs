@@ -14,6 +14,7 @@ use bargee::domain::time::Millis;
 use super::exec;
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{EventWatcher, container, inspect_existing, run, with_spec};
+use crate::support::engine::MIN_PROBE_TIMEOUT_S;
 
 /// Returns a container whose health check runs the shell command `line` ten times per second.
 fn with_health_check(name: &str, line: &str) -> bargee::domain::protocol::operation::NewContainer {
@@ -92,9 +93,7 @@ pub fn timed_out_probe_counts_as_failure(engine: &EngineUnderTest) {
     let mut new = with_health_check("slowcheck", "sleep 1000");
     let spec = &mut std::sync::Arc::make_mut(&mut new.manifest).spec;
     let Some(HealthCheck::On(check)) = &mut spec.health_check else { panic!("{spec:?}") };
-    // The timeout must be longer than Docker 20.10 needs to start a probe on a busy machine. With
-    // 200ms, it once stopped answering inspect requests for the container.
-    (check.timeout, check.retries) = (Millis::seconds(2), 1);
+    (check.timeout, check.retries) = (Millis::seconds(MIN_PROBE_TIMEOUT_S), 1);
     let watcher = EventWatcher::new(engine);
     let id = run(engine, &new);
     watcher.wait_for(&id, Changed);
