@@ -147,7 +147,10 @@ pub fn first_container_to_start_gets_the_port(engine: &EngineUnderTest) {
 }
 
 pub fn followed_log_is_complete_across_rotations(engine: &EngineUnderTest) {
-    let line = "n=0; while [ $n -lt 300 ]; do echo line $n; n=$((n+1)); sleep 0.01; done";
+    // The test starts and stops the output, so that the result does not depend on how quickly the
+    // log is opened or rotated.
+    let line = "trap 'echo end; exit' TERM; until [ -e /tmp/go ]; do sleep 0.1; done; \
+                n=0; while :; do echo line $n; n=$((n+1)); sleep 0.02; done";
     let new = with_spec(shell("talker", line), |spec| {
         spec.log = LogSpec { max_size_bytes: 4_000, max_files: 3, ..LogSpec::default() };
     });
@@ -157,14 +160,22 @@ pub fn followed_log_is_complete_across_rotations(engine: &EngineUnderTest) {
         let mut text = String::new();
         followed.read_to_string(&mut text).map(|_| text)
     });
-    let dir = log_dir(engine, &new);
-    let all: String = (0..300).map(|number| format!("line {number}\n")).collect();
-    assert_eq!(followed.join().unwrap(), all);
-    let files = fs::read_dir(&dir).unwrap().count();
-    assert_eq!(files, 3, "{}", dir.display());
+    super::exec::run_shell(engine, &id, "touch /tmp/go");
+    until("the oldest log file to be deleted", || {
+        read_log(engine, &id, None).lines().next().filter(|first| *first != "line 0").map(drop)
+    });
+    engine.signal(&id, "SIGTERM").unwrap();
+    let followed = followed.join().unwrap();
+    let last = followed.lines().count() - 2;
+    let all = (0..=last).map(|number| format!("line {number}\n")).collect::<String>() + "end\n";
+    assert_eq!(followed, all);
+    // Read the log first, which waits for any rotation to end. A rotation briefly adds a file.
     let kept = read_log(engine, &id, None);
+    // On a busy machine the files overshoot `maxSize`, and then only two of them are kept.
+    let dir = log_dir(engine, &new);
+    assert!((2..=3).contains(&fs::read_dir(&dir).unwrap().count()), "{}", dir.display());
     assert!(kept.len() < all.len() && all.ends_with(&kept), "{kept}");
-    assert_eq!(read_log(engine, &id, Some(2)), "line 298\nline 299\n");
+    assert_eq!(read_log(engine, &id, Some(2)), format!("line {last}\nend\n"));
 }
 
 pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) {
