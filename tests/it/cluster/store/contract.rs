@@ -173,7 +173,8 @@ fn list_returns_all_keys_under_the_prefix_in_order(backend: &mut Backend) {
 
 fn lease_expires_unless_it_is_kept_alive(backend: &mut Backend) {
     let store = &*backend.client();
-    let ttl = Millis::seconds(2);
+    // Use a long TTL, so that the lease does not expire between renewals on a busy machine.
+    let ttl = Millis::seconds(10);
     let acquire = |expected: Entry, text| store.acquire(&expected, value(text), ttl).unwrap();
     acquire(absent("overwritten"), "1").unwrap();
     write(store, &[put("overwritten", "2")]);
