@@ -63,8 +63,12 @@ impl StoreServer {
 
     /// Returns the store's URL, as used in the `cluster.store` setting.
     pub fn url(&self) -> String {
+        self.url_of(&self.members)
+    }
+
+    fn url_of(&self, members: &[Member]) -> String {
         let tls = if self.certificates.is_some() { "s" } else { "" };
-        let endpoints: Vec<_> = self.members.iter().map(Member::endpoint).collect();
+        let endpoints: Vec<_> = members.iter().map(Member::endpoint).collect();
         format!("{}{tls}://{}", self.kind, endpoints.join(","))
     }
 
@@ -97,7 +101,7 @@ impl StoreServer {
     }
 
     /// Kills any running server processes, starts all of them with their existing data, and waits
-    /// until the store responds.
+    /// until each of them responds.
     pub fn restart(&mut self) {
         self.stop();
         fs::create_dir_all(self.data()).unwrap();
@@ -112,13 +116,17 @@ impl StoreServer {
             let process = command.spawn().expect("install etcd-server and redis-server");
             self.members[index].process = Some(process);
         }
-        let client = self.client();
+        let client_of = |member| {
+            let url = StoreUrl::parse(&self.url_of(member)).unwrap();
+            connect(&StoreOptions { url, ..self.options() }).unwrap()
+        };
+        let clients: Vec<_> = self.members.chunks(1).map(client_of).collect();
         until(format!("{} to start", self.kind), || {
             for process in self.members.iter_mut().filter_map(|member| member.process.as_mut()) {
                 let has_exited = process.try_wait().unwrap().is_some();
                 assert!(!has_exited, "{}", fs::read_to_string(&log_path).unwrap());
             }
-            client.get("meta").ok()
+            clients.iter().all(|client| client.get("meta").is_ok()).then_some(())
         });
     }
 
