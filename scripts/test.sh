@@ -25,6 +25,7 @@
 #                 write, the loss of an etcd member, rollouts on ten nodes, and a partition
 #   browser       the dashboard in a headless Chromium
 #   crash-pairs   the crash matrix with a second crash, request or fault in each run
+#   scale         tests with very large inputs or many repetitions, such as bit flips in the store
 #   seeds         the simulator and the property tests, from a new seed
 #   fuzz          one minute of each fuzz target, from a new seed
 #   schemathesis  generated requests against the OpenAPI description
@@ -45,13 +46,13 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm minimal scripts
-    cluster-full browser crash-pairs init systemd package vm)
+    cluster-full browser crash-pairs scale init systemd package vm)
 ENGINES=(docker podman containerd)
 STORES=(etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    minimal cluster cluster-e2e cluster-full browser crash-pairs systemd vm)
+    minimal cluster cluster-e2e cluster-full browser crash-pairs scale systemd vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -224,7 +225,7 @@ need_lint_tools() {
 
 # set_up PART : installs what PART needs and the machine lacks.
 set_up() {
-    contains "$1" lint unit seeds fuzz crash-pairs || [ "$(id -u)" = 0 ] \
+    contains "$1" lint unit seeds fuzz crash-pairs scale || [ "$(id -u)" = 0 ] \
         || die "the part $1 needs root; without root, run: cargo test"
     case $1 in
         lint) need_lint_tools ;;
@@ -278,6 +279,7 @@ run_part() {
         crash) run_marked crash 3 crash ;;
         browser) run_marked browser 2 browser ;;
         crash-pairs) run_marked crash-pairs 2 crash-pairs ;;
+        scale) run_marked scale 2 scale ;;
         conformance) run_marked conformance 6 conformance ;;
         smoke)
             for kind in "${ENGINES[@]}"; do

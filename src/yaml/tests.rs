@@ -232,6 +232,7 @@ fn errors_beyond_the_limit_are_only_counted() {
 /// Reads maximum-size YAML files that repeat one fragment. The test would hang if parsing took
 /// quadratic time on any of them.
 #[test]
+#[ignore = "test.sh --full scale"]
 fn repeated_fragments_are_read_in_linear_time() {
     for piece in [
         "a", " ", "\n", "\t", "- ", "-\n", "a: ", "a:\n ", "'", "\"", "\\", "#", "|\n", ">\n ",

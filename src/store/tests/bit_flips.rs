@@ -80,6 +80,7 @@ impl Template {
 }
 
 #[test]
+#[ignore = "test.sh --full scale"]
 fn survives_bit_flips_in_database() {
     let template = Template::closed();
     let length = template.length("bargee.db");
@@ -91,6 +92,7 @@ fn survives_bit_flips_in_database() {
 }
 
 #[test]
+#[ignore = "test.sh --full scale"]
 fn survives_bit_flips_in_header_and_schema() {
     let template = Template::closed();
     for at in 0..100 {
@@ -123,6 +125,7 @@ fn survives_bit_flips_in_sidecar_files() {
 }
 
 #[test]
+#[ignore = "test.sh --full scale"]
 fn b19_survives_truncation_at_any_offset() {
     for (template, file) in
         [(Template::closed(), "bargee.db"), (Template::killed(), "bargee.db-wal")]

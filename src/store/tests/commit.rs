@@ -347,6 +347,7 @@ fn opening_healthy_store_writes_nothing() {
 
 /// Simulates a crash loop that updates the workload's row on every exit and restart.
 #[test]
+#[ignore = "test.sh --full scale"]
 fn b08_thousands_of_restarts_do_not_grow_the_files() {
     let test_dir = TestDir::new();
     let mut opened = test_dir.open();

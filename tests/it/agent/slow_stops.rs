@@ -46,6 +46,7 @@ fn assert_routine_operations_work(device: &Device) {
 }
 
 #[test]
+#[ignore = "test.sh --full scale"]
 fn two_hundred_slow_stops_block_nothing_else() {
     let device = Device::running_with(Timing { stable: SHORT, ..TIMING }, &["crashes"]);
     // The agent cannot queue 200 stop requests from clients. The test therefore sends stop requests

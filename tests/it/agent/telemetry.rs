@@ -27,6 +27,7 @@ fn scrape(device: &Device) -> BTreeMap<String, String> {
 }
 
 #[test]
+#[ignore = "test.sh --full scale"]
 fn removed_workloads_leak_no_series_and_scrapes_skip_the_engine() {
     let device = Device::running(&["other"]);
     let (baseline_count, mut series_with_web) = (scrape(&device).len(), None);

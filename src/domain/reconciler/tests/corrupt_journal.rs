@@ -329,6 +329,7 @@ fn replay_with_unreachable_engine_blocks_changes_for_32s() {
 /// Each journal entry belongs to a different deleted workload, and every tenth still has a
 /// container.
 #[test]
+#[ignore = "test.sh --full scale"]
 fn replay_reports_progress_and_resolves_10000_entries() {
     let (mut world, _) = running_world();
     for n in 0..10_000 {

@@ -271,6 +271,7 @@ fn apply_with_prune_keeps_one_off_runs() {
 }
 
 #[test]
+#[ignore = "test.sh --full scale"]
 fn finished_runs_do_not_leak_memory() {
     let mut world = World::new();
     let mut sizes = Vec::new();

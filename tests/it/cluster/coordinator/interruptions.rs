@@ -127,6 +127,7 @@ fn in_memory() -> Cluster {
 }
 
 #[test]
+#[ignore = "test.sh --full scale"]
 fn large_apply_is_atomic_when_the_coordinator_is_killed() {
     interrupt_each_write(&Scenario::apply(300), Fault::Kill, in_memory);
 }
