@@ -345,10 +345,17 @@ fn drop_container_manifests(write: &mut Write) {
 /// The number of seeds within which each planted bug must be detected.
 const SEEDS: u64 = 300;
 
-/// Returns the first simulation script in which the invariant checker `checker` detects the planted
-/// bug, and asserts that the script passes without the bug.
-fn find_detecting_script(bug: PlantedBug, checker: &str) -> (Script, &'static str) {
-    for seed in 0..SEEDS {
+/// Returns a simulation script in which the invariant checker `checker` detects the planted bug,
+/// and asserts that the script passes without the bug.
+///
+/// The search covers all [`SEEDS`] seeds but begins at `first_seed`, which only saves time. If a
+/// test becomes slow, run it with `--nocapture` and use the seed that it prints.
+fn find_detecting_script(
+    bug: PlantedBug,
+    checker: &str,
+    first_seed: u64,
+) -> (Script, &'static str) {
+    for seed in (first_seed..SEEDS).chain(0..first_seed) {
         let script = generate::script(seed);
         let outcome = run::run(&script, Some(Mutation::new(bug)), false);
         let Some(violation) = outcome.violation.filter(|found| found.checker == checker) else {
@@ -356,63 +363,64 @@ fn find_detecting_script(bug: PlantedBug, checker: &str) -> (Script, &'static st
         };
         let unmutated = run::run(&script, None, false);
         assert_eq!(unmutated.violation, None, "seed {seed}");
+        println!("{checker} detects {bug:?} with seed {seed}");
         return (script, violation.checker);
     }
     panic!("checker {checker} did not detect {bug:?} in {SEEDS} seeds");
 }
 
 macro_rules! detection_tests {
-    ($($test:ident: $breach:ident, $checker:literal;)*) => {
+    ($($test:ident: $breach:ident, $checker:literal, $first_seed:literal;)*) => {
         $(
             #[test]
             fn $test() {
-                find_detecting_script(PlantedBug::$breach, $checker);
+                find_detecting_script(PlantedBug::$breach, $checker, $first_seed);
             }
         )*
     };
 }
 
 detection_tests! {
-    detects_duplicate_running_containers: StartsSiblings, "duplicates";
-    detects_start_of_stopped_workload: StartsStopped, "desired";
-    detects_workload_that_is_never_restarted: NeverRestarts, "converge";
-    detects_old_container_removed_before_create: RemovesOldFirst, "working";
-    detects_missing_rollback_manifest: DropsRollbackManifests, "working";
-    detects_old_container_removed_before_new_is_stable: RemovesOldTooSoon, "working";
-    detects_start_during_quiesce: IgnoresQuiesce, "quiesce";
-    detects_start_during_drain: StartsDrained, "drain";
-    detects_drain_counted_as_restart: CountsDrained, "drain";
-    detects_job_not_rerun_after_reboot: NeverReruns, "boot";
-    detects_leftover_container: SkipsRemovals, "leftovers";
-    detects_create_without_journal_entry: SkipsIntents, "intents";
-    detects_signal_to_foreign_container: SignalsForeignContainers, "foreign-container";
-    detects_lost_acknowledged_change: LosesDesiredState, "durability";
-    detects_decreasing_generation: InflatesGeneration, "published-status";
-    detects_response_before_status_is_published: RespondsBeforePublishing, "responses";
-    detects_missing_response: DropsResponses, "requests";
-    detects_duplicate_response: RespondsTwice, "requests";
-    detects_task_that_never_finishes: KeepsTasks, "tasks";
-    detects_unresolved_journal_entry: KeepsEntries, "journal";
-    detects_ignored_manifest_file: HidesDirectoryWorkloads, "directory";
-    detects_commits_while_idle: CommitsWhenIdle, "idle";
-    detects_unhealthy_container_not_restarted: IgnoresHealth, "health";
-    detects_wrong_restart_count: CountsTwice, "counts";
-    detects_start_before_dependencies: StartsWaiting, "order";
-    detects_removal_before_dependents: StopsNeeded, "order";
-    detects_dependency_cycle: AllowsCycles, "cycles";
-    detects_wait_without_unmet_dependency: WaitsForNothing, "converge";
-    detects_removal_that_never_completes: KeepsRemoved, "converge";
-    detects_start_while_port_is_in_use: StartsWaiting, "ports";
-    detects_removal_of_image_that_was_not_pulled: CollectsAnyImage, "image-gc";
-    detects_removal_of_rollback_image: HidesRollbackManifests, "image-in-use";
-    detects_hot_loop: RetriesWithoutDelay, "call-rate";
-    detects_logged_bug_message: LogsBug, "bug";
+    detects_duplicate_running_containers: StartsSiblings, "duplicates", 0;
+    detects_start_of_stopped_workload: StartsStopped, "desired", 0;
+    detects_workload_that_is_never_restarted: NeverRestarts, "converge", 2;
+    detects_old_container_removed_before_create: RemovesOldFirst, "working", 24;
+    detects_missing_rollback_manifest: DropsRollbackManifests, "working", 1;
+    detects_old_container_removed_before_new_is_stable: RemovesOldTooSoon, "working", 48;
+    detects_start_during_quiesce: IgnoresQuiesce, "quiesce", 7;
+    detects_start_during_drain: StartsDrained, "drain", 0;
+    detects_drain_counted_as_restart: CountsDrained, "drain", 0;
+    detects_job_not_rerun_after_reboot: NeverReruns, "boot", 94;
+    detects_leftover_container: SkipsRemovals, "leftovers", 0;
+    detects_create_without_journal_entry: SkipsIntents, "intents", 0;
+    detects_signal_to_foreign_container: SignalsForeignContainers, "foreign-container", 3;
+    detects_lost_acknowledged_change: LosesDesiredState, "durability", 0;
+    detects_decreasing_generation: InflatesGeneration, "published-status", 0;
+    detects_response_before_status_is_published: RespondsBeforePublishing, "responses", 0;
+    detects_missing_response: DropsResponses, "requests", 2;
+    detects_duplicate_response: RespondsTwice, "requests", 0;
+    detects_task_that_never_finishes: KeepsTasks, "tasks", 0;
+    detects_unresolved_journal_entry: KeepsEntries, "journal", 0;
+    detects_ignored_manifest_file: HidesDirectoryWorkloads, "directory", 0;
+    detects_commits_while_idle: CommitsWhenIdle, "idle", 0;
+    detects_unhealthy_container_not_restarted: IgnoresHealth, "health", 7;
+    detects_wrong_restart_count: CountsTwice, "counts", 1;
+    detects_start_before_dependencies: StartsWaiting, "order", 12;
+    detects_removal_before_dependents: StopsNeeded, "order", 24;
+    detects_dependency_cycle: AllowsCycles, "cycles", 1;
+    detects_wait_without_unmet_dependency: WaitsForNothing, "converge", 0;
+    detects_removal_that_never_completes: KeepsRemoved, "converge", 0;
+    detects_start_while_port_is_in_use: StartsWaiting, "ports", 15;
+    detects_removal_of_image_that_was_not_pulled: CollectsAnyImage, "image-gc", 1;
+    detects_removal_of_rollback_image: HidesRollbackManifests, "image-in-use", 25;
+    detects_hot_loop: RetriesWithoutDelay, "call-rate", 23;
+    detects_logged_bug_message: LogsBug, "bug", 0;
 }
 
 #[test]
 fn failing_script_shrinks_to_the_necessary_actions() {
     let mutation = Mutation::new(PlantedBug::StartsStopped);
-    let (script, checker) = find_detecting_script(PlantedBug::StartsStopped, "desired");
+    let (script, checker) = find_detecting_script(PlantedBug::StartsStopped, "desired", 0);
     let shrunk = shrink::shrink(&script, checker, Some(&mutation));
     let violation = run::run(&shrunk, Some(mutation), false).violation;
     assert_eq!(violation.map(|found| found.checker), Some(checker));
