@@ -264,7 +264,10 @@ set_up() {
 # run_part PART
 run_part() {
     local kind
-    if contains "$1" "${FULL_PARTS[@]}"; then local -x BARGEE_TEST_REAL_TIME=1; fi
+    if contains "$1" "${FULL_PARTS[@]}"; then
+        local -x BARGEE_TEST_REAL_TIME=1
+        local STEP_TIMEOUT_S=$((2 * STEP_TIMEOUT_S))
+    fi
     case $1 in
         lint)
             step format "$CARGO" fmt --check
@@ -351,7 +354,7 @@ run_part() {
         vm)
             # A debug build is too slow under emulation.
             step "build x86_64" scripts/build.sh x86_64
-            local STEP_TIMEOUT_S=$((2 * STEP_TIMEOUT_S))
+            STEP_TIMEOUT_S=$((3 * STEP_TIMEOUT_S))
             for kind in "${ENGINES[@]}"; do
                 BARGEE_TEST_BED=vm BARGEE_BIN=$TOP/target/dist/bargee-x86_64 \
                     BARGEE_TEST_SEED=$SEED BARGEE_TEST_ENGINE=$kind run_marked "vm $kind" 2 vm
