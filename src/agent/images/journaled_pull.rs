@@ -63,8 +63,12 @@ pub struct Puller<'a> {
 /// A report from a running pull.
 #[derive(Clone, Copy, Debug)]
 pub enum Report {
-    /// The image pull made progress, or is waiting while another pull removes damaged layers.
+    /// The image pull made progress.
     Progress(PullProgress),
+    /// The pull is cleaning up after an interrupted pull, or waits for another thread that does.
+    Repairing,
+    /// The cleanup has ended, and the pull continues with a download.
+    Downloading,
     /// The image is downloaded and is being synced to disk.
     Syncing,
 }
@@ -290,19 +294,25 @@ impl<'a> Puller<'a> {
         report: &mut dyn FnMut(Report),
     ) -> EngineResult<()> {
         let interval = Duration::from_millis(limits::PULL_PROGRESS_MS);
-        let mut recovery = loop {
-            match self.file.recovery.try_lock_for(interval) {
-                Some(guard) => break guard,
-                None if cancel.is_cancelled() => {
-                    let text = "the pull was canceled";
-                    return Err(EngineError::new(Transient, "pull", &*image.name, text));
-                }
-                // Report progress while another pull is removing damaged layers, so that this pull
-                // is not treated as stalled.
-                None => report(Report::Progress(PullProgress::default())),
-            }
+        let lock = || self.file.recovery.try_lock_for(interval);
+        let is_clean = |recovery: &Recovery| {
+            recovery.unsynced.is_empty() && self.file.journal.lock().damaged().is_empty()
         };
-        self.recover_locked(&mut recovery, Some(&*image.name))?;
+        let _guard = match lock().filter(|recovery| is_clean(recovery)) {
+            Some(guard) => guard,
+            None => while_repairing(report, || {
+                loop {
+                    if let Some(mut recovery) = lock() {
+                        self.recover_locked(&mut recovery, Some(&*image.name))?;
+                        return Ok(recovery);
+                    }
+                    if cancel.is_cancelled() {
+                        let text = "the pull was canceled";
+                        return Err(EngineError::new(Transient, "pull", &*image.name, text));
+                    }
+                }
+            })?,
+        };
         let Some(others) = self.file.journal.lock().plan_repair(&image.name) else { return Ok(()) };
         // Repair the requested image first. If the device is offline, that pull fails here, before
         // the other images' repairs can fail and be marked as deferred.
@@ -326,7 +336,7 @@ impl<'a> Puller<'a> {
     ) -> EngineResult<()> {
         let entry = self.begin(image, PullState::Damaged)?;
         let (result, has_written) = self.download(image, cancel, report);
-        let was_removed = self.discard(&entry)?;
+        let was_removed = while_repairing(report, || self.discard(&entry))?;
         let is_repaired = was_removed || result.is_ok();
         self.file.update(|journal| {
             if is_repaired {
@@ -375,4 +385,13 @@ impl<'a> Puller<'a> {
         }
         Ok(true)
     }
+}
+
+/// Runs `cleanup` without counting its duration toward the pull's stall timeout. Removing an image
+/// can take over a minute on a slow device, and reports no progress.
+fn while_repairing<T>(report: &mut dyn FnMut(Report), cleanup: impl FnOnce() -> T) -> T {
+    report(Report::Repairing);
+    let result = cleanup();
+    report(Report::Downloading);
+    result
 }

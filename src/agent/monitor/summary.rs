@@ -75,6 +75,8 @@ pub fn trigger(event: &Event) -> &'static str {
         Event::PeerAgents(_) | Event::ListDone(..) => "container-list",
         Event::OperationDone(..) => "operation",
         Event::PullProgress(..)
+        | Event::PullRepairing(_)
+        | Event::PullDownloading(_)
         | Event::PullSyncing(_)
         | Event::ImagePulled(..)
         | Event::ImageUpToDate(..)

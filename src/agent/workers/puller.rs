@@ -40,6 +40,12 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> EngineResult<()> {
                 context.try_send(Event::PullProgress(job.pull, progress));
             }
         }
+        Report::Repairing => {
+            context.send(Event::PullRepairing(job.pull));
+        }
+        Report::Downloading => {
+            context.send(Event::PullDownloading(job.pull));
+        }
         Report::Syncing => {
             context.send(Event::PullSyncing(job.pull));
         }

@@ -256,8 +256,8 @@ impl ImageManager {
         }
     }
 
-    /// Moves a pull to its next phase. Only downloading can stall; syncing to disk takes as long as
-    /// the disk needs.
+    /// Moves a pull to its next phase. Only downloading can stall; the other phases take as long as
+    /// the engine and the disk need.
     pub fn set_phase(&mut self, cx: &mut Cx, tasks: &mut Tasks, id: PullId, phase: PullPhase) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
         (pull.phase, pull.last_progress_at) = (phase, cx.now());

@@ -63,6 +63,10 @@ pub enum Event {
     OperationDone(OperationId, Result<OperationResult, EngineError>),
     /// An image pull made progress.
     PullProgress(PullId, PullProgress),
+    /// A pull has begun to clean up after an earlier pull that was interrupted.
+    PullRepairing(PullId),
+    /// A pull has finished the cleanup that [`Event::PullRepairing`] announced.
+    PullDownloading(PullId),
     /// A pull has downloaded the whole image, which is now being synced to disk.
     PullSyncing(PullId),
     /// A pull fetched an image that was not on the device under that name before.

@@ -495,6 +495,7 @@ fn pull(workload: &Workload) -> Pull {
             attempt: record.backoff.failures + 1,
             last_failure: workload.pull().error_reason.filter(|_| record.backoff.failures > 0),
         },
+        Some(PullPhase::Repairing) => PullStage::Repairing,
         Some(PullPhase::Syncing) => PullStage::Syncing,
     };
     Pull { image: record.manifest.spec.image.clone(), stage }

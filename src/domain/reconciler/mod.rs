@@ -253,6 +253,8 @@ impl Reconciler {
             }
             Event::OperationDone(operation, result) => self.on_operation_done(operation, result),
             Event::PullProgress(pull, progress) => images.on_progress(cx, tasks, pull, progress),
+            Event::PullRepairing(pull) => images.set_phase(cx, tasks, pull, PullPhase::Repairing),
+            Event::PullDownloading(id) => images.set_phase(cx, tasks, id, PullPhase::Downloading),
             Event::PullSyncing(pull) => images.set_phase(cx, tasks, pull, PullPhase::Syncing),
             Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
             Event::ImageUpToDate(pull, id) => images.stage_if_requested(cx, pull, id.as_str()),

@@ -288,6 +288,8 @@ pub struct Pull {
 pub enum PullStage {
     /// The image pull waits because the limit on concurrent pulls is reached.
     Queued,
+    /// The agent is cleaning up after an earlier pull that was interrupted.
+    Repairing,
     /// The engine is downloading the image.
     Downloading {
         /// The number of this attempt to pull the image, counting from 1.
@@ -437,6 +439,9 @@ impl fmt::Display for Pull {
         match self.stage {
             PullStage::Queued => {
                 write!(f, "waiting for other pulls to finish before pulling {image}")
+            }
+            PullStage::Repairing => {
+                write!(f, "cleaning up after an interrupted pull before pulling {image}")
             }
             PullStage::Downloading { attempt: 1, .. } => write!(f, "pulling {image}"),
             PullStage::Downloading { attempt, last_failure } => {

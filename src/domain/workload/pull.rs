@@ -41,6 +41,8 @@ pub enum PullPhase {
     /// The image pull is queued, because the maximum number of concurrent pulls is running.
     #[default]
     Queued,
+    /// The agent is cleaning up after an earlier pull that was interrupted.
+    Repairing,
     /// The engine is downloading the image.
     Downloading,
     /// The image is downloaded and is being synced to disk.

@@ -13,9 +13,9 @@ fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap().trim().to_owned()
 }
 
-/// Kills the agent while `fault` holds up its pull, and starts it again as if the pull had run in
-/// the boot `pull_boot`. Returns the pulls and image removals that it takes to run the workload.
-fn calls_after_interruption(fault: InjectedFault, pull_boot: &str) -> Vec<Route> {
+/// Kills the agent while `fault` holds up its pull, and records that pull as one that ran in the
+/// boot `pull_boot`.
+fn interrupt_pull(fault: InjectedFault, pull_boot: &str) -> Device {
     let mut device = Device::started();
     device.engine.publish("shop/web:2");
     device.engine.inject_next(Route::Pull, 1, fault);
@@ -26,9 +26,15 @@ fn calls_after_interruption(fault: InjectedFault, pull_boot: &str) -> Vec<Route>
     let journal = fs::read_to_string(&file).unwrap();
     write_file(&file, journal.replace(&boot_id(), pull_boot).as_bytes());
     device.engine.clear_requests();
+    device
+}
+
+/// Returns the pulls and image removals that it takes to run the workload after [`interrupt_pull`].
+fn calls_after_interruption(fault: InjectedFault, pull_boot: &str) -> Vec<Route> {
+    let mut device = interrupt_pull(fault, pull_boot);
     device.start();
     device.until_running(&["web"]);
-    assert!(!file.exists());
+    assert!(!device.data("pulls-docker.json").exists());
     let routes = device.engine.requests().into_iter().map(|(route, _)| route);
     routes.filter(|route| matches!(route, Route::Pull | Route::RemoveImage)).collect()
 }
@@ -46,6 +52,16 @@ fn image_is_removed_and_pulled_again_after_a_power_cut() {
 fn layers_without_an_image_are_removed_by_completing_the_image() {
     let calls = calls_after_interruption(InjectedFault::StalledPull, "another-boot");
     assert_eq!(calls, [Route::Pull, Route::RemoveImage, Route::Pull]);
+}
+
+/// A removal that is reported as a download would run into the stall timeout of downloads.
+#[test]
+fn removal_of_damaged_layers_is_reported_as_cleanup() {
+    let mut device = interrupt_pull(InjectedFault::StalledPull, "another-boot");
+    device.engine.inject(Route::RemoveImage, InjectedFault::Hang);
+    device.start();
+    until("the removal", || (device.engine.in_flight(Route::RemoveImage) == 1).then_some(()));
+    device.until("web", |workload| workload.state_info.starts_with("cleaning up after"));
 }
 
 #[test]

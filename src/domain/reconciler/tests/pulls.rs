@@ -245,6 +245,19 @@ fn stall_timeout_grows_after_each_stalled_pull() {
 }
 
 #[test]
+fn stall_timeout_starts_again_after_a_slow_repair() {
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "image:2");
+    world.feed(Event::PullRepairing(PullId(1)));
+    world.advance(10 * PULL_STALL_MS);
+    world.feed(Event::PullDownloading(PullId(1)));
+    world.advance(PULL_STALL_MS - 1);
+    assert_eq!(world.call_count("cancel"), 0);
+    world.advance(1);
+    assert_eq!(world.call_count("cancel"), 1);
+}
+
+#[test]
 fn slow_disk_sync_is_not_a_stall() {
     let mut world = world_with_hanging_pulls();
     apply_with_missing_image(&mut world, "a", "image:2");
