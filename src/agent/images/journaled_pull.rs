@@ -69,7 +69,7 @@ pub enum Report {
     Repairing,
     /// The cleanup has ended, and the pull continues with a download.
     Downloading,
-    /// The image is downloaded and is being synced to disk.
+    /// The download has ended, and its layers are being synced to disk.
     Syncing,
 }
 
@@ -204,9 +204,7 @@ impl<'a> Puller<'a> {
                 // stays in the journal, so the next agent process syncs them.
                 return pulled;
             }
-            if pulled.is_ok() {
-                report(Report::Syncing);
-            }
+            report(Report::Syncing);
             let started_at = clock::boot_ms();
             synced = self.engine.sync_images();
             let elapsed_ms = clock::boot_ms().saturating_sub(started_at);

@@ -67,7 +67,7 @@ pub enum Event {
     PullRepairing(PullId),
     /// A pull has finished the cleanup that [`Event::PullRepairing`] announced.
     PullDownloading(PullId),
-    /// A pull has downloaded the whole image, which is now being synced to disk.
+    /// A pull's download has succeeded or failed, and its layers are now being synced to disk.
     PullSyncing(PullId),
     /// A pull fetched an image that was not on the device under that name before.
     ImagePulled(PullId, ImageId),

@@ -297,7 +297,7 @@ pub enum PullStage {
         /// Why the previous pull attempt failed, if there was one and the reason is known.
         last_failure: Option<PullErrorReason>,
     },
-    /// The pulled image is being flushed to disk.
+    /// The downloaded layers are being synced to disk.
     Syncing,
 }
 
@@ -449,7 +449,7 @@ impl fmt::Display for Pull {
                 let last_failure = last_failure.map(PullErrorReason::as_str);
                 last_failure.map_or(Ok(()), |reason| write!(f, " (last failure: {reason})"))
             }
-            PullStage::Syncing => write!(f, "pulled {image}, syncing it to disk"),
+            PullStage::Syncing => write!(f, "syncing the layers of {image} to disk"),
         }
     }
 }

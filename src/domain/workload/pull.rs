@@ -45,7 +45,7 @@ pub enum PullPhase {
     Repairing,
     /// The engine is downloading the image.
     Downloading,
-    /// The image is downloaded and is being synced to disk.
+    /// The download has ended, and its layers are being synced to disk.
     Syncing,
 }
 

@@ -185,7 +185,7 @@ fn pulled_image_is_synced_before_old_container_is_stopped() {
     let args = ["-y", "-e", "trace=syncfs,sync", "-e", "inject=syncfs,sync:delay_enter=5000000"];
     let strace = Strace::attach(agent.pid(), &args, &dir.path().join("log"));
     agent.deploy(&[web(&registry, "always")]);
-    agent.until("web", "pulled", |workload| workload.state_info.contains("syncing it to disk"));
+    agent.until("web", "pulled", |workload| workload.state_info.contains("syncing the layers"));
     assert_eq!(agent.containers().len(), 1);
     assert_eq!(agent.container("web").started_at, old.started_at);
     assert!(agent.container("web").is_running());
