@@ -153,12 +153,14 @@ fn cancels_pull_that_is_no_longer_needed() {
         agent.until("next", "waiting for a pull slot", |workload| {
             workload.reason == wire::Reason::ImagePullQueued
         });
+        registry.wait_for_download();
         cancel(&agent);
         let aborted = |pulls| (registry.aborted_downloads() == pulls).then_some(());
         until("the engine to abort the download", || aborted(2 * round + 1));
         // A canceled image pull immediately stops counting against the limit on concurrent pulls,
         // so the queued pull starts.
         wait_for_progress("next");
+        registry.wait_for_download();
         agent.ok(&["rm", "next"]);
         until("the engine to abort the download", || aborted(2 * round + 2));
         if agent.workloads().len() == 1 {

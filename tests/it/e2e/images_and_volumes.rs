@@ -80,6 +80,7 @@ fn failed_pull_reports_its_error_reason() {
         let task: Task = serde_json::from_str(&text).unwrap();
         task.pull_progress.filter(|pull| pull.done_bytes > 0)
     });
+    slow.wait_for_download();
     agent.ok(&["image", "pull", "--cancel", &slow.image("1")]);
     until("the engine to abort the download", || (slow.aborted_downloads() == 1).then_some(()));
 }

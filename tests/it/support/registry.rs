@@ -55,6 +55,8 @@ struct State {
     credentials: Option<String>,
     requests: usize,
     aborted_downloads: usize,
+    /// The number of image layers that are being sent.
+    active_downloads: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,6 +91,7 @@ impl Registry {
             credentials: None,
             requests: 0,
             aborted_downloads: 0,
+            active_downloads: 0,
         };
         let shared = Shared { address, state: Mutex::new(state), changed: Condvar::new() };
         let shared = Arc::new(shared);
@@ -144,6 +147,14 @@ impl Registry {
     pub fn delete_layers(&self) {
         let mut state = self.shared.state.lock().unwrap();
         state.content.retain(|_, (_, bytes)| bytes.len() < LAYER_BYTES);
+    }
+
+    /// Waits until an engine is downloading an image layer. Pull progress does not show that,
+    /// because containerd also reports progress for the manifest and the image configuration.
+    pub fn wait_for_download(&self) {
+        super::until("the download of a layer", || {
+            (self.shared.state.lock().unwrap().active_downloads > 0).then_some(())
+        });
     }
 
     /// Returns the number of requests that the registry has received.
@@ -469,10 +480,11 @@ fn send(mut stream: &TcpStream, body: &[u8], shared: &Shared) -> io::Result<()> 
     if body.len() <= 1 << 20 {
         return stream.write_all(body);
     }
+    shared.state.lock().unwrap().active_downloads += 1;
     let sent = send_layer(stream, body, shared);
-    if sent.is_err() {
-        shared.state.lock().unwrap().aborted_downloads += 1;
-    }
+    let mut state = shared.state.lock().unwrap();
+    state.active_downloads -= 1;
+    state.aborted_downloads += usize::from(sent.is_err());
     sent
 }
 

@@ -192,6 +192,7 @@ pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) 
         });
         let progress = reports.recv_timeout(crate::conformance::helpers::DEADLINE).unwrap();
         assert!(progress.total_bytes > 0, "{progress:?}");
+        registry.wait_for_download();
         cancel.cancel();
         pull.join().unwrap()
     });
