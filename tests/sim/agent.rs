@@ -521,14 +521,13 @@ impl Agent {
     }
 
     fn next_pull(&mut self) -> Option<(PullId, Arc<str>)> {
-        let has_capacity = self.workers.pulls_in_flight.len() < limits::PULLERS;
-        let pull = if has_capacity { self.workers.pulls.pop_front() } else { None };
-        self.workers.pulls_in_flight.extend(pull.as_ref().map(|(id, _)| *id));
-        pull
+        let (id, image) = self.workers.pulls.pop_front()?;
+        assert!(self.workers.pulls_in_flight.len() < limits::PULLERS, "no puller thread is free");
+        self.workers.pulls_in_flight.insert(id);
+        Some((id, image))
     }
 
-    /// Removes an image pull that is still waiting because the limit of concurrent pulls is
-    /// reached. Returns true if it was queued.
+    /// Removes an image pull that has not been sent to the engine. Returns true if there was one.
     pub fn remove_queued_pull(&mut self, pull: PullId) -> bool {
         let before = self.workers.pulls.len();
         self.workers.pulls.retain(|(waiting, _)| *waiting != pull);

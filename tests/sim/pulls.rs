@@ -73,15 +73,13 @@ impl World {
     pub fn cancel_pull(&mut self, pull: PullId) {
         let Some(agent) = &mut self.agent else { return };
         let agent_id = agent.id;
-        if agent.remove_queued_pull(pull) {
-            return;
-        }
+        let was_queued = agent.remove_queued_pull(pull);
         self.log_operation(|| "cancel-pull".to_owned());
         let is_this_pull = move |event: &SimEvent| match event {
             SimEvent::PullFinished(_, id, ..) => *id == pull,
             _ => false,
         };
-        if !self.cancel_events(is_this_pull).is_empty() {
+        if was_queued || !self.cancel_events(is_this_pull).is_empty() {
             let fault =
                 EngineError::new(EngineErrorKind::Unreachable, "pull image", "", "cancelled");
             self.deliver_after(agent_id, 1, Event::PullDone(pull, Err(fault)));

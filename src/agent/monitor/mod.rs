@@ -86,7 +86,7 @@ struct PendingWork {
     jobs: JobQueue,
     starts: VecDeque<Operation>,
     starts_in_flight: HashSet<OperationId>,
-    pulls: VecDeque<(PullId, Image)>,
+    /// The running image pulls. They need no queue, because the reconciler limits their number.
     pulls_in_flight: HashMap<PullId, Arc<Cancel>>,
 }
 
@@ -208,7 +208,9 @@ impl Monitor {
                 Effect::Persist(commit) => self.work.batch.push(commit),
                 Effect::Run(operation) => self.work.add(operation),
                 Effect::Release(operation) => self.work.release(operation),
-                Effect::Pull(pull, image) => self.work.pulls.push_back((pull, image)),
+                // Canceling a pull for the shutdown frees its slot, but the next must not start.
+                Effect::Pull(..) if self.shutdown_deadline_ms.is_some() => {}
+                Effect::Pull(pull, image) => self.work.start_pull(&self.senders, pull, image),
                 Effect::CancelPull(pull) => self.work.cancel_pull(pull),
                 Effect::Catalog(effect) => self.catalog.execute(&self.context, effect),
                 Effect::RemoveUnusedImage(candidates) => gc::start_step(&self.context, candidates),
@@ -282,8 +284,14 @@ impl PendingWork {
         }
     }
 
-    fn cancel_pull(&mut self, pull: PullId) {
-        self.pulls.retain(|(waiting, _)| *waiting != pull);
+    fn start_pull(&mut self, senders: &EffectSenders, pull: PullId, image: Image) {
+        let cancel = Arc::<Cancel>::default();
+        if hand_over(&senders.pulls, PullJob { pull, image, cancel: cancel.clone() }) {
+            self.pulls_in_flight.insert(pull, cancel);
+        }
+    }
+
+    fn cancel_pull(&self, pull: PullId) {
         if let Some(cancel) = self.pulls_in_flight.get(&pull) {
             cancel.cancel();
         }
@@ -335,19 +343,11 @@ impl PendingWork {
                 self.starts_in_flight.insert(id);
             }
         }
-        while self.pulls_in_flight.len() < limits::PULLERS {
-            let Some((pull, image)) = self.pulls.pop_front() else { break };
-            let cancel = Arc::<Cancel>::default();
-            if hand_over(&senders.pulls, PullJob { pull, image, cancel: cancel.clone() }) {
-                self.pulls_in_flight.insert(pull, cancel);
-            }
-        }
     }
 
     fn drop_queues(&mut self) {
         self.jobs.clear();
         self.starts.clear();
-        self.pulls.clear();
         self.awaiting_commit.clear();
     }
 }

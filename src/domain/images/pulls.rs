@@ -27,6 +27,9 @@ pub(super) struct Pulls {
     all: BTreeMap<PullId, Pull>,
     by_image: BTreeMap<Image, PullId>,
     by_waiter: BTreeMap<Waiter, PullId>,
+    /// The canceled pulls that have not ended yet. Each still occupies a puller thread, which can
+    /// take minutes if it is syncing layers to disk or removing damaged ones.
+    canceled: BTreeSet<PullId>,
 }
 
 /// A workload or a user's task that waits for an image. Each waits for at most one image at a time.
@@ -102,11 +105,17 @@ impl Pulls {
         if pull.waiters.is_empty()
             && self.remove(id).is_some_and(|pull| pull.phase != PullPhase::Queued)
         {
-            out.emit(Effect::CancelPull(id));
+            self.cancel(out, id);
         }
     }
 
-    /// Forgets an image pull, so that it no longer counts against the limit on concurrent pulls.
+    /// Cancels a running pull. It counts against the limit on concurrent pulls until it has ended.
+    fn cancel(&mut self, out: &mut Outbox, id: PullId) {
+        self.canceled.insert(id);
+        out.emit(Effect::CancelPull(id));
+    }
+
+    /// Removes an image pull and its waiters.
     fn remove(&mut self, id: PullId) -> Option<Pull> {
         let pull = self.all.remove(&id)?;
         self.by_image.remove(&pull.image);
@@ -124,7 +133,7 @@ impl Pulls {
     /// per-registry limit on concurrent pulls.
     fn next(&self) -> Option<PullId> {
         let busy = |pull: &&Pull| pull.phase != PullPhase::Queued;
-        if self.all.values().filter(busy).count() >= limits::PULLERS {
+        if self.all.values().filter(busy).count() + self.canceled.len() >= limits::PULLERS {
             return None;
         }
         let registry_has_slot = |candidate: &Pull| {
@@ -345,6 +354,7 @@ impl ImageManager {
         self.start_queued_pulls(cx, tasks);
     }
 
+    /// Handles the end of a pull, including a canceled one, and starts the next queued pull.
     pub fn on_pull_done(
         &mut self,
         cx: &mut Cx,
@@ -352,7 +362,9 @@ impl ImageManager {
         id: PullId,
         result: &Result<(), EngineError>,
     ) {
-        if result.as_ref().is_err_and(|error| self.wait_for_gc(cx, tasks, id, error)) {
+        if self.pulls.canceled.remove(&id)
+            || result.as_ref().is_err_and(|error| self.wait_for_gc(cx, tasks, id, error))
+        {
             return self.start_queued_pulls(cx, tasks);
         }
         self.finish_pull(cx, tasks, id, result);
@@ -406,8 +418,8 @@ impl ImageManager {
             let text = format!("stalled for {} s", pull.stall_timeout.0 / 1_000);
             let kind = EngineErrorKind::Pull(PullErrorReason::Stalled);
             let error = EngineError::new(kind, "pull", &*pull.image.name, text);
-            cx.out.emit(Effect::CancelPull(id));
-            self.on_pull_done(cx, tasks, id, &Err(error));
+            self.pulls.cancel(&mut cx.out, id);
+            self.finish_pull(cx, tasks, id, &Err(error));
         }
     }
 }

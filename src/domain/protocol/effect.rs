@@ -27,7 +27,8 @@ pub enum Effect {
     Release(OperationId),
     /// Pull an image.
     Pull(PullId, Image),
-    /// Cancel a pull by closing its connection to the engine. The pull's result is ignored.
+    /// Cancel a pull by closing its connection to the engine. The agent must still send
+    /// `Event::PullDone`, which frees the pull's slot; the result in that event is ignored.
     CancelPull(PullId),
     /// Remove the first unused image among those with these ID prefixes. The agent reports the
     /// removal and the new disk usage, and then `Event::ImageGcStepDone`.

@@ -70,6 +70,25 @@ fn agent_restart_costs_no_download() {
 }
 
 #[test]
+fn queued_pull_does_not_start_during_a_shutdown() {
+    let mut device = Device::started();
+    // The shutdown waits for this start, which leaves time for another pull.
+    device.engine.inject(Route::Start, InjectedFault::Hang);
+    device.engine.inject(Route::Pull, InjectedFault::StalledPull);
+    device.deploy(&service("db"));
+    for name in ["a", "b"] {
+        let image = format!("shop/{name}:1");
+        device.engine.publish(&image);
+        device.deploy(&service(name).replace(IMAGE, &image).replace("never", "missing"));
+        device.until(name, |workload| workload.state_info.contains(&image));
+    }
+    let in_flight = || [Route::Start, Route::Pull].map(|route| device.engine.in_flight(route));
+    until("the start and the first pull", || (in_flight() == [1, 1]).then_some(()));
+    device.sigterm();
+    assert_eq!(device.engine.count(Route::Pull), 1);
+}
+
+#[test]
 fn damaged_image_that_cannot_be_removed_blocks_no_other_pull() {
     let mut device = Device::started();
     device.kill9();

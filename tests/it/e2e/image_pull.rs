@@ -157,8 +157,7 @@ fn cancels_pull_that_is_no_longer_needed() {
         cancel(&agent);
         let aborted = |pulls| (registry.aborted_downloads() == pulls).then_some(());
         until("the engine to abort the download", || aborted(2 * round + 1));
-        // A canceled image pull immediately stops counting against the limit on concurrent pulls,
-        // so the queued pull starts.
+        // Canceling the pull frees its slot, so the queued pull starts.
         wait_for_progress("next");
         registry.wait_for_download();
         agent.ok(&["rm", "next"]);

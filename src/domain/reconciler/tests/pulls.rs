@@ -132,6 +132,21 @@ fn unneeded_pull_is_canceled_and_frees_its_slot() {
 }
 
 #[test]
+fn pull_that_waits_for_the_thread_of_a_canceled_pull_does_not_stall() {
+    let mut world = world_with_hanging_pulls();
+    for (name, image) in [("a", "r1:5000/a"), ("b", "r2:5000/b"), ("c", "r3:5000/c")] {
+        apply_with_missing_image(&mut world, name, image);
+    }
+    world.feed(Event::PullSyncing(PullId(1)));
+    world.feed(Event::PullSyncing(PullId(2)));
+    world.request_action("a", WorkloadAction::Stop);
+    world.advance(10 * PULL_STALL_MS);
+    assert_eq!((cancels(&world), world.status_of("c").failures.attempts), (vec!["1"], 0));
+    finish_oldest_pull(&mut world);
+    assert_eq!(pulls(&world)[2..], ["r3:5000/c"]);
+}
+
+#[test]
 fn queued_pull_is_dropped_without_engine_call() {
     let mut world = world_with_hanging_pulls();
     apply_with_missing_image(&mut world, "a", "r1:5000/a");
@@ -231,6 +246,7 @@ fn stall_timeout_grows_after_each_stalled_pull() {
                 .last_error
                 .ends_with(&format!("(stalled for {seconds} s)"))
         );
+        finish_oldest_pull(&mut world);
         let retry_at = world.status_of("a").next_attempt.unwrap();
         world.advance(retry_at.0 - world.now);
     };

@@ -228,6 +228,8 @@ fn stalled_update_pull_is_retried_without_downtime() {
         let (generation, cause) = status.rollout.failed_update.as_ref().unwrap();
         assert!(*generation == 2 && cause.contains("stalled"), "{cause:?}");
         assert_eq!(world.call_count("pull"), attempts + 1);
+        let canceled_pull_result = world.in_flight.withheld_responses.remove(0);
+        world.feed(canceled_pull_result);
         world.advance(delay - 1);
         assert_eq!((running_image(&world), world.call_count("pull")), ("image:1", attempts + 1));
         world.engine.missing_images.push("image:2".to_owned());
