@@ -96,7 +96,7 @@ impl EngineRecovery {
         }
     }
 
-    /// Returns when the recovery command is due, if it is configured and needed.
+    /// Returns when the engine restart command is due, if it is configured and needed.
     pub fn next_deadline(&self) -> Option<BootInstant> {
         let is_needed = !self.blocked.is_empty() && !self.is_command_running();
         let limit = self.rate_limit.filter(|_| is_needed)?;

@@ -14,7 +14,7 @@ fn is_restart_required(world: &World) -> bool {
     world.status.conditions.contains(ConditionType::EngineRestartRequired)
 }
 
-/// Returns a test world with a recovery command, in which `web` has been running for 31 s.
+/// Returns a test world with an engine restart command, in which `web` has run for 31 s.
 fn running_world(last_run: Option<BootInstant>) -> World {
     let mut world = World::new();
     world.engine_recovery =
@@ -136,7 +136,7 @@ fn command_waits_for_the_start_of_another_workload() {
     assert_eq!(world.call_count("recover"), 1);
 }
 
-/// Returns a test world in which a failed update of `web` has just started the recovery command.
+/// Returns a test world in which the engine restart command runs after a failed update of `web`.
 fn world_with_running_command() -> World {
     let mut world = running_world(None);
     world.apply(&[&workload("db", |_| {})]);
