@@ -2,6 +2,7 @@
 //! situation from `docs/states.md`.
 
 use super::*;
+use crate::domain::engine::recovery::RecoveryRateLimit;
 use crate::domain::ids::EngineId;
 use crate::domain::runtime::Health;
 use crate::domain::spec::{
@@ -186,6 +187,26 @@ pub(super) fn pulling(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.engine.missing_images.push("image:1".to_owned());
     apply_with_hanging_call(world, policy, "pull")
+}
+
+pub(super) fn repairing(policy: RestartPolicy) -> World {
+    let mut world = pulling(policy);
+    world.feed(Event::PullRepairing(PullId(1)));
+    world
+}
+
+/// Returns a test world in which `w` was deployed while the engine restart command is running.
+pub(super) fn waiting_for_engine_restart(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.engine_recovery =
+        Some(RecoveryRateLimit { min_interval: Millis(600_000), last_run: None });
+    world.crash_and_restart();
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::RestartRequired; 2]);
+    world.apply(&[&workload("other", |_| {})]);
+    world.advance(15_000);
+    assert_eq!(world.call_count("recover"), 1);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
 }
 
 pub(super) fn syncing(policy: RestartPolicy) -> World {
