@@ -29,12 +29,14 @@ impl Cluster {
         view
     }
 
-    /// Returns the workloads that devices have without an assignment or tombstone.
+    /// Returns the workloads that devices have without an assignment or tombstone. This includes
+    /// a workload whose removal waits for dependents, if the store has lost its tombstone.
     pub(super) fn unassigned_instances(&self) -> Vec<(NodeName, WorkloadKey)> {
         let (view, mut found) = (self.view(), Vec::new());
         for node in &self.nodes {
             let (assigned, world) = (&view.nodes()[&node.name].instances, node.world.lock());
-            let unassigned = statuses(&world).filter(|status| {
+            let all = world.agent.iter().flat_map(|agent| agent.statuses.values());
+            let unassigned = all.filter(|status| {
                 !assigned.contains_key(&status.instance.as_ref().unwrap().assignment.instance)
             });
             found.extend(unassigned.map(|it| (node.name.clone(), it.manifest.key.clone())));
