@@ -1,6 +1,7 @@
-//! Schedules image pulls: one per image and a few at a time. One registry never gets all concurrent
-//! pulls, so that a hanging registry does not block the others. A pull is canceled when nothing
-//! waits for it anymore, or when it stalls.
+//! Schedules image pulls: one per image, within an overall limit and a limit per registry, so that
+//! a hanging registry does not block the others. A pull is canceled when nothing waits for it
+//! anymore, or when it stalls. Until it ends, it then counts against the overall limit but not
+//! against its registry's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -115,7 +116,7 @@ impl Pulls {
         out.emit(Effect::CancelPull(id));
     }
 
-    /// Removes an image pull and its waiters.
+    /// Stops tracking an image pull and the workloads and tasks that wait for it.
     fn remove(&mut self, id: PullId) -> Option<Pull> {
         let pull = self.all.remove(&id)?;
         self.by_image.remove(&pull.image);

@@ -55,7 +55,7 @@ struct State {
     credentials: Option<String>,
     requests: usize,
     aborted_downloads: usize,
-    /// The number of image layers that are being sent.
+    /// The number of layer downloads that the test registry is serving.
     active_downloads: usize,
 }
 
