@@ -204,7 +204,7 @@ impl World {
             }
             Some(CallFault::NotExecuted(kind)) => {
                 if let OperationKind::Create(new) = &op {
-                    self.maybe_leave_sandbox(new);
+                    self.maybe_leave_sandbox(&new.build());
                 }
                 if let (OperationKind::Start(target, ..), EngineErrorKind::NetworkNotFound) =
                     (&op, kind)
@@ -287,7 +287,7 @@ impl World {
                 Ok(OperationResult::Removed)
             }
             OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
-            OperationKind::Create(new) => self.create(new),
+            OperationKind::Create(new) => self.create(&new.build()),
             OperationKind::Start(id, manifest, limits) => {
                 let model = &mut self.engine.model;
                 limits.iter().try_for_each(|limits| model.update_limits(id.as_str(), limits))?;

@@ -258,8 +258,7 @@ impl Mutation {
                 }
             }
             (PlantedBug::RemovesOldFirst, OperationKind::Create(new)) => {
-                let uid = new.labels.get("bargee.uid").map(String::as_str);
-                let old = engine.all().find(|m| m.owner().map(|uid| uid.as_str()) == uid);
+                let old = engine.all().find(|m| m.owner() == Some(&new.uid));
                 mutated.extend(old.map(|old| {
                     self.extra_operation(OperationKind::Remove(ContainerRef::Id(old.id.clone())))
                 }));

@@ -283,7 +283,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         OperationKind::EvictImage(swap) => {
             image_swap::evict(context, swap).map(|()| OperationResult::Removed)
         }
-        OperationKind::Create(new) => create(context, NewContainer::clone(new)),
+        OperationKind::Create(new) => create(context, new.build()),
         OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
                 preflight::check(&manifest.spec)?;

@@ -2,6 +2,7 @@
 
 pub mod catalog;
 mod commit;
+mod create_request;
 mod effect;
 pub mod event;
 mod managed;
@@ -11,6 +12,7 @@ pub mod response;
 pub mod scan;
 
 pub use commit::{Commit, CommitError, Write};
+pub use create_request::CreateRequest;
 pub use effect::{DrainOutcome, Effect, Level};
 pub use event::{ContainerAction, ContainerEvent, Event, ImageGcStep, MigrationProgress};
 pub use managed::{ManagedSnapshot, ManagedWorkload};

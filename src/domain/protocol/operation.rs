@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::CreateRequest;
 use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId, WorkloadKey};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
@@ -41,7 +42,7 @@ pub enum OperationKind {
     EvictImage(Box<ImageSwap>),
     /// Check the host paths and ports, create the network if it is missing, then create the
     /// container.
-    Create(Box<NewContainer>),
+    Create(Box<CreateRequest>),
     /// Start a container and then inspect it. Beforehand, check the host paths in its manifest, if
     /// that is known, and apply the resource update, if there is one.
     Start(ContainerId, Option<Arc<WorkloadManifest>>, Option<Box<ResourceUpdate>>),

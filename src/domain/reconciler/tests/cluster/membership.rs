@@ -84,7 +84,7 @@ fn configured_store_labels_cluster_containers_and_prevents_leaving() {
         let cx = &world.reconciler.cx;
         let workload = cx.workloads.by_key(&key(name)).unwrap();
         let new = new_container(cx, workload, workload.record().current.clone().unwrap(), None);
-        assert_eq!(new.labels.get(label::CLUSTER).map(String::as_str), expected);
+        assert_eq!(new.build().labels.get(label::CLUSTER).map(String::as_str), expected);
     }
     let response = world.send_request(Request::LeaveCluster);
     assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");

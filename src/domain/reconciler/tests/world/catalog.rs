@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::World;
-use crate::domain::ids::{ContentDigest, PullId, Uid};
+use crate::domain::ids::{ContentDigest, PullId};
 use crate::domain::protocol::catalog::{
     CatalogEffect, CatalogEvent, CatalogLayout, ItemPull, LayoutOutcome, MountContents, MountKey,
 };
@@ -131,7 +131,7 @@ impl World {
     pub(super) fn check_catalog_mounts(&mut self, operation: &OperationKind) {
         match operation {
             OperationKind::Create(new) => {
-                let uid = Uid::new(new.labels[label::UID].as_str());
+                let uid = &new.uid;
                 let mounts = new.manifest.spec.catalog.iter();
                 let mounts = mounts.map(|(&kind, mount)| ((uid.clone(), kind), !mount.read_only));
                 self.catalog.container_mounts.insert(new.name.to_string(), mounts.collect());

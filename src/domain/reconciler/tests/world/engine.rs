@@ -216,7 +216,7 @@ impl Engine {
                 }
                 Ok(OperationResult::Removed)
             }
-            OperationKind::Create(new) => self.create(new),
+            OperationKind::Create(new) => self.create(&new.build()),
             OperationKind::Start(id, manifest, limits) => {
                 let resize_result = limits.as_ref().map(|limits| self.resize(id, limits));
                 let resize_rejected =

@@ -1,0 +1,159 @@
+//! The reconciler's request to create a container, and the labels, environment and networks that
+//! follow from it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{AppNetwork, NewContainer};
+use crate::domain::ids::{
+    ContainerName, EngineKind, ImageId, Source, SpecHash, StoreId, Uid, WorkloadKey,
+};
+use crate::domain::runtime::container::{NetworkOwner, app_network_name, label};
+use crate::domain::runtime::inventory::volume_prefix;
+use crate::domain::runtime::redact::secret_names;
+use crate::domain::spec::network::DEFAULT_NETWORK;
+use crate::domain::spec::{Attachment, Network, Port, WorkloadManifest};
+
+/// A request to create a workload's container.
+///
+/// A large deploy queues one request per workload. The [`NewContainer`] for the engine is several
+/// times larger, so a worker builds it only when the request runs.
+#[derive(Clone, PartialEq, Debug)]
+pub struct CreateRequest {
+    /// The name chosen in advance for the container.
+    pub name: ContainerName,
+    /// The manifest that the container runs.
+    pub manifest: Arc<WorkloadManifest>,
+    /// The ID of the preferred image. See [`NewContainer::image_id`].
+    pub image_id: Option<ImageId>,
+    /// The tag to give back to the image. See [`NewContainer::former_tag`].
+    pub former_tag: Option<String>,
+    /// The host ports that must be free before the container is created.
+    pub ports_to_check: Vec<Port>,
+    /// The UID of the container's workload.
+    pub uid: Uid,
+    /// The application and name of the container's workload.
+    pub key: WorkloadKey,
+    /// The source that manages the workload, such as the manifests directory or the cluster.
+    pub source: Source,
+    /// The workload generation that the container runs.
+    pub generation: u64,
+    /// The hash of the spec as it was deployed. `manifest` differs from that spec if a rollback had
+    /// to pull the image again by its digest.
+    pub spec_hash: SpecHash,
+    /// True for a `bargee run --rm` job.
+    pub auto_remove: bool,
+    /// The running container whose network namespace the new one joins, if any.
+    pub network_owner: Option<NetworkOwner>,
+    /// The ID of the agent's local store.
+    pub store: StoreId,
+    /// The name of the node.
+    pub node: String,
+    /// The identifier of the cluster store, if the workload comes from a cluster.
+    pub cluster_store: Option<String>,
+    /// The kind of container engine, if it has been detected.
+    pub engine: Option<EngineKind>,
+}
+
+impl CreateRequest {
+    /// Returns the description of the container for the engine.
+    pub fn build(&self) -> NewContainer {
+        NewContainer {
+            name: self.name.clone(),
+            manifest: self.manifest.clone(),
+            image_id: self.image_id.clone(),
+            former_tag: self.former_tag.clone(),
+            attach: None,
+            labels: self.labels(),
+            env: self.env(),
+            networks: networks(&self.store, &self.manifest, &self.owner_labels().collect()),
+            volume_prefix: volume_prefix(&self.key.application),
+            ports_to_check: self.ports_to_check.clone(),
+        }
+    }
+
+    /// Returns the labels that the container has in common with its application's networks.
+    fn owner_labels(&self) -> impl Iterator<Item = (String, String)> {
+        owned([
+            (label::STORE, self.store.as_str()),
+            (label::NODE, &self.node),
+            (label::APPLICATION, self.key.application.as_str()),
+        ])
+    }
+
+    fn labels(&self) -> BTreeMap<String, String> {
+        let mut labels = self.manifest.labels.clone();
+        labels.extend(self.owner_labels().chain(owned([
+            (label::UID, self.uid.as_str()),
+            (label::NAME, self.key.name.as_str()),
+            (label::INSTANCE, self.name.as_str()),
+            (label::GENERATION, &self.generation.to_string()),
+            (label::SPEC_HASH, self.spec_hash.as_str()),
+            (label::SOURCE, self.source.as_str()),
+        ])));
+        let optional = [
+            (label::SECRETS, secret_names(&self.manifest.spec, self.source)),
+            (label::AUTO_REMOVE, self.auto_remove.then(|| "true".to_owned())),
+            (label::CLUSTER, self.cluster_store.clone()),
+            (label::NETWORK_OWNER, self.network_owner.as_ref().map(NetworkOwner::to_label)),
+        ];
+        labels.extend(optional.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));
+        labels
+    }
+
+    fn env(&self) -> BTreeMap<String, String> {
+        let mut variables = self.manifest.spec.env.clone();
+        variables.extend(owned([
+            ("BARGEE_UID", self.uid.as_str()),
+            ("BARGEE_NAME", self.key.name.as_str()),
+            ("BARGEE_APPLICATION", self.key.application.as_str()),
+            ("BARGEE_NODE", &self.node),
+            ("BARGEE_SOURCE", self.source.as_str()),
+            ("BARGEE_ENGINE", self.engine.map_or("", EngineKind::as_str)),
+        ]));
+        if self.source == Source::ControlPlane {
+            variables.extend(owned([("CONTROLLER_UUID", self.uid.as_str())]));
+        }
+        variables
+    }
+}
+
+/// Returns the networks that a container for `manifest` joins. `labels` are set on any of these
+/// networks that the agent has to create.
+fn networks(
+    store: &StoreId,
+    manifest: &WorkloadManifest,
+    labels: &BTreeMap<String, String>,
+) -> Vec<AppNetwork> {
+    let WorkloadKey { application, name } = &manifest.key;
+    let own_network = app_network_name(store, application);
+    let own_aliases = [name.to_string(), format!("{name}.{application}")];
+    let join = |key: &str, attachment: &Attachment| {
+        let is_own = attachment.is_application_network(key);
+        let aliases = attachment.aliases.iter().filter(|alias| !own_aliases.contains(alias));
+        AppNetwork {
+            name: match attachment.fixed_name(key) {
+                Some(name) => name.to_owned(),
+                None if is_own => own_network.clone(),
+                None => format!("{own_network}.{key}"),
+            },
+            labels: (!attachment.external).then(|| labels.clone()),
+            aliases: own_aliases.iter().chain(aliases).cloned().collect(),
+            addresses: attachment.addresses.clone(),
+            options: (!attachment.external && !is_own).then(|| attachment.options.clone()),
+        }
+    };
+    let mut networks: Vec<AppNetwork> = match &manifest.spec.network {
+        Network::Bridge => vec![join(DEFAULT_NETWORK, &Attachment::default())],
+        Network::Named(name) => {
+            vec![join(name, &Attachment { external: true, ..Attachment::default() })]
+        }
+        other => other.attachments().map(|(key, attachment)| join(key, attachment)).collect(),
+    };
+    networks.sort_by_key(|network| network.addresses.mac.is_none());
+    networks
+}
+
+fn owned<const N: usize>(pairs: [(&str, &str); N]) -> impl Iterator<Item = (String, String)> {
+    pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()))
+}
