@@ -75,7 +75,7 @@ impl Operations {
             }
             _ => Dispatch::AfterCommit,
         };
-        let resource_update = op.resource_update().cloned();
+        let resource_update = op.resource_update().cloned().map(Box::new);
         workload.begin_operation(InFlight { id, kind, dispatch, resource_update }, activity_seq);
         if workload.calls_time_out() {
             self.slow_operation = Some(id);

@@ -53,7 +53,8 @@ impl Reconciler {
 
     fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, result: OperationResult) {
         let Self { cx, engine, .. } = self;
-        let InFlight { kind, resource_update: mut limits, .. } = in_flight;
+        let InFlight { kind, resource_update, .. } = in_flight;
+        let mut limits = resource_update.map(|update| *update);
         if matches!(result, OperationResult::StartedWithOldResources(_)) {
             limits = None;
         }
@@ -188,7 +189,7 @@ impl Reconciler {
             }
             InFlightKind::Signal(slot) => workload.on_signal_failed(slot, error, context),
             InFlightKind::Resize => {
-                workload.on_resize_failed(in_flight.resource_update.as_ref(), error, context)
+                workload.on_resize_failed(in_flight.resource_update.as_deref(), error, context)
             }
             InFlightKind::Kill(task) => {
                 workload.mark_stale(Slot::Current);

@@ -264,7 +264,7 @@ pub struct Errors {
     pub last_at_ms: u64,
     /// The workload's last failed update. The agent keeps this record until the manifest changes
     /// again or a retry of the update succeeds.
-    pub failed_update: Option<FailedUpdate>,
+    pub failed_update: Option<Box<FailedUpdate>>,
 }
 
 /// A boot-clock time together with its boot ID. Such times are only comparable within the same

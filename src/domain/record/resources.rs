@@ -13,7 +13,7 @@ pub struct AppliedResources {
     pub resized: bool,
     /// Resource limits that were sent to the engine without a definite response, so the container
     /// may or may not have them.
-    pub unconfirmed: Option<Resources>,
+    pub unconfirmed: Option<Box<Resources>>,
     /// The earliest time at which the agent tries again to change the container's resource limits,
     /// after the engine rejected a change. Limits that are sent along with a container start do not
     /// wait for this time.

@@ -94,12 +94,12 @@ impl Workload {
             let delay = context.timing.retry.0.saturating_mul(1 << exponent.min(32));
             context.now.instant + Millis(delay.min(limits::RESTART_MAX_DELAY_MS))
         });
-        self.operation.failure = Some(failure);
+        self.operation.failure = Some(Box::new(failure));
     }
 
     /// Returns the engine call that keeps failing, if any.
     pub fn call_failure(&self) -> Option<&CallFailure> {
-        self.operation.failure.as_ref().filter(|failure| failure.excess() > 0)
+        self.operation.failure.as_deref().filter(|failure| failure.excess() > 0)
     }
 
     /// Returns the error of a container create or start that keeps failing until the engine is

@@ -87,6 +87,8 @@ impl Slot {
 
 /// Everything that the reconciler knows about one workload: its persisted record and its in-memory
 /// state.
+///
+/// Large parts that most workloads lack, such as a failed update, are boxed to save memory.
 #[derive(Debug)]
 pub struct Workload {
     /// The part of the workload's state that is persisted.

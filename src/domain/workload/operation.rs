@@ -23,7 +23,7 @@ pub(super) struct OperationState {
     /// worker.
     last_timeout: LastTimeout,
     /// The engine call that failed last and will be repeated.
-    pub(super) failure: Option<CallFailure>,
+    pub(super) failure: Option<Box<CallFailure>>,
     /// The revisions that have not started since a failure that called for an engine restart.
     pub(super) engine_restart_waits: Vec<EngineRestartWait>,
 }
@@ -46,7 +46,7 @@ pub struct InFlight {
     /// Whether the operation was sent or is still waiting for its store commit.
     pub dispatch: Dispatch,
     /// The container resource limits that are applied as part of the engine operation, if any.
-    pub resource_update: Option<ResourceUpdate>,
+    pub resource_update: Option<Box<ResourceUpdate>>,
 }
 
 /// Whether an engine operation was sent or is waiting for its store commit.

@@ -76,7 +76,7 @@ impl Workload {
         } else {
             self.fail_verification(failure, context);
         }
-        if let Some(FailedUpdate { retry, .. }) = &mut self.record.errors.failed_update
+        if let Some(FailedUpdate { retry, .. }) = self.record.errors.failed_update.as_deref_mut()
             && let Some(instant) = retry_at
         {
             *retry = Retry::At(BootScopedInstant { boot: context.boot.clone(), instant });

@@ -18,7 +18,7 @@ pub struct PullState {
     /// attempted.
     pub(super) pulled_rebuild: u64,
     /// A failed image pull, which is handled once no engine operation is in flight.
-    failure: Option<FailedPull>,
+    failure: Option<Box<FailedPull>>,
     /// True if the last image pull failed and no container has been created since.
     pub failed: bool,
     /// Why the workload's last image pull failed, if the reason is known.
@@ -162,7 +162,8 @@ impl Workload {
                 self.on_unknown_result(context)
             }
             Err(error) => {
-                pull.failure = Some(FailedPull { image: image.clone(), error: error.clone() });
+                pull.failure =
+                    Some(Box::new(FailedPull { image: image.clone(), error: error.clone() }));
                 return;
             }
         }
@@ -174,7 +175,7 @@ impl Workload {
     /// operation's result would then be applied to the wrong container.
     pub fn apply_pull_error(&mut self, context: Context) {
         let failure = self.pull.failure.take_if(|_| self.operation.in_flight.is_none());
-        let Some(FailedPull { image, error }) = failure else { return };
+        let Some(FailedPull { image, error }) = failure.map(|boxed| *boxed) else { return };
         let is_wanted = image == self.image_to_pull() && self.needs_pull();
         self.leave_pull();
         if is_wanted && !self.fall_back_to_local_image(&error) {

@@ -60,7 +60,7 @@ impl Workload {
     pub(super) fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
         if let Some(container) = self.container_mut(slot) {
             container.resources.resized = true;
-            container.resources.unconfirmed = Some(sent);
+            container.resources.unconfirmed = Some(Box::new(sent));
             self.persist.dirty = true;
         }
     }
@@ -206,7 +206,7 @@ impl Workload {
         self.rollout.rejected_resize =
             Some(RejectedResize { generation, message: error.to_string() });
         self.record.errors.failed_update =
-            Some(self.next_failed_update(&error.into(), None, context));
+            Some(Box::new(self.next_failed_update(&error.into(), None, context)));
     }
 
     /// Advances `observed_generation` once the container matches the desired generation, whether it

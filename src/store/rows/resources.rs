@@ -43,12 +43,12 @@ impl AppliedResourcesRow {
         Self {
             limits: LimitsRow::from_domain(&applied.limits),
             resized: applied.resized,
-            unconfirmed: applied.unconfirmed.as_ref().map(LimitsRow::from_domain),
+            unconfirmed: applied.unconfirmed.as_deref().map(LimitsRow::from_domain),
         }
     }
 
     pub fn into_domain(self) -> AppliedResources {
-        let unconfirmed = self.unconfirmed.map(LimitsRow::into_domain);
+        let unconfirmed = self.unconfirmed.map(|limits| Box::new(limits.into_domain()));
         AppliedResources {
             limits: self.limits.into_domain(),
             resized: self.resized,

@@ -319,7 +319,7 @@ impl<'a> RecordRow<'a> {
                 .transpose()?,
             previous: record.previous.as_deref().map(RollbackTargetRow::from_domain).transpose()?,
             retired: retired.collect::<Result<_, _>>()?,
-            failed_update: errors.failed_update.as_ref().map(FailedUpdateRow::from_domain),
+            failed_update: errors.failed_update.as_deref().map(FailedUpdateRow::from_domain),
             stop_request: requests.stop.as_ref().map(StopRequestRow::from_domain),
             last_exit: runs.last_exit.as_ref().map(ExitRow::from_domain),
             restart_due: runs.next_start == NextStart::Restart,
@@ -406,7 +406,7 @@ impl<'a> RecordRow<'a> {
                 exit: failures.error_exit.map(|row| Box::new(row.into_domain())),
                 last: Message::from_stored(failures.last_error),
                 last_at_ms: failures.last_error_at_ms,
-                failed_update: self.failed_update.map(FailedUpdateRow::into_domain),
+                failed_update: self.failed_update.map(|row| Box::new(row.into_domain())),
             },
             engine_lost_since: self.engine_lost_since.map(InstantRow::into_domain),
         })

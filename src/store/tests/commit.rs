@@ -63,7 +63,7 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
             maybe_shutdown: retry == Retry::Never,
             retry,
             output,
-            ..failed
+            ..*failed
         });
         instance.id = parts[0].then(|| ContainerId::new(texts.0.as_str()));
         if let Some(run) = &mut instance.run {
@@ -108,7 +108,7 @@ fn random_record() -> impl Strategy<Value = WorkloadRecord> {
             errors: Errors {
                 current: Message::from_stored(texts.0),
                 last: Message::from_stored(texts.1),
-                failed_update: failed.filter(|_| parts[5]),
+                failed_update: failed.filter(|_| parts[5]).map(Box::new),
                 ..record.errors
             },
             ..record

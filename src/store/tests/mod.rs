@@ -211,7 +211,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             resources: AppliedResources {
                 limits: resources(),
                 resized: true,
-                unconfirmed: Some(resources()),
+                unconfirmed: Some(Box::new(resources())),
                 retry_at: None,
             },
             ..container_record(number)
@@ -264,7 +264,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             exit: Some(Box::new(exit())),
             last: "läst".into(),
             last_at_ms: 13,
-            failed_update: Some(FailedUpdate {
+            failed_update: Some(Box::new(FailedUpdate {
                 output: FailureOutput::Captured("one\ntwo".into()),
                 generation: 3,
                 reason: "no image".into(),
@@ -272,7 +272,7 @@ fn full_record(number: u64) -> WorkloadRecord {
                 attempts: 2,
                 retry: Retry::At(boot_scoped_instant()),
                 maybe_shutdown: false,
-            }),
+            })),
         },
         engine_lost_since: Some(boot_scoped_instant()),
         ..minimal_record(number)

@@ -39,9 +39,9 @@ impl Spec {
 #[derive(Debug, Default)]
 pub(super) struct ProbeState {
     /// The container, with its start time, that the agent's health prober was told to probe.
-    target: Option<ProbeTarget>,
+    target: Option<Box<ProbeTarget>>,
     /// The latest result from the agent's health prober.
-    result: Option<ProbeResult>,
+    result: Option<Box<ProbeResult>>,
 }
 
 impl Workload {
@@ -81,21 +81,21 @@ impl Workload {
     /// Returns the container, with its start time, that the agent's health prober was told to
     /// probe.
     pub fn probe_target(&self) -> Option<&ProbeTarget> {
-        self.probe.target.as_ref()
+        self.probe.target.as_deref()
     }
 
     /// Selects the running container whose health the agent should probe. Returns true if the
     /// container or its start time has changed, in which case the caller must tell the health
     /// prober.
     pub fn update_probe_target(&mut self, context: Context) -> bool {
-        let target = self.desired_probe_target(context);
+        let target = self.desired_probe_target(context).map(Box::new);
         std::mem::replace(&mut self.probe.target, target) != self.probe.target
     }
 
     /// Stores a probe result, and returns true if it is a reason to inspect the container.
     pub fn on_probe_result(&mut self, result: ProbeResult, context: Context) -> bool {
         let is_new = self.health() != Some(&result.health) || self.awaits_probe_result(context);
-        self.probe.result = Some(result);
+        self.probe.result = Some(Box::new(result));
         is_new
     }
 
@@ -119,7 +119,7 @@ impl Workload {
     /// Returns this agent process's latest health probe result for the container with this ID and
     /// start time.
     fn probe_result_for(&self, id: &ContainerId, started_at_ns: u64) -> Option<&ProbeResult> {
-        let result = self.probe.result.as_ref();
+        let result = self.probe.result.as_deref();
         result.filter(|result| result.container == *id && result.started_at_ns == started_at_ns)
     }
 

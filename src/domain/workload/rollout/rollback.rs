@@ -52,7 +52,7 @@ impl Workload {
 
     /// Returns the failed update, if it was an update to the current generation.
     pub fn failed_update(&self) -> Option<&FailedUpdate> {
-        let failed = self.record.errors.failed_update.as_ref();
+        let failed = self.record.errors.failed_update.as_deref();
         failed.filter(|failed| failed.generation == self.record.generation)
     }
 
@@ -217,7 +217,7 @@ impl Workload {
         // Schedule no retry if the existing container already matches the manifest, as after a
         // failed rebuild.
         if self.needs_update() && !self.rebuild_pending() {
-            self.record.errors.failed_update = Some(failed);
+            self.record.errors.failed_update = Some(Box::new(failed));
         }
     }
 
@@ -288,7 +288,7 @@ impl Workload {
     /// backoff, so that a device that is never on for an hour still retries the update.
     pub fn reschedule_update_after_boot(&mut self, context: Context) {
         if let Some(FailedUpdate { retry: Retry::At(at), .. }) =
-            &mut self.record.errors.failed_update
+            self.record.errors.failed_update.as_deref_mut()
             && at.boot != *context.boot
         {
             *at = BootScopedInstant::after(backoff::update_delay(1), context);
@@ -299,7 +299,8 @@ impl Workload {
     /// Makes a failed update retry immediately, because the cause of the failure may be gone.
     /// Returns false if no retry was scheduled.
     pub fn retry_update_now(&mut self, context: Context) -> bool {
-        let Some(FailedUpdate { retry: Retry::At(at), .. }) = &mut self.record.errors.failed_update
+        let Some(FailedUpdate { retry: Retry::At(at), .. }) =
+            self.record.errors.failed_update.as_deref_mut()
         else {
             return false;
         };

@@ -10,7 +10,6 @@ use crate::domain::protocol::catalog::{
     CatalogEffect, CatalogEvent, CatalogLayout, ItemPull, LayoutOutcome, MountContents, MountKey,
 };
 use crate::domain::protocol::{Event, OperationKind};
-use crate::domain::runtime::container::label;
 use crate::domain::status::{ItemContent, ItemError, ItemErrorReason};
 use crate::limits;
 
