@@ -563,7 +563,7 @@ fn container_details(listed: &ContainerSummary, phase: ContainerState) -> Contai
     ContainerDetails {
         id: listed.id.clone(),
         state: phase,
-        labels: Some(listed.labels.clone()),
+        labels: Some(Box::new(listed.labels.clone())),
         started_at_ns: 1_796_040_714_852_890_716,
         ended_at_ns: if exited { 1_796_040_715_852_890_716 } else { 0 },
         exit_code: i32::from(exited),

@@ -159,7 +159,7 @@ impl Workload {
             .health
             .map(|known| HealthResult { health: known.health, last_failure: Message::default() });
         let details = ContainerDetails {
-            labels: Some(listed.labels.clone()),
+            labels: Some(Box::new(listed.labels.clone())),
             started_at_ns: run.started_at_ns,
             pid: run.pid,
             ip: run.ip,

@@ -193,6 +193,8 @@ impl Workload {
             let interval = Millis(limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
             self.postpone_until(context.now.instant + interval);
         }
+        // Drop the labels to save memory, unless `joined_owner` needs their network owner.
+        details.labels.take_if(|labels| labels.network_owner.is_none());
         self.set_observation(slot, Observation::Present(Box::new(details)));
         match slot {
             Slot::Current => {

@@ -131,7 +131,7 @@ pub(super) fn container_details(
     let ip = sandbox.and_then(|sandbox| sandbox.network).map(|network| network.ip);
     Ok(ContainerDetails {
         id: ContainerId::new(status.id),
-        labels: parse_owner_labels(&status.labels),
+        labels: parse_owner_labels(&status.labels).map(Box::new),
         started_at_ns,
         ended_at_ns: u64::try_from(status.finished_at).unwrap_or(0),
         exit_code: status.exit_code,
@@ -155,7 +155,7 @@ pub(super) fn container_details(
 /// Describes a pod sandbox that has no container as a dead container.
 pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> ContainerDetails {
     ContainerDetails {
-        labels: parse_owner_labels(&sandbox.labels),
+        labels: parse_owner_labels(&sandbox.labels).map(Box::new),
         error: "the pod sandbox has no container".into(),
         ..ContainerDetails::new(ContainerId::new(sandbox.id), ContainerState::Dead)
     }

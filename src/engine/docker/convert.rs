@@ -75,7 +75,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
     // Podman reports the ports of the container whose network namespace this one shares.
     let shares_network = container.host_config.network_mode.starts_with("container:");
     Ok(ContainerDetails {
-        labels: OwnerLabels::read(|name| config.labels.get(name).map(String::as_str)),
+        labels: OwnerLabels::read(|name| config.labels.get(name).map(String::as_str)).map(Box::new),
         id: ContainerId::new(container.id),
         state: container_state,
         started_at_ns: parse_time(&state.started_at)?,

@@ -136,7 +136,7 @@ impl FakeContainer {
         ContainerDetails {
             id: self.id.clone(),
             state: self.state.clone(),
-            labels: self.labels.clone(),
+            labels: self.labels.clone().map(Box::new),
             started_at_ns: self.started_at_ns,
             ended_at_ns: if self.state.is_live() { 0 } else { self.ended_at_ns },
             exit_code: self.exit_code,

@@ -38,7 +38,7 @@ fn to_docker_format(details: ContainerDetails) -> Container {
         ContainerState::Exited => "exited",
         _ => "dead",
     };
-    let labels = details.labels.as_ref().map_or(Value::Null, labels);
+    let labels = details.labels.as_deref().map_or(Value::Null, labels);
     let text = |label: &str| labels[label].as_str().unwrap_or_default().to_owned();
     let workload = text(label::NAME);
     let inspect = json!({

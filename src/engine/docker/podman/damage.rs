@@ -50,7 +50,7 @@ pub(in crate::engine::docker) fn details(
     let Some(summary) = found else { return Err(error) };
     log::warn!("{}: the container's files are damaged: {error}", summary.labels.key);
     Ok(ContainerDetails {
-        labels: Some(summary.labels),
+        labels: Some(Box::new(summary.labels)),
         // Use the exit code that Docker reports for a container that was running at a power cut.
         exit_code: 255,
         exit_code_unreliable: true,
