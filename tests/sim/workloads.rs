@@ -61,7 +61,7 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
     }
     if workload.tmpfs {
         let tmpfs = Tmpfs { target: "/tmp".to_owned(), ..Tmpfs::default() };
-        spec.security_context.tmpfs.push(tmpfs);
+        spec.security_context_mut().tmpfs.push(tmpfs);
     }
     if workload.remove_first {
         spec.update_strategy = UpdateStrategy::RemoveFirst;

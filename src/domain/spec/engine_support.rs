@@ -453,8 +453,8 @@ mod tests {
     #[test]
     fn value_is_rejected_only_on_engines_that_do_not_support_it() {
         let mut spec = Spec::new("a");
-        spec.security_context.groups = vec!["20".to_owned(), "dialout".to_owned()];
-        spec.security_context.init = true;
+        spec.security_context_mut().groups = vec!["20".to_owned(), "dialout".to_owned()];
+        spec.security_context_mut().init = true;
         spec.log.driver = "local".to_owned();
         assert_eq!(unsupported_fields(&spec, EngineKind::Docker), [""; 0]);
         assert_eq!(unsupported_fields(&spec, EngineKind::Podman), ["spec.log.driver"]);

@@ -109,7 +109,7 @@ pub struct Spec {
     /// The container's CPU, memory and process limits.
     pub resources: Resources,
     /// The container's privileges and its access to the host.
-    pub security_context: SecurityContext,
+    pub security_context: Arc<SecurityContext>,
     /// The workloads that this one depends on, each with the condition it must meet before this one
     /// starts.
     pub depends_on: BTreeMap<WorkloadKey, Dependency>,
@@ -425,11 +425,16 @@ impl Spec {
             stop: StopSpec::default(),
             health_check: None,
             resources: Resources::default(),
-            security_context: SecurityContext::default(),
+            security_context: Arc::default(),
             depends_on: BTreeMap::new(),
             schedule: limits::DEFAULT_SCHEDULE,
             log: LogSpec::default(),
         }
+    }
+
+    /// Returns the security context for modification, after copying it if other specs share it.
+    pub fn security_context_mut(&mut self) -> &mut SecurityContext {
+        Arc::make_mut(&mut self.security_context)
     }
 
     /// Returns the image to pull for this spec.

@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn cdi_devices_are_sent_as_a_field_and_as_an_annotation() {
         let mut spec = Spec::new("nginx");
-        spec.security_context.cdi_devices = vec!["a/b=0".into(), "a/b=1".into()];
+        spec.security_context_mut().cdi_devices = vec!["a/b=0".into(), "a/b=1".into()];
         let (_, container) = build(spec, true);
         assert_eq!(container.cdi_devices[1], CdiDevice { name: "a/b=1".into() });
         assert_eq!(container.annotations["cdi.k8s.io/bargee_devices"], "a/b=0,a/b=1");

@@ -205,11 +205,13 @@ mod tests {
     #[test]
     fn patch_replaces_items_with_the_same_key() {
         let mut spec = Spec { network: Network::None, ..Spec::new("a") };
-        spec.security_context.ulimits.insert("core".into(), Ulimit { soft: Some(0), hard: None });
-        spec.security_context.shm_bytes = Some(4096);
+        spec.security_context_mut()
+            .ulimits
+            .insert("core".into(), Ulimit { soft: Some(0), hard: None });
+        spec.security_context_mut().shm_bytes = Some(4096);
         let tmpfs =
             |target: &str| Tmpfs { target: target.into(), mode: Some(0o700), ..Tmpfs::default() };
-        spec.security_context.tmpfs = vec![tmpfs("/run")];
+        spec.security_context_mut().tmpfs = vec![tmpfs("/run")];
         spec.resources.memory_reservation_bytes = Some(1 << 20);
         let patch = build_patch(&spec, "web").unwrap();
         let full_spec = json!({

@@ -124,13 +124,14 @@ mod tests {
     fn requests_apparmor_profile_by_name() {
         let mut spec = Spec::new("a");
         assert_eq!(container_security_context(&spec, true).apparmor, None);
-        spec.security_context.security_opts = vec![SecurityOpt::AppArmor("till".into())];
+        spec.security_context_mut().security_opts = vec![SecurityOpt::AppArmor("till".into())];
         let requested = container_security_context(&spec, true).apparmor.unwrap();
         assert_eq!(
             (requested.profile_type, requested.localhost_ref.as_str()),
             (profile::LOCALHOST, "till")
         );
-        spec.security_context.security_opts = vec![SecurityOpt::AppArmor("unconfined".into())];
+        spec.security_context_mut().security_opts =
+            vec![SecurityOpt::AppArmor("unconfined".into())];
         assert_eq!(
             container_security_context(&spec, true).apparmor,
             Some(builtin_profile(profile::UNCONFINED))

@@ -94,7 +94,7 @@ pub fn build(key: &WorkloadKey, settings: Settings) -> Spec {
         on_unhealthy: OnUnhealthy::Report,
     }));
     spec.ports = vec![api, console];
-    spec.security_context.cap_add = vec!["NET_RAW".to_owned()];
+    spec.security_context_mut().cap_add = vec!["NET_RAW".to_owned()];
     spec
 }
 

@@ -1,5 +1,7 @@
 //! Tests for the manifest fields that control a container's privileges and host access.
 
+use std::sync::Arc;
+
 use super::*;
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{Device, Network, SecurityOpt, Tmpfs, Ulimit};
@@ -110,7 +112,7 @@ fn spec_hashes_of_existing_manifests_are_unchanged() {
 #[test]
 fn parses_security_fields() {
     let spec = |line: &str| accepted(&workload(&format!("  {line}\n"))).spec;
-    let security = |line: &str| spec(line).security_context;
+    let security = |line: &str| Arc::unwrap_or_clone(spec(line).security_context);
     assert_eq!(
         security("capAdd: [cap_net_admin, Sys_Time, all]").cap_add,
         ["NET_ADMIN", "SYS_TIME", "ALL"]

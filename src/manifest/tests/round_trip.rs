@@ -347,7 +347,7 @@ fn spec() -> impl Strategy<Value = Spec> {
                 stop,
                 health_check,
                 resources,
-                security_context: isolation,
+                security_context: isolation.into(),
                 depends_on,
                 schedule,
                 log,

@@ -254,7 +254,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         ports: members.or_default("ports", |field| ports::ports(field, &network, context)),
         expose: members.or_default("expose", |field| ports::expose(field, context)),
         depends_on: members.or_default("dependsOn", |field| depends::depends_on(field, context)),
-        security_context: security::security_context(&members),
+        security_context: security::share_default(security::security_context(&members)),
         network,
         // `image` and `restart` come last, because an error in them returns early and would skip
         // validating the other spec fields.

@@ -2,6 +2,8 @@
 //! combinations. Engines would ignore one of the fields, or fail only when the container is
 //! created.
 
+use std::sync::{Arc, LazyLock};
+
 use super::volumes::normalize_path;
 use super::{capabilities, device_access, devices, hosts, kernel};
 use crate::domain::spec::{Network, SecurityContext, Spec};
@@ -37,6 +39,13 @@ pub fn security_context(members: &Members) -> SecurityContext {
         init: members.or("init", false, enums::flag),
         oom_score_adj: members.or_default("oomScoreAdj", kernel::oom_score_adj),
     }
+}
+
+/// Wraps `security` in an `Arc`. To save memory, all manifests that set none of its fields share
+/// one copy.
+pub fn share_default(security: SecurityContext) -> Arc<SecurityContext> {
+    static DEFAULT: LazyLock<Arc<SecurityContext>> = LazyLock::new(Arc::default);
+    if security == **DEFAULT { DEFAULT.clone() } else { Arc::new(security) }
 }
 
 /// Reports security settings that contradict other fields of the spec. Returns `None` if there are

@@ -104,7 +104,7 @@ fn disk_mount() -> Mount {
 
 fn add_tmpfs(spec: &mut Spec) {
     let tmpfs = Tmpfs { target: "/cache".into(), ..Tmpfs::default() };
-    spec.security_context.tmpfs.push(tmpfs);
+    spec.security_context_mut().tmpfs.push(tmpfs);
 }
 
 fn tcp_port(number: u16) -> Port {

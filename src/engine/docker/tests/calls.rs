@@ -216,7 +216,7 @@ fn cdi_devices_and_start_interval_are_sent_with_api_1_44() {
     let spec = &mut Arc::make_mut(&mut new.manifest).spec;
     let check = Check { start_interval: Some(Millis(1_000)), ..Check::new(Test::Image) };
     spec.health_check = Some(HealthCheck::On(check));
-    spec.security_context.cdi_devices = vec!["a/b=0".into()];
+    spec.security_context_mut().cdi_devices = vec!["a/b=0".into()];
     client(&server, LONG_TIMEOUTS).create(&new).unwrap();
     assert!(requests(&server)[0].starts_with("POST /v1.44/containers/create"));
 }
@@ -229,7 +229,7 @@ fn create_request_omits_unset_fields() {
     let spec = &mut manifest.spec;
     (spec.entrypoint, spec.command, spec.working_dir, spec.user) = (None, None, None, None);
     spec.resources = Resources::default();
-    spec.security_context = SecurityContext::default();
+    *spec.security_context_mut() = SecurityContext::default();
     spec.stop.signal = None;
     spec.log = LogSpec {
         driver: "local".into(),

@@ -166,7 +166,7 @@ fn full_spec() -> Spec {
         stop: StopSpec { signal: Some("SIGINT".into()), grace: Millis(2_500) },
         health_check: Some(HealthCheck::On(Check::new(Test::Shell("probe".into())))),
         resources: full_resources(),
-        security_context: full_isolation(),
+        security_context: full_isolation().into(),
         ..Spec::new("nginx:1")
     }
 }

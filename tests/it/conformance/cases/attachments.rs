@@ -182,7 +182,7 @@ pub fn shares_network_namespace_of_another_container(engine: &EngineUnderTest) {
 pub fn resolves_host_gateway_and_exposes_ports(engine: &EngineUnderTest) {
     let new = on_network(shell("gateway", "grep -w device /etc/hosts"), "bargee-gateway", &[]);
     let new = with_spec(new, |spec| {
-        spec.security_context.extra_hosts.insert("device".into(), HostAddress::Gateway);
+        spec.security_context_mut().extra_hosts.insert("device".into(), HostAddress::Gateway);
         spec.expose.insert((53, Protocol::Udp));
     });
     let details = run_to_exit(engine, &new);
@@ -195,7 +195,7 @@ pub fn resolves_host_gateway_and_exposes_ports(engine: &EngineUnderTest) {
 
 pub fn sets_search_domains_and_resolver_options(engine: &EngineUnderTest) {
     let new = with_spec(shell("resolver", "cat /etc/resolv.conf"), |spec| {
-        let security = &mut spec.security_context;
+        let security = spec.security_context_mut();
         security.dns = vec!["10.0.0.1".parse().unwrap()];
         security.dns_search = vec!["example.com".into()];
         security.dns_options = vec!["ndots:3".into()];
@@ -209,7 +209,7 @@ pub fn sets_search_domains_and_resolver_options(engine: &EngineUnderTest) {
 
 pub fn sets_domain_name(engine: &EngineUnderTest) {
     let new = with_spec(shell("domain", "cat /proc/sys/kernel/domainname"), |spec| {
-        spec.security_context.domainname = Some("example.com".into());
+        spec.security_context_mut().domainname = Some("example.com".into());
     });
     assert_eq!(read_log(engine, &run_to_exit(engine, &new).id, None), "example.com\n");
 }

@@ -27,7 +27,7 @@ fn shell_with_security(
     line: &str,
     change: impl FnOnce(&mut SecurityContext),
 ) -> NewContainer {
-    with_spec(shell(name, line), |spec| change(&mut spec.security_context))
+    with_spec(shell(name, line), |spec| change(spec.security_context_mut()))
 }
 
 /// Runs a container to completion, asserts that it exits with code 0, and returns its output.
@@ -270,8 +270,10 @@ pub fn special_characters_arrive_unchanged(engine: &EngineUnderTest) {
             options: Default::default(),
         }];
         let (path, target) = (link.display().to_string(), format!("/dev/{device}"));
-        spec.security_context.devices = vec![Device { path, target, permissions: "r".into() }];
-        spec.security_context.tmpfs = vec![Tmpfs { target: "/t,u".into(), ..Tmpfs::default() }];
+        spec.security_context_mut().devices =
+            vec![Device { path, target, permissions: "r".into() }];
+        spec.security_context_mut().tmpfs =
+            vec![Tmpfs { target: "/t,u".into(), ..Tmpfs::default() }];
     });
     new.env.insert("V".into(), " a:b,c=\"$d\"".into());
     assert_eq!(output_of(engine, &new), "file\n1\n a:b,c=\"$d\"\n");

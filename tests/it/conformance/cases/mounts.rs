@@ -64,7 +64,7 @@ pub fn applies_mount_options(engine: &EngineUnderTest) {
         ];
         let (uid, gid) = (!is_podman).then_some((1000, 1001)).unzip();
         let (suid, dev, read_only) = (true, true, true);
-        spec.security_context.tmpfs = vec![
+        spec.security_context_mut().tmpfs = vec![
             Tmpfs { target: "/owned".into(), uid, gid, ..Tmpfs::default() },
             Tmpfs { target: "/flags".into(), suid, dev, read_only, ..Tmpfs::default() },
         ];

@@ -71,7 +71,8 @@ pub fn keeps_stdin_open_and_sets_oom_score(engine: &EngineUnderTest) {
     // The shell reports the killed `cat` on stderr, which could otherwise be logged last.
     let line = "exec 2>&1; timeout 1 cat; echo $? $(cat /proc/self/oom_score_adj)";
     let new = with_spec(shell("stdin", line), |spec| {
-        (spec.stdin, spec.security_context.oom_score_adj) = (true, 321);
+        spec.stdin = true;
+        spec.security_context_mut().oom_score_adj = 321;
     });
     // 143 is the exit code of a process that SIGTERM ended.
     assert_eq!(output_of(engine, &new).lines().last(), Some("143 321"));
@@ -90,7 +91,7 @@ pub fn selects_runtime_and_rejects_unknown_one(engine: &EngineUnderTest) {
 /// No test machine has a CDI device, so this only checks that the engine does not ignore one.
 pub fn unknown_cdi_device_prevents_the_start(engine: &EngineUnderTest) {
     let new = with_spec(shell("gpu", "true"), |spec| {
-        spec.security_context.cdi_devices = vec!["vendor.test/gpu=0".into()];
+        spec.security_context_mut().cdi_devices = vec!["vendor.test/gpu=0".into()];
     });
     let error = engine.create(&new).and_then(|id| engine.start(&id)).unwrap_err();
     assert!(error.message.to_lowercase().contains("cdi"), "{error}");
@@ -104,8 +105,8 @@ pub fn applies_device_cgroup_rules(engine: &EngineUnderTest) {
     let new = with_spec(shell("rules", line), |spec| {
         let (major, minor) = (Some(10), None);
         let rule = DeviceCgroupRule { kind: 'c', major, minor, permissions: "rm".into() };
-        spec.security_context.device_cgroup_rules = vec![rule];
-        spec.security_context.cap_add = vec!["MKNOD".into()];
+        spec.security_context_mut().device_cgroup_rules = vec![rule];
+        spec.security_context_mut().cap_add = vec!["MKNOD".into()];
     });
     if !is_refused(engine, &new, EngineKind::Podman, [4, 4]) {
         assert_eq!(output_of(engine, &new), "read\nunwritten\n");

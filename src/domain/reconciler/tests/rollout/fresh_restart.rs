@@ -8,7 +8,7 @@ use crate::testkit::EngineBehavior;
 fn add_device(spec: &mut Spec) {
     let path = String::from("/dev/ttyUSB0");
     let device = Device { target: path.clone(), path, permissions: "rw".into() };
-    spec.security_context.devices.push(device);
+    spec.security_context_mut().devices.push(device);
 }
 
 fn add_any_host_port(spec: &mut Spec) {
