@@ -71,7 +71,7 @@ fn removal_requester(context: &AgentContext) -> Requester {
 /// Redacts volume driver options from the error of an operation that creates or mounts volumes.
 fn redact_error(op: &OperationKind, error: EngineError) -> EngineError {
     let spec = match op {
-        OperationKind::Create(new) => Some(&new.manifest.spec),
+        OperationKind::Create(request) => Some(&request.manifest.spec),
         OperationKind::Start(_, manifest, _) => manifest.as_ref().map(|manifest| &manifest.spec),
         _ => return error,
     };
@@ -176,7 +176,7 @@ fn check_image_is_synced(
 ) -> EngineResult<()> {
     let manifest = match op {
         OperationKind::Preflight(manifest, ..) => manifest,
-        OperationKind::Create(new) if new.image_id.is_none() => &new.manifest,
+        OperationKind::Create(request) if request.image_id.is_none() => &request.manifest,
         _ => return Ok(()),
     };
     Puller::new(context, engine).check_is_synced(&manifest.spec.image)
@@ -283,7 +283,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         OperationKind::EvictImage(swap) => {
             image_swap::evict(context, swap).map(|()| OperationResult::Removed)
         }
-        OperationKind::Create(new) => create(context, new.build()),
+        OperationKind::Create(request) => create(context, request.build()),
         OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
                 preflight::check(&manifest.spec)?;

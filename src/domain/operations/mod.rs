@@ -14,10 +14,10 @@ use crate::domain::workload::{Dispatch, InFlight, InFlightKind, Workload};
 use crate::limits;
 use start_limiter::StartLimiter;
 
-mod new_container;
+mod create_request;
 mod start_limiter;
 
-pub(crate) use new_container::new_container;
+pub(crate) use create_request::create_request;
 
 /// The engine operations in flight for workloads, and the workloads held back by the limit on
 /// concurrent container starts.

@@ -4,7 +4,7 @@
 use super::Reconciler;
 use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::journal::WriteAhead;
-use crate::domain::operations::new_container;
+use crate::domain::operations::create_request;
 use crate::domain::persistence::CommitKind;
 use crate::domain::ports;
 use crate::domain::protocol::{ContainerRef, Effect, Operation, OperationKind, Signal};
@@ -201,8 +201,8 @@ impl Reconciler {
             WriteAhead::Intent(Intent::Create { uid: uid.clone(), container_name })
         };
         let workload = self.cx.workloads.get(uid)?;
-        let new = new_container(&self.cx, workload, container, self.engine.kind());
-        Some(Call::new(InFlightKind::Create, OperationKind::Create(Box::new(new)), write_ahead))
+        let request = create_request(&self.cx, workload, container, self.engine.kind());
+        Some(Call::new(InFlightKind::Create, OperationKind::Create(Box::new(request)), write_ahead))
     }
 
     /// Prepares the engine call that removes the first of the workload's containers queued for

@@ -1,7 +1,7 @@
 //! Tests a node's relation to its cluster store: the connection, and a store that has lost data.
 
 use super::*;
-use crate::domain::operations::new_container;
+use crate::domain::operations::create_request;
 use crate::domain::protocol::ClusterConnection;
 use crate::domain::runtime::container::label;
 
@@ -83,7 +83,7 @@ fn configured_store_labels_cluster_containers_and_prevents_leaving() {
     for (name, expected) in [("web", Some("identifier")), ("local", None)] {
         let cx = &world.reconciler.cx;
         let workload = cx.workloads.by_key(&key(name)).unwrap();
-        let new = new_container(cx, workload, workload.record().current.clone().unwrap(), None);
+        let new = create_request(cx, workload, workload.record().current.clone().unwrap(), None);
         assert_eq!(new.build().labels.get(label::CLUSTER).map(String::as_str), expected);
     }
     let response = world.send_request(Request::LeaveCluster);

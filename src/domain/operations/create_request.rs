@@ -11,7 +11,7 @@ use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
 /// Describes how to create `container` for a workload, on an engine of the given kind.
-pub(crate) fn new_container(
+pub(crate) fn create_request(
     cx: &Cx,
     workload: &Workload,
     container: ContainerRecord,
