@@ -164,7 +164,7 @@ fn container(n: usize) -> Result<NewContainer> {
     let key =
         WorkloadKey { application: DnsLabel::parse("deploy")?, name: DnsLabel::parse(&name)? };
     let manifest =
-        WorkloadManifest { key, labels: BTreeMap::new(), spec: spec(), json: "{}".into() };
+        WorkloadManifest { key, labels: Default::default(), spec: spec(), json: "{}".into() };
     Ok(NewContainer {
         name: ContainerName::new(format!("bench-{name}-01234567")),
         manifest: Arc::new(manifest),

@@ -1,7 +1,7 @@
 //! Measures the CPU cost of one `Reconciler::step` and of a full compare (checking all workloads
 //! against the container list) with many workloads.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bargee::domain::ids::{
@@ -496,14 +496,14 @@ fn record(n: usize) -> Result<WorkloadRecord> {
 fn workload_manifest(n: usize) -> Result<WorkloadManifest> {
     let spec = Spec {
         command: Some(vec!["serve".to_owned(), "--port=80".to_owned()]),
-        env: BTreeMap::from([("TZ".to_owned(), "UTC".to_owned())]),
+        env: [("TZ".to_owned(), "UTC".to_owned())].into_iter().collect(),
         ..Spec::new("registry.example/shop/web:1.27")
     };
     let key = WorkloadKey {
         application: DnsLabel::parse(&format!("app-{}", n / 10))?,
         name: DnsLabel::parse(&format!("w-{n}"))?,
     };
-    Ok(WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() })
+    Ok(WorkloadManifest { key, labels: Default::default(), spec, json: "{}".into() })
 }
 
 fn container_summary(record: &WorkloadRecord) -> ContainerSummary {

@@ -159,7 +159,7 @@ fn decode_files<'a>(
 /// Renders a manifest like [`WorkloadManifest::json`], but with `***` for each environment value.
 pub fn masked_json(manifest: &WorkloadManifest) -> String {
     let mut spec = manifest.spec.clone();
-    spec.env.values_mut().for_each(|value| *value = "***".to_owned());
+    spec.env.iter_mut().for_each(|(_, value)| *value = "***".to_owned());
     workload::render::manifest(&manifest.key, &manifest.labels, &spec)
 }
 

@@ -1,6 +1,5 @@
 //! Builds the manifests of test workloads, and defines how the process of each test image behaves.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bargee::domain::ids::{DnsLabel, WorkloadKey};
@@ -76,7 +75,7 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
     for &TestDependency(other, condition, on_update) in workload.depends_on.iter().flatten() {
         spec.depends_on.insert(key(other), Dependency { condition, on_update });
     }
-    let labels = BTreeMap::from([("label".to_owned(), workload.label.to_string())]);
+    let labels = [("label".to_owned(), workload.label.to_string())].into_iter().collect();
     Arc::new(WorkloadManifest { key: key(workload.key), labels, spec, json: "{}".into() })
 }
 

@@ -121,7 +121,7 @@ pub fn workload(
             wire::RejectedResize { generation: resize.generation, message: resize.message }
         }),
         dependencies: context.dependency_index.dependencies(status, context.now),
-        labels: status.manifest.labels.clone(),
+        labels: status.manifest.labels.clone().into_iter().collect(),
         cluster: None,
         manifest: visible_manifest(&status.manifest, status.source, context.role),
     }

@@ -102,7 +102,6 @@ fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static st
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use super::*;
@@ -120,7 +119,7 @@ pub(crate) mod tests {
         let label = |text| DnsLabel::parse(text).unwrap();
         let manifest = WorkloadManifest {
             key: WorkloadKey { application: label("shop"), name: label("db") },
-            labels: BTreeMap::new(),
+            labels: Default::default(),
             spec: Spec::new("image:1"),
             json: "{}".into(),
         };

@@ -82,7 +82,7 @@ impl CreateRequest {
     }
 
     fn labels(&self) -> BTreeMap<String, String> {
-        let mut labels = self.manifest.labels.clone();
+        let mut labels = BTreeMap::from_iter(self.manifest.labels.clone());
         labels.extend(self.owner_labels().chain(owned([
             (label::UID, self.uid.as_str()),
             (label::NAME, self.key.name.as_str()),
@@ -102,7 +102,7 @@ impl CreateRequest {
     }
 
     fn env(&self) -> BTreeMap<String, String> {
-        let mut variables = self.manifest.spec.env.clone();
+        let mut variables = BTreeMap::from_iter(self.manifest.spec.env.clone());
         variables.extend(owned([
             ("BARGEE_UID", self.uid.as_str()),
             ("BARGEE_NAME", self.key.name.as_str()),

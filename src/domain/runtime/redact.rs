@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn longer_values_of_a_managed_workload_are_secret() {
         let env = [("DEBUG", "true"), ("PW", "hunter2")].map(|(k, v)| (k.to_owned(), v.to_owned()));
-        let spec = Spec { env: env.into(), ..Spec::new("image") };
+        let spec = Spec { env: env.into_iter().collect(), ..Spec::new("image") };
         assert_eq!(secret_names(&spec, Source::Managed).as_deref(), Some("PW"));
         assert_eq!(secret_names(&spec, Source::Local), None);
     }

@@ -24,6 +24,6 @@ pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
 pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use workload::{
     CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Port, Protocol, PullPolicy,
-    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, UpdateStrategy, ValidationError,
-    WorkloadManifest,
+    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, StringMap, UpdateStrategy,
+    ValidationError, WorkloadManifest, string_map,
 };

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{CatalogMounts, ItemKey};
@@ -18,13 +19,23 @@ use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::FileLine;
 
+/// Labels or environment variables, sorted by name.
+pub type StringMap = LiteMap<String, String>;
+
+/// Converts `map` to a [`StringMap`] without spare capacity.
+pub fn string_map(map: BTreeMap<String, String>) -> StringMap {
+    let mut compact = StringMap::with_capacity(map.len());
+    compact.extend(map);
+    compact
+}
+
 /// A validated workload manifest, with defaults filled in.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WorkloadManifest {
     /// The workload's `application/name`, by which users and dependencies refer to it.
     pub key: WorkloadKey,
     /// User-defined labels, copied to the container when it is created.
-    pub labels: BTreeMap<String, String>,
+    pub labels: StringMap,
     /// The container to run, and the rules for starting, restarting and updating it.
     pub spec: Spec,
     /// The whole manifest as JSON, with defaults filled in. This text is stored and returned by the
@@ -77,7 +88,7 @@ pub struct Spec {
     /// The engine's name for the OCI runtime that runs the container. `None` uses the default.
     pub runtime: Option<String>,
     /// Environment variables, in addition to the `BARGEE_` variables that the agent injects.
-    pub env: BTreeMap<String, String>,
+    pub env: StringMap,
     /// Environment variables whose values are read from host files when a container is created.
     pub env_files: BTreeMap<String, EnvFile>,
     /// Host files with `NAME=value` lines, which are read when a container is created. A later file
@@ -410,7 +421,7 @@ impl Spec {
             tty: false,
             stdin: false,
             runtime: None,
-            env: BTreeMap::new(),
+            env: StringMap::new(),
             env_files: BTreeMap::new(),
             dotenv_files: Vec::new(),
             ports: Vec::new(),

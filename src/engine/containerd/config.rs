@@ -187,7 +187,8 @@ mod tests {
     fn new_container(spec: Spec, network: bool) -> NewContainer {
         let label = |text| DnsLabel::parse(text).unwrap();
         let key = WorkloadKey { application: label("shop"), name: label("web") };
-        let declared = WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() };
+        let declared =
+            WorkloadManifest { key, labels: Default::default(), spec, json: "{}".into() };
         NewContainer {
             name: ContainerName::new("bargee-web-1"),
             manifest: Arc::new(declared),

@@ -1,12 +1,11 @@
 //! Builds the container of the ioFog Controller from the settings of a `ControlPlane` manifest.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::fields::{DATABASE_VOLUME, TLS_FILES};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
-    Check, HealthCheck, Mount, MountSource, OnUnhealthy, Port, Protocol, Spec, Test,
+    Check, HealthCheck, Mount, MountSource, OnUnhealthy, Port, Protocol, Spec, StringMap, Test,
 };
 use crate::domain::time::Millis;
 
@@ -100,7 +99,7 @@ pub fn build(key: &WorkloadKey, settings: Settings) -> Spec {
 
 /// Returns a port mapping from `host` to the container port in the environment variable `variable`,
 /// or to the port `default` if that variable is not set.
-fn port(env: &BTreeMap<String, String>, variable: &str, default: u16, host: HostPort) -> Port {
+fn port(env: &StringMap, variable: &str, default: u16, host: HostPort) -> Port {
     let container_port = env.get(variable).and_then(|text| text.parse().ok()).unwrap_or(default);
     Port { host_ip: host.0, host_port: Some(host.1), container_port, protocol: Protocol::Tcp }
 }

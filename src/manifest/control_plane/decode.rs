@@ -1,6 +1,6 @@
 //! Decodes and validates a manifest of kind `ControlPlane`. Error messages never include a secret.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use base64::Engine as _;
@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::container::{self, HostPort, LOG_PATH, Settings, TLS_PATH};
 use super::fields::{self, MASK, ValueType};
 use crate::domain::ids::{DnsLabel, WorkloadKey};
-use crate::domain::spec::{Spec, WorkloadManifest, image_ref};
+use crate::domain::spec::{Spec, StringMap, WorkloadManifest, image_ref};
 use crate::manifest::enums::{self, choice};
 use crate::manifest::quantity::number;
 use crate::manifest::translate::given;
@@ -45,7 +45,7 @@ pub fn decode(
     let mut reader = SpecReader::new(is_edgelet, context);
     document.required("spec", |field| reader.read_mapping(field, &fields::SPEC))?;
     reader.check_combinations(root);
-    let (key, labels) = (key?, BTreeMap::new());
+    let (key, labels) = (key?, StringMap::new());
     let spec = container::build(&key, reader.settings);
     if spec.ports[0].container_port == spec.ports[1].container_port {
         root.report_at("spec.console.port", "the console and the API must use different ports");

@@ -74,8 +74,8 @@ fn ports_tls_and_database_path_configure_the_container() {
     assert_eq!(spec.mounts[0].source, MountSource::Volume("iofog-controller-db".into()));
     assert_eq!(spec.mounts[0].target, "/db");
     assert!(spec.mounts[2].read_only);
-    assert_eq!(spec.env["TLS_PATH_KEY"], format!("{}/tls.key", spec.mounts[2].target));
-    assert_eq!(spec.env["SERVER_DEV_MODE"], "false");
+    assert_eq!(spec.env[&"TLS_PATH_KEY".to_owned()], format!("{}/tls.key", spec.mounts[2].target));
+    assert_eq!(spec.env[&"SERVER_DEV_MODE".to_owned()], "false");
 }
 
 #[test]

@@ -244,7 +244,10 @@ fn validates_env() {
             "7: spec.env.\"a\\0\": the label or variable has a control character in its name",
         ),
     ]);
-    assert_eq!(accepted(&workload("  env: {BARGEE_MINE: x}\n")).spec.env["BARGEE_MINE"], "x");
+    assert_eq!(
+        accepted(&workload("  env: {BARGEE_MINE: x}\n")).spec.env[&"BARGEE_MINE".to_owned()],
+        "x"
+    );
     let name = "A".repeat(129);
     let error = format!(
         "7: spec.env.{:?}...: the label or variable has a name of more than 128 bytes",

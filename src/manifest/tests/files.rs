@@ -16,7 +16,10 @@ fn apply_accepts_multiple_documents_and_files() {
     let keys: Vec<String> = workloads.iter().map(|workload| workload.key.to_string()).collect();
     assert_eq!(keys, ["default/a", "default/b", "default/c"]);
     let env = &workloads[2].spec.env;
-    assert_eq!((&*env["A"], &*env["B"], &*env["C"]), ("1", "true", "ä/\n"));
+    assert_eq!(
+        (&*env[&"A".to_owned()], &*env[&"B".to_owned()], &*env[&"C".to_owned()]),
+        ("1", "true", "ä/\n")
+    );
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn settings_without_effect_do_not_fail_the_microservice() {
     fields["annotations"] = json!({"a": {"b": 1}, "bargee.uid": "x", "c=d": "", "e": "\0"});
     fields["addedLater"] = json!({"x": 1});
     let WorkloadManifest { labels, spec, .. } = converted(&fields).unwrap();
-    assert_eq!(labels, [("a".to_owned(), r#"{"b":1}"#.to_owned())].into());
+    assert_eq!(Vec::from_iter(labels), [("a".to_owned(), r#"{"b":1}"#.to_owned())]);
     assert!(spec.network == Network::Host && spec.security_context.privileged);
     assert_eq!((spec.ports.len(), spec.mounts.len()), (0, 1));
 

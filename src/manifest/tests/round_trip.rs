@@ -336,7 +336,7 @@ fn spec() -> impl Strategy<Value = Spec> {
                 command,
                 working_dir,
                 user,
-                env,
+                env: env.into_iter().collect(),
                 env_files,
                 ports,
                 expose: Default::default(),
@@ -368,6 +368,7 @@ proptest! {
         spec in spec(),
     ) {
         let key = WorkloadKey { application, name };
+        let labels = labels.into_iter().collect();
         let text = render::manifest(&key, &labels, &spec);
         let declared = WorkloadManifest { key, labels, spec, json: text.as_str().into() };
         prop_assert_eq!(parse_stored(&text), Ok(declared.clone()));

@@ -11,7 +11,8 @@ use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
     CatalogItem, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources, RestartPolicy,
-    RestartSpec, Spec, StopSpec, UpdateStrategy, WorkloadManifest, engine_support, image_ref,
+    RestartSpec, Spec, StopSpec, StringMap, UpdateStrategy, WorkloadManifest, engine_support,
+    image_ref, string_map,
 };
 use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
@@ -163,7 +164,7 @@ fn workload(root: &Field, document: &Members, context: &mut ParseContext) -> Opt
 /// Applies the validation rules that hold only for newly submitted manifests. A stored manifest is
 /// exempt, because an earlier version of the agent may have accepted it and its workload must still
 /// load.
-fn check_new_manifest(root: &Field, labels: &BTreeMap<String, String>, spec: &Spec) -> Option<()> {
+fn check_new_manifest(root: &Field, labels: &StringMap, spec: &Spec) -> Option<()> {
     let image = image_ref::validation_error(&spec.image).map(|error| {
         let has_variable = spec.image.contains('$');
         if has_variable { format!("{error}; variables are not substituted") } else { error }
@@ -187,17 +188,14 @@ fn check_new_manifest(root: &Field, labels: &BTreeMap<String, String>, spec: &Sp
     is_valid.then_some(())
 }
 
-fn metadata(
-    field: &Field,
-    context: &mut ParseContext,
-) -> Option<(WorkloadKey, BTreeMap<String, String>)> {
+fn metadata(field: &Field, context: &mut ParseContext) -> Option<(WorkloadKey, StringMap)> {
     let members = field.members(&schema::METADATA)?;
     let name = members.required("name", label);
     let application = match members.get("application") {
         Some(field) => label(&field),
         None => DnsLabel::parse("default").ok(),
     };
-    let labels = members.or_default("labels", strings::labels);
+    let labels = string_map(members.or_default("labels", strings::labels));
     let key = WorkloadKey { application: application?, name: name? };
     let is_first = context.claim_name(&members.get("name")?, &key);
     members.if_valid((key, labels)).filter(|_| is_first)
@@ -229,7 +227,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
     let spec = Spec {
         registry: members.optional("registry", |field| registry_name(field, context)),
-        env,
+        env: string_map(env),
         env_files,
         dotenv_files: members.or_default("envFile", env::dotenv_files),
         pull,

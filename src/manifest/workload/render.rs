@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
-    HealthCheck, ItemKind, Resources, SecurityContext, Spec, UpdateStrategy,
+    HealthCheck, ItemKind, Resources, SecurityContext, Spec, StringMap, UpdateStrategy,
 };
 use crate::manifest::enums;
 use crate::util::size::format_size;
@@ -58,21 +58,21 @@ impl Serialize for Object {
 }
 
 /// Renders a manifest as one line of JSON. Parsing the result gives the same workload.
-pub fn manifest(key: &WorkloadKey, labels: &BTreeMap<String, String>, spec: &Spec) -> String {
+pub fn manifest(key: &WorkloadKey, labels: &StringMap, spec: &Spec) -> String {
     cluster_manifest(key, labels, spec, Object::default())
 }
 
 /// Renders a manifest as one line of JSON, with `cluster_fields` added to its `spec`.
 pub fn cluster_manifest(
     key: &WorkloadKey,
-    labels: &BTreeMap<String, String>,
+    labels: &StringMap,
     spec: &Spec,
     cluster_fields: Object,
 ) -> String {
     let metadata = Object::default()
         .with("name", key.name.as_str())
         .with("application", key.application.as_str())
-        .with("labels", labels);
+        .with("labels", BTreeMap::from_iter(labels));
     let mut spec = spec_json(key, spec);
     spec.0.extend(cluster_fields.0);
     document("Workload", metadata, spec)

@@ -157,7 +157,7 @@ fn parse(text: &str) -> Result<WorkloadManifest, String> {
     spec.env_files.insert("PW".to_owned(), EnvFile { path: "/pw".to_owned(), secret_digest: None });
     Ok(WorkloadManifest {
         key: WorkloadKey { application: label("application")?, name: label("name")? },
-        labels: BTreeMap::new(),
+        labels: Default::default(),
         spec,
         json: text.into(),
     })

@@ -41,7 +41,7 @@ pub fn container(name: &str, command: &[&str]) -> NewContainer {
     ];
     let labels = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let spec = spec(command);
-    let declared = WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() };
+    let declared = WorkloadManifest { key, labels: Default::default(), spec, json: "{}".into() };
     NewContainer {
         name: ContainerName::new(instance),
         manifest: Arc::new(declared),

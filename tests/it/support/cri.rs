@@ -81,7 +81,7 @@ pub fn run(engine: &Engine, name: &str, labels: BTreeMap<String, String>) -> Str
     let placeholder = || DnsLabel::parse("some").unwrap();
     let key = WorkloadKey { application: placeholder(), name: placeholder() };
     let workload_manifest =
-        WorkloadManifest { key, labels: BTreeMap::new(), spec, json: "{}".into() };
+        WorkloadManifest { key, labels: Default::default(), spec, json: "{}".into() };
     let new = NewContainer {
         name: ContainerName::new(name),
         manifest: Arc::new(workload_manifest),

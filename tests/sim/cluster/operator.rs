@@ -80,7 +80,7 @@ pub fn key(name: &str) -> WorkloadKey {
 
 /// Returns the manifest's `VERSION` environment variable, which identifies the apply it came from.
 pub fn version(manifest: &WorkloadManifest) -> u64 {
-    manifest.spec.env["VERSION"].parse().unwrap()
+    manifest.spec.env[&"VERSION".to_owned()].parse().unwrap()
 }
 
 pub(super) fn manifest(application: &str, name: &str, version: u64, fields: &str) -> String {

@@ -92,7 +92,7 @@ fn set_desired_state(
     item.created_at = stored.created_at_ms;
     item.has_health_check = manifest.spec.check().is_some();
     item.one_off = stored.one_off.is_some();
-    item.labels = manifest.labels.clone();
+    item.labels = manifest.labels.clone().into_iter().collect();
     if role == Role::Admin {
         item.manifest = RawValue::from_string(stored.manifest.clone()).ok();
     }

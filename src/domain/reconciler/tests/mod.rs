@@ -86,7 +86,7 @@ fn workload(name: &str, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest>
     let label = |text| DnsLabel::parse(text).unwrap();
     Arc::new(WorkloadManifest {
         key: WorkloadKey { application: label("default"), name: label(name) },
-        labels: BTreeMap::new(),
+        labels: Default::default(),
         spec,
         json: "{}".into(),
     })

@@ -180,7 +180,6 @@ impl ProbeState {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use super::*;
     use crate::domain::ids::{ContainerId, DnsLabel, WorkloadKey};
@@ -202,7 +201,7 @@ mod tests {
         let label = |text| DnsLabel::parse(text).unwrap();
         let manifest = WorkloadManifest {
             key: WorkloadKey { application: label("default"), name: label("web") },
-            labels: BTreeMap::new(),
+            labels: Default::default(),
             spec: Spec { health_check: Some(HealthCheck::On(check)), ..Spec::new("image:1") },
             json: "{}".into(),
         };

@@ -241,7 +241,7 @@ fn full_container() -> NewContainer {
                 application: DnsLabel::parse("shop").unwrap(),
                 name: DnsLabel::parse("web").unwrap(),
             },
-            labels: BTreeMap::new(),
+            labels: Default::default(),
             spec: full_spec(),
             json: "{}".into(),
         }),

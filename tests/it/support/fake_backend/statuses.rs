@@ -1,6 +1,5 @@
 //! Builds sample workload statuses and state transitions for tests.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bargee::domain::ids::{BootId, ContainerId, DnsLabel, Source, Uid, WorkloadKey};
@@ -24,7 +23,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         uid: Uid::new(uid),
         manifest: Arc::new(WorkloadManifest {
             key,
-            labels: BTreeMap::new(),
+            labels: Default::default(),
             spec: Spec::new("nginx:1.27"),
             json: manifest.into(),
         }),

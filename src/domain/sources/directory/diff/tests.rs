@@ -12,7 +12,7 @@ fn key(name: &str) -> WorkloadKey {
 }
 
 fn workload(name: &str) -> Arc<WorkloadManifest> {
-    let (labels, spec) = (BTreeMap::new(), Spec::new("image:1"));
+    let (labels, spec) = (Default::default(), Spec::new("image:1"));
     Arc::new(WorkloadManifest { key: key(name), labels, spec, json: "{}".into() })
 }
 
