@@ -72,6 +72,18 @@ fn tombstone_options_apply_to_a_removal_that_is_already_waiting() {
 }
 
 #[test]
+fn waiting_removal_whose_tombstone_was_lost_is_still_reported_and_can_be_forced() {
+    let (mut world, mut cluster) = node_with(&[&plain("db"), &dependent("web", "db")]);
+    cluster.remove("db", Deletion::default()).send(&mut world);
+    cluster.0.tombstones.clear();
+    cluster.add_change();
+    cluster.send(&mut world);
+    assert_eq!(world.reported("db").state, State::StoppingWaitingToStop.text());
+    cluster.remove("db", Deletion { force: true, volumes: false }).send(&mut world);
+    assert!(world.report("db").removed);
+}
+
+#[test]
 fn new_instance_replaces_one_that_has_a_tombstone() {
     let (mut world, mut cluster) = node_with(&[&with_port("web", 80)]);
     let old = world.container_id("web");
