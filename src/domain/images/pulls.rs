@@ -1,7 +1,7 @@
 //! Schedules image pulls: one per image, within an overall limit and a limit per registry, so that
 //! a hanging registry does not block the others. A pull is canceled when nothing waits for it
-//! anymore, or when it stalls. Until it ends, it then counts against the overall limit but not
-//! against its registry's.
+//! anymore, or when it stalls. A canceled pull counts against the overall limit until its engine
+//! call returns, but no longer against the limit per registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

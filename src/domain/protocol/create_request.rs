@@ -24,9 +24,9 @@ pub struct CreateRequest {
     pub name: ContainerName,
     /// The manifest that the container runs.
     pub manifest: Arc<WorkloadManifest>,
-    /// The ID of the preferred image. See [`NewContainer::image_id`].
+    /// The ID of the image of an earlier container with the same spec, to reuse if it still exists.
     pub image_id: Option<ImageId>,
-    /// The tag to give back to the image. See [`NewContainer::former_tag`].
+    /// The tag that an update removed from the image, to restore.
     pub former_tag: Option<String>,
     /// The host ports that must be free before the container is created.
     pub ports_to_check: Vec<Port>,
@@ -38,8 +38,8 @@ pub struct CreateRequest {
     pub source: Source,
     /// The workload generation that the container runs.
     pub generation: u64,
-    /// The hash of the spec as it was deployed. `manifest` differs from that spec if a rollback had
-    /// to pull the image again by its digest.
+    /// The hash of the spec as it was deployed. If a rollback pulled the old image by digest,
+    /// `manifest` names that digest and has a different hash.
     pub spec_hash: SpecHash,
     /// True for a `bargee run --rm` job.
     pub auto_remove: bool,
@@ -49,7 +49,7 @@ pub struct CreateRequest {
     pub store: StoreId,
     /// The name of the node.
     pub node: String,
-    /// The identifier of the cluster store, if the workload comes from a cluster.
+    /// The identifier of the cluster's etcd or Redis store, if the workload comes from a cluster.
     pub cluster_store: Option<String>,
     /// The kind of container engine, if it has been detected.
     pub engine: Option<EngineKind>,

@@ -240,9 +240,9 @@ pub struct ContainerDetails {
     pub id: ContainerId,
     /// The container's lifecycle state at the time of the inspect.
     pub state: ContainerState,
-    /// The agent's labels, or `None` if the container does not belong to bargee. Check ownership
-    /// only on a fresh inspect result, because a workload drops the labels from the details that it
-    /// stores, unless its container shares a network namespace.
+    /// The agent's labels, or `None` if the container does not belong to bargee. Also `None` in a
+    /// workload's cached copy, unless the container joined another's network namespace. Check
+    /// ownership only on a fresh inspect result.
     pub labels: Option<Box<OwnerLabels>>,
     /// When the container last started, in Unix nanoseconds on the engine's clock, or 0 if it never
     /// did. Together with the container ID, this time identifies one execution of the container,

@@ -193,7 +193,8 @@ impl Workload {
             let interval = Millis(limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
             self.postpone_until(context.now.instant + interval);
         }
-        // Drop the labels to save memory, unless `joined_owner` needs their network owner.
+        // Drop the labels to save memory. Keep them if they name the container whose network
+        // namespace this one joined, which `joined_owner` reads.
         details.labels.take_if(|labels| labels.network_owner.is_none());
         self.set_observation(slot, Observation::Present(Box::new(details)));
         match slot {

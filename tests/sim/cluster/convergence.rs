@@ -29,8 +29,9 @@ impl Cluster {
         view
     }
 
-    /// Returns the workloads that devices have without an assignment or tombstone. This includes
-    /// a workload whose removal waits for dependents, if the store has lost its tombstone.
+    /// Returns the workloads on devices for which the cluster store has neither an assignment nor a
+    /// tombstone (an order to remove them). This includes one whose removal is waiting for
+    /// dependents, if the store has lost its tombstone.
     pub(super) fn unassigned_instances(&self) -> Vec<(NodeName, WorkloadKey)> {
         let (view, mut found) = (self.view(), Vec::new());
         for node in &self.nodes {
