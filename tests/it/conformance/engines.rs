@@ -37,7 +37,8 @@ pub struct PullableImage {
     pub image: String,
     /// An image reference in the test image's repository, with a tag that does not exist.
     pub missing_tag: String,
-    registry: Option<Registry>,
+    /// The registry that serves the image, or `None` for the in-memory engine.
+    pub registry: Option<Registry>,
 }
 
 impl PullableImage {
@@ -139,7 +140,7 @@ impl EngineUnderTest {
             )
         };
         let Some(engine) = &self.memory else {
-            let registry = Registry::start();
+            let registry = Registry::start_with_unique_repository();
             let (image, absent) = (registry.image("1"), registry.image("none"));
             return PullableImage { image, missing_tag: absent, registry: Some(registry) };
         };

@@ -33,7 +33,8 @@ pub const BYTES_BEFORE_DISCONNECT: usize = 5 << 20;
 /// The first byte that a TLS client sends.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// A registry that serves `shop/web:1` until the test process exits. The image contains `/busybox`.
+/// A registry that serves one repository, at first with the tag `1`, until the test process exits.
+/// Its images contain `/busybox`.
 #[derive(Debug)]
 pub struct Registry {
     address: SocketAddr,
@@ -43,6 +44,7 @@ pub struct Registry {
 #[derive(Debug)]
 struct Shared {
     address: SocketAddr,
+    repository: String,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -80,11 +82,23 @@ enum Mode {
 type Content = BTreeMap<String, (&'static str, Vec<u8>)>;
 
 impl Registry {
-    /// Starts the registry on a free loopback port, where engines allow plain HTTP.
+    /// Starts a registry for `shop/web` on a free loopback port, where engines allow plain HTTP.
     pub fn start() -> Self {
+        Self::start_with_repository(|_| "shop/web".to_owned())
+    }
+
+    /// Starts a registry whose repository name no other test uses. containerd records the source of
+    /// a layer without the registry's port, so concurrent pulls of `shop/web` from two test
+    /// registries would count toward each other's progress.
+    pub fn start_with_unique_repository() -> Self {
+        Self::start_with_repository(|port| format!("shop/web-{port}"))
+    }
+
+    fn start_with_repository(name_for_port: fn(u16) -> String) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let content = content("1", LAYER_BYTES, &format!("first of {address}"));
+        let repository = name_for_port(address.port());
+        let content = content(&repository, "1", LAYER_BYTES, &format!("first of {address}"));
         let state = State {
             content,
             mode: Mode::Normal,
@@ -93,7 +107,8 @@ impl Registry {
             aborted_downloads: 0,
             active_downloads: 0,
         };
-        let shared = Shared { address, state: Mutex::new(state), changed: Condvar::new() };
+        let shared =
+            Shared { address, repository, state: Mutex::new(state), changed: Condvar::new() };
         let shared = Arc::new(shared);
         let registry = Self { address, shared: Arc::clone(&shared) };
         let accept = move || {
@@ -108,7 +123,7 @@ impl Registry {
 
     /// Returns the reference of the registry's image with this tag.
     pub fn image(&self, tag: &str) -> String {
-        format!("{}/shop/web:{tag}", self.address)
+        format!("{}/{}:{tag}", self.address, self.shared.repository)
     }
 
     /// Returns the `address:port` that image references use for this registry.
@@ -134,7 +149,8 @@ impl Registry {
     /// bytes.
     pub fn publish_large(&self, tag: &str, bytes: usize) {
         let marker = format!("{tag}, later, of {}", self.address);
-        self.shared.state.lock().unwrap().content.extend(content(tag, bytes, &marker));
+        let content = content(&self.shared.repository, tag, bytes, &marker);
+        self.shared.state.lock().unwrap().content.extend(content);
     }
 
     /// Makes the test registry require the credentials `user:password`. Like most registries, it
@@ -372,7 +388,7 @@ fn config(layer: &[u8]) -> String {
     )
 }
 
-fn content(tag: &str, bytes: usize, marker: &str) -> Content {
+fn content(repository: &str, tag: &str, bytes: usize, marker: &str) -> Content {
     const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
     const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
     let layer = tar("busybox", &unique_busybox(bytes, marker));
@@ -386,9 +402,9 @@ fn content(tag: &str, bytes: usize, marker: &str) -> Content {
         describe("application/vnd.docker.container.image.v1+json", config.as_bytes()),
         describe(LAYER, &layer),
     );
-    let blob = |bytes: &[u8]| format!("/v2/shop/web/blobs/{}", digest(bytes));
-    let by_digest = format!("/v2/shop/web/manifests/{}", digest(manifest.as_bytes()));
-    let by_tag = format!("/v2/shop/web/manifests/{tag}");
+    let blob = |bytes: &[u8]| format!("/v2/{repository}/blobs/{}", digest(bytes));
+    let by_digest = format!("/v2/{repository}/manifests/{}", digest(manifest.as_bytes()));
+    let by_tag = format!("/v2/{repository}/manifests/{tag}");
     BTreeMap::from([
         ("/v2/".to_owned(), ("application/json", b"{}".to_vec())),
         (by_tag, (MANIFEST, manifest.clone().into_bytes())),
@@ -445,8 +461,8 @@ fn serve(mut stream: TcpStream, shared: &Shared) {
             Lookup::Unauthorized => {
                 let challenge = format!(
                     "WWW-Authenticate: Bearer realm=\"http://{}/token\",service=\"shop\",\
-                     scope=\"repository:shop/web:pull\"\r\n",
-                    shared.address
+                     scope=\"repository:{}:pull\"\r\n",
+                    shared.address, shared.repository
                 );
                 // Omit the reason phrase from the HTTP status line, as registries that use HTTP/2
                 // do.

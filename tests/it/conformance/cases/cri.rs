@@ -179,7 +179,7 @@ pub fn followed_log_is_complete_across_rotations(engine: &EngineUnderTest) {
 }
 
 pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) {
-    let registry = Registry::start();
+    let registry = Registry::start_with_unique_repository();
     let image = registry.image("1");
     registry.trickle();
     let (sender, reports) = channel();
@@ -190,8 +190,7 @@ pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) 
                 let _ = sender.send(progress);
             })
         });
-        let progress = reports.recv_timeout(crate::conformance::helpers::DEADLINE).unwrap();
-        assert!(progress.total_bytes > 0, "{progress:?}");
+        until("the pull to report a size", || reports.try_iter().find(|it| it.total_bytes > 0));
         registry.wait_for_download();
         cancel.cancel();
         pull.join().unwrap()

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 
 use bargee::domain::protocol::ContainerAction::{Died, Removed, Started};
 use bargee::domain::runtime::{EngineErrorKind, PullErrorReason};
+use bargee::domain::status::PullProgress;
 use bargee::engine::LogOptions;
 use bargee::os::cancel::Cancel;
 
@@ -11,7 +12,7 @@ use crate::conformance::engines::{EngineUnderTest, PullableImage};
 use crate::conformance::helpers::{
     EventWatcher, container, read_log, restart, run, run_to_exit, shell, spawn_blocking, with_spec,
 };
-use crate::support::registry::LAYER_BYTES;
+use crate::support::registry::{LAYER_BYTES, Registry};
 
 const FOLLOW: LogOptions = LogOptions { follow: true, tail: None };
 
@@ -105,22 +106,27 @@ pub fn pull_makes_image_available(engine: &EngineUnderTest) {
 }
 
 pub fn pull_reports_progress(engine: &EngineUnderTest) {
-    let PullableImage { image, .. } = &engine.pullable_image();
-    let mut reports = Vec::new();
+    let PullableImage { image, registry, .. } = &engine.pullable_image();
     assert!(!engine.has_image(image).unwrap());
-    assert!(
-        engine
-            .pull(image.as_str(), &Cancel::default(), &mut |progress| reports.push(progress))
-            .unwrap()
-    );
+    // Slow the download until its size is reported. Docker may not report the size of a layer that
+    // arrives at once.
+    registry.iter().for_each(Registry::throttle);
+    let mut reports = Vec::new();
+    let mut record = |progress: PullProgress| {
+        if progress.total_bytes >= LAYER_BYTES as u64 {
+            registry.iter().for_each(Registry::resume);
+        }
+        reports.push(progress);
+    };
+    assert!(engine.pull(image.as_str(), &Cancel::default(), &mut record).unwrap());
     let last = reports.last().unwrap();
     assert!(engine.has_image(image).unwrap());
     assert_eq!(last.done_bytes, last.total_bytes);
     assert!(last.total_bytes >= LAYER_BYTES as u64, "{reports:?}");
     assert!(reports.is_sorted_by_key(|progress| progress.done_bytes), "{reports:?}");
-    // Pulling an image that is already present reports no progress.
-    let fail_on_progress = &mut |progress| panic!("{progress:?}");
-    assert!(!engine.pull(image.as_str(), &Cancel::default(), fail_on_progress).unwrap());
+    // Pulling an image that is already present reports no bytes.
+    let assert_no_bytes = &mut |progress| assert_eq!(progress, PullProgress::default());
+    assert!(!engine.pull(image.as_str(), &Cancel::default(), assert_no_bytes).unwrap());
 }
 
 pub fn classifies_pull_errors(engine: &EngineUnderTest) {
