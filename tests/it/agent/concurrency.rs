@@ -53,6 +53,7 @@ fn status_requests_are_not_blocked_by_hanging_exec_and_logs() {
     device.engine.inject(Route::CreateExec, InjectedFault::Hang);
     device.engine.inject(Route::Logs, InjectedFault::Hang);
     thread::scope(|scope| {
+        scopeguard::defer!(device.engine.clear_faults());
         for _ in 0..limits::API_THREADS {
             scope.spawn(|| device.cli(&["exec", "web", "--", "true"]));
             scope.spawn(|| device.cli(&["logs", "web"]));
@@ -65,7 +66,6 @@ fn status_requests_are_not_blocked_by_hanging_exec_and_logs() {
         until("all requests to hang", || (hanging() == all).then_some(()));
         assert_eq!(device.cli(&["ps"]).code, 0);
         assert_eq!(hanging(), all);
-        device.engine.clear_faults();
     });
 }
 

@@ -48,6 +48,9 @@ fn relayed_pair() -> (UnixStream, UnixStream) {
 fn relay_carries_more_than_its_buffers_in_both_directions_at_once() {
     let (client, server) = relayed_pair();
     client.set_read_timeout(Some(DEADLINE)).unwrap();
+    client.set_write_timeout(Some(DEADLINE)).unwrap();
+    server.set_read_timeout(Some(DEADLINE)).unwrap();
+    server.set_write_timeout(Some(DEADLINE)).unwrap();
     let sent: Vec<u8> = (0..=250).collect::<Vec<u8>>().repeat(64 << 10);
     let mut received = Vec::new();
     thread::scope(|scope| {

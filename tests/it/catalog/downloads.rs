@@ -12,6 +12,7 @@ use bargee::domain::status::ItemErrorReason::{
 };
 use bargee::domain::status::PullProgress;
 use bargee::os::cancel::Cancel;
+use scopeguard::defer;
 use serde_json::{Value, json};
 
 use super::{Fixture, REPO, empty_layout};
@@ -148,6 +149,7 @@ fn running_download_survives_a_layout_and_resumes_after_cancel() {
     fixture.registry.stall_after(3);
     let (cancel, mut totals) = (Cancel::default(), Vec::new());
     thread::scope(|scope| {
+        defer!(fixture.registry.resume());
         let pulling = scope.spawn(|| {
             let mut record = |progress: PullProgress| totals.push(progress.total_bytes);
             fixture.catalog.pull(&fixture.request, &mut record, &cancel)
@@ -160,7 +162,6 @@ fn running_download_survives_a_layout_and_resumes_after_cancel() {
         assert_eq!(pulling.join().unwrap().unwrap_err().reason, Other);
     });
     assert_eq!(totals.first(), Some(&8));
-    fixture.registry.resume();
     assert_eq!(fixture.pull_files(), ["w=01234567"]);
     assert_eq!(fixture.registry.download_offsets(), [0, 3]);
 }

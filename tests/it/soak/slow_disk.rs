@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use bargee::os::clock;
+use scopeguard::defer;
 use serde_json::Value;
 
 use crate::e2e::adoption::container_runs;
@@ -67,6 +68,7 @@ fn b158_restarts_and_counts_crashes_while_each_sync_takes_20_s() {
     let args = ["-e", &format!("trace={SYNCS}"), "-e", &inject];
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
+        defer!(done.store(true, Ordering::SeqCst));
         let strace = Strace::attach(agent.pid(), &args, &dir.path().join("log"));
         let reads = scope.spawn(|| poll_api(&agent, &done));
         let start_ms = clock::boot_ms();

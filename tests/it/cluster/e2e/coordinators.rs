@@ -2,13 +2,12 @@
 
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::cluster::transaction::Entry;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
 use super::harness::{
     RUNNING, SHORT_LEADERSHIP, STEADY, TestCluster, fingerprint, service, within,
 };
 use crate::support::agent::Agent;
+use crate::support::frozen::Frozen;
 use crate::support::timing::NEVER;
 use crate::support::until;
 
@@ -50,11 +49,10 @@ fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
     let cluster = TestCluster::start(SHORT_LEADERSHIP);
     let (leader, follower) = two_coordinators(&cluster);
     let node = cluster.node(&follower);
-    let signal = |signal| kill(Pid::from_raw(leader.pid().try_into().unwrap()), signal).unwrap();
 
     // While the leader is paused, its cluster store watch queues every change, so it sees outdated
     // states when it resumes.
-    signal(Signal::SIGSTOP);
+    let frozen = Frozen::new(leader.pid().try_into().unwrap());
     follower.deploy_to_cluster(&[service("gone", &node)]);
     until_elected(&follower);
     follower.until_instance("gone", RUNNING);
@@ -64,7 +62,7 @@ fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
     let assignments = || cluster.store.client().list("assign/").unwrap();
     let before = (assignments(), fingerprint(&node));
 
-    signal(Signal::SIGCONT);
+    drop(frozen);
     leader.until_instance("web", RUNNING);
     until("both coordinators to agree on the leader", || {
         let (old, new) = (leader.cluster_info()?, follower.cluster_info()?);

@@ -15,6 +15,7 @@ use bargee::domain::spec::{LogSpec, Mount, MountSource, Port, Protocol};
 use bargee::engine::{Engine, LogOptions, Timeouts};
 use bargee::os::cancel::Cancel;
 use bargee::os::clock;
+use scopeguard::defer;
 
 use crate::conformance::dropping_proxy::DroppingProxy;
 use crate::conformance::engines::EngineUnderTest;
@@ -72,6 +73,7 @@ pub fn partially_created_container_is_listed_and_removable(engine: &EngineUnderT
         Engine::new(EngineKind::Containerd, socket, engine.data_dir(), Timeouts::default())
             .unwrap();
     thread::scope(|scope| {
+        defer!(interrupted.shutdown());
         let creating = scope.spawn(|| interrupted.create(&new));
         until("the sandbox to be created", || {
             (!list_by_name(engine, &new).is_empty()).then_some(())
@@ -185,6 +187,7 @@ pub fn slow_pull_reports_progress_and_can_be_canceled(engine: &EngineUnderTest) 
     let (sender, reports) = channel();
     let cancel = Arc::new(Cancel::default());
     let cancelled = thread::scope(|scope| {
+        defer!(cancel.cancel());
         let pull = scope.spawn(|| {
             engine.pull(image.as_str(), &cancel, &mut |progress| {
                 let _ = sender.send(progress);

@@ -20,6 +20,7 @@ use crate::conformance::helpers::{
     EventWatcher, container, inspect_existing, on_network, read_log, run, run_to_exit, shell,
     with_spec,
 };
+use crate::support::until;
 
 /// Returns a container that runs a shell command, with its security context modified by `change`.
 fn shell_with_security(
@@ -305,7 +306,9 @@ pub fn uses_external_network_without_creating_it(engine: &EngineUnderTest) {
     let id = run(engine, &named("joined"));
     assert!(inspect_existing(engine, &id).ip.is_some());
     engine.signal(&id, "SIGKILL").unwrap();
-    while inspect_existing(engine, &id).state == ContainerState::Running {}
+    until("the container to exit", || {
+        (inspect_existing(engine, &id).state != ContainerState::Running).then_some(())
+    });
     assert!(api.delete("/networks/lan-1"));
 
     let error = engine.start(&id).unwrap_err();

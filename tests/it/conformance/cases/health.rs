@@ -13,7 +13,9 @@ use bargee::domain::time::Millis;
 
 use super::exec;
 use crate::conformance::engines::EngineUnderTest;
-use crate::conformance::helpers::{EventWatcher, container, inspect_existing, run, with_spec};
+use crate::conformance::helpers::{
+    EventWatcher, container, inspect_existing, run, spawn_blocking, with_spec,
+};
 use crate::support::engine::MIN_PROBE_TIMEOUT_S;
 
 /// Returns a container whose health check runs the shell command `line` ten times per second.
@@ -114,7 +116,7 @@ pub fn ignores_probe_failures_during_start_period(engine: &EngineUnderTest) {
     let id = run(engine, &new);
     let options = bargee::engine::LogOptions { follow: true, tail: None };
     let mut output = BufReader::new(engine.logs(&id, options).unwrap()).lines();
-    assert!(output.any(|line| line.unwrap() == "seen"));
+    assert!(spawn_blocking(move || output.any(|line| line.unwrap() == "seen")).join());
     assert_eq!(health(engine, &id), Some(Health::Starting));
     engine.remove(id.as_str()).unwrap();
 }

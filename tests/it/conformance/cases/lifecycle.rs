@@ -10,7 +10,8 @@ use bargee::os::clock;
 
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{
-    EventWatcher, container, inspect_existing, restart, run, run_to_exit, shell, with_spec,
+    EventWatcher, container, inspect_existing, restart, run, run_to_exit, shell, spawn_blocking,
+    with_spec,
 };
 
 pub fn ping_returns_engine_name_and_version(engine: &EngineUnderTest) {
@@ -110,9 +111,8 @@ fn with_signal_handler(name: &str, handler: &str) -> NewContainer {
 fn run_and_signal(engine: &EngineUnderTest, new: &NewContainer) -> ContainerId {
     let id = run(engine, new);
     let log = engine.logs(&id, LogOptions { follow: true, tail: None }).unwrap();
-    let mut ready = String::new();
-    BufReader::new(log).read_line(&mut ready).unwrap();
-    assert_eq!(ready, "ready\n");
+    let first_line = spawn_blocking(move || BufReader::new(log).lines().next());
+    assert_eq!(first_line.join().unwrap().unwrap(), "ready");
     engine.signal(&id, "SIGUSR1").unwrap();
     id
 }

@@ -64,7 +64,9 @@ pub fn resolves_aliases_on_recreated_network(engine: &EngineUnderTest) {
 
 fn kill(engine: &EngineUnderTest, id: &ContainerId) {
     engine.signal(id, "SIGKILL").unwrap();
-    while inspect_existing(engine, id).state == ContainerState::Running {}
+    until("the container to exit", || {
+        (inspect_existing(engine, id).state != ContainerState::Running).then_some(())
+    });
 }
 
 /// Creates and starts a container that publishes port 8080 on a free host port. Returns the host
