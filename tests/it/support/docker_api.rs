@@ -47,6 +47,17 @@ impl DockerApi {
 
     /// Sends a GET request. Returns the status and JSON body, or `None` if there was no response.
     pub fn get(&self, path: &str) -> Option<(u16, Value)> {
+        // To describe a network, Podman inspects every container. It responds with 500 if another
+        // test removes one in the meantime.
+        until(format_args!("a response to GET {path} other than 500"), || {
+            match self.get_once(path) {
+                Some((500, _)) if path.starts_with("/networks") => None,
+                response => Some(response),
+            }
+        })
+    }
+
+    fn get_once(&self, path: &str) -> Option<(u16, Value)> {
         let mut response = self.0.get(format!("http://engine{path}")).call().ok()?;
         let text = response.body_mut().read_to_string().ok()?;
         let body = serde_json::from_str(&text).unwrap_or(Value::Null);
