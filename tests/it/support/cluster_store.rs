@@ -249,8 +249,11 @@ impl StoreServer {
         command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
         command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
         command.args(["--initial-cluster", &peers.collect::<Vec<_>>().join(",")]);
-        // With this election timeout, the shortest TTL that etcd grants is one second.
-        command.args(["--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4"]);
+        // The shortest TTL that etcd grants is 1.5 election timeouts. Several members need a longer
+        // timeout than one, or a short stall of the machine starts an election.
+        let election_timeout_ms = if self.members.len() > 1 { 2_000 } else { 500 };
+        command.arg(format!("--election-timeout={election_timeout_ms}"));
+        command.args(["--heartbeat-interval=50", "--bcrypt-cost=4"]);
         // Disable fsync, which can outlast the agent's store timeout on a busy disk. etcd 3.4.16
         // and later still write to the page cache, so killing etcd loses no data.
         command.arg("--unsafe-no-fsync");

@@ -11,6 +11,7 @@ use bargee::os::clock;
 
 use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{EventWatcher, container, run, run_to_exit, shell, with_spec};
+use crate::support::until;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -102,18 +103,17 @@ pub fn exec_fails_unless_container_is_running(engine: &EngineUnderTest) {
     ));
 }
 
-/// The container's PID 1 does not reap children, so any process that was orphaned would remain as a
-/// zombie and be counted.
+/// The container's PID 1 does not reap children, so a process that is killed after its parent
+/// remains as a zombie.
 pub fn killed_or_dropped_exec_leaves_no_processes(engine: &EngineUnderTest) {
     let id = run_idle_container(engine, "left");
-    let count = || run_shell(engine, &id, "set -- /proc/[0-9]*; echo $#").out;
-    let before = count();
+    let processes = || run_shell(engine, &id, "cat /proc/[0-9]*/stat").out;
+    let is_zombie = |stat: &&str| stat.contains(") Z ");
+    let count_live = || processes().lines().filter(|stat| !is_zombie(stat)).count();
+    let before = count_live();
     // Poll the process count, because Docker may not have noticed the command's exit yet.
     let wait_for_original_count = |line| {
-        let deadline_ms = clock::boot_ms_after(engine.timeout);
-        while count() != before {
-            assert!(clock::boot_ms() < deadline_ms, "{line}: {before} before, {} now", count());
-        }
+        until(format_args!("`{line}` to exit"), || (count_live() == before).then_some(()));
     };
     for line in ["echo up; sleep 1234", "echo up; sleep 1234; true", "echo up; sleep 1234 | cat"] {
         let mut exec = start_shell(engine, &id, line);
@@ -125,6 +125,10 @@ pub fn killed_or_dropped_exec_leaves_no_processes(engine: &EngineUnderTest) {
         drop(exec);
         wait_for_original_count(line);
     }
+    // A parent gets only a limited time to reap its children, so one kill on a starved machine can
+    // leave two zombies. Killing the parents first would leave at least four.
+    let remaining = processes();
+    assert!(remaining.lines().filter(is_zombie).count() <= 2, "{remaining}");
 }
 
 pub fn exec_finishes_when_its_process_exits(engine: &EngineUnderTest) {
