@@ -262,6 +262,14 @@ impl Exec {
             && cgroup::is_alive_in_container(Path::new("/proc"), self.pid, self.container.as_str())
     }
 
+    /// Returns the command's next output, or `None` if there is none within `wait`.
+    fn read_output(&mut self, wait: Duration) -> EngineResult<Option<Output>> {
+        self.outputs.read(wait).map_err(|error| {
+            let message = format!("failed to read the command's output: {error}");
+            EngineError::new(Transient, CALL, self.container.as_str(), message)
+        })
+    }
+
     /// Waits for the command to exit and returns its exit code, or `None` on timeout.
     fn wait(&self, wait: Duration) -> EngineResult<Option<i32>> {
         match self.call::<containerd::WaitResponse>(WAIT, Some(wait)) {
@@ -293,10 +301,7 @@ impl exec::Exec for Exec {
         // The final output of a command executed in a container passes through containerd's shim,
         // and can arrive after the exit code.
         let wait = if self.exit_code.is_some() { wait.max(MIN_WAIT) } else { wait };
-        let read = self.outputs.read(wait).map_err(|error| {
-            let message = format!("failed to read the command's output: {error}");
-            EngineError::new(Transient, CALL, self.container.as_str(), message)
-        })?;
+        let read = self.read_output(wait)?;
         if read.is_some() {
             return Ok(read);
         }
@@ -311,8 +316,11 @@ impl exec::Exec for Exec {
             }
         }
         let Some(code) = self.exit_code else { return Ok(None) };
-        self.delete()?;
-        Ok(Some(Output::Exited(code)))
+        // Deleting the exec process makes the shim finish copying the output, so read once more.
+        if !self.is_finished {
+            self.delete()?;
+        }
+        Ok(self.read_output(Duration::ZERO)?.or(Some(Output::Exited(code))))
     }
 
     fn wait_until_ready(&mut self, cancel: &Cancel, timeout: Duration) {
