@@ -132,6 +132,11 @@ impl Events {
         Ok(uid)
     }
 
+    fn take_unconfirmed_exit(&mut self, id: &str) -> Option<ContainerEvent> {
+        let index = self.unconfirmed_exits.iter().position(|(exit, _)| exit.id.as_str() == id)?;
+        self.unconfirmed_exits.remove(index).map(|(exit, _)| exit)
+    }
+
     /// Waits briefly until the CRI's container status shows an exit. The CRI learns of the exit
     /// from the same event as this client, so it can lag. Returns false on timeout.
     fn wait_for_cri_exit(&mut self, rpc: &Rpc, id: &str) -> EngineResult<bool> {
@@ -171,6 +176,13 @@ impl EventStream for Events {
                 continue;
             };
             let Some((id, action)) = self.parser.parse(&envelope) else { continue };
+            if action == ContainerAction::Removed
+                && let Some(exit) = self.take_unconfirmed_exit(&id)
+            {
+                // Deliver a container's exit before its removal.
+                self.buffered.push_front(envelope);
+                return Ok(exit);
+            }
             let uid = self.owner_uid(&id)?;
             if action == ContainerAction::Removed {
                 self.owners.0.lock().remove(&id);
