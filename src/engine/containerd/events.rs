@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::client::{Client, Rpc, decode};
 use super::grpc::connection::{Stream, TransportError};
 use super::wire::{Id, containerd, cri};
-use super::{Containerd, OwnerCache, load};
+use super::{Containerd, OwnerCache};
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::{ContainerAction, ContainerEvent};
 use crate::domain::runtime::EngineErrorKind::{Timeout, Transient, Unreachable};
@@ -51,7 +51,7 @@ pub(super) struct Events {
 impl Containerd {
     /// Subscribes to containerd's events and waits until the subscription is active.
     pub(crate) fn events(&self) -> EngineResult<Box<dyn EventStream>> {
-        load::delete_stale_lease(&self.client, &self.dirs);
+        self.delete_stale_lease();
         let rpc = Rpc::read("open the event stream", "", SUBSCRIBE);
         let connection = self.client.connect(&rpc)?;
         // Register the socket before blocking, so that another thread can close an event stream

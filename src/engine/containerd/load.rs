@@ -9,14 +9,12 @@ use std::io::{self, Read};
 use std::thread;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::Containerd;
 use super::client::{Client, Rpc, decode};
 use super::grpc::Code;
-use super::state_dirs::StateDirs;
 use super::wire::containerd::{self, WriteContentRequest};
 use crate::domain::runtime::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
 use crate::domain::runtime::{EngineError, EngineResult};
@@ -38,10 +36,6 @@ const CONFIG_MEDIA_TYPE: &str = "application/vnd.docker.container.image.v1+json"
 /// The media type used for every layer, however it is compressed. containerd detects the
 /// compression itself, and containerd 1.x has no media type for some formats that it can unpack.
 const LAYER_MEDIA_TYPE: &str = "application/vnd.docker.image.rootfs.diff.tar";
-
-/// Prevents two archives from being loaded at once, because both loads would use the same
-/// containerd lease.
-static LOAD_LOCK: Mutex<()> = Mutex::new(());
 
 /// The entry for one image in the `manifest.json` of a `docker save` archive.
 #[derive(Deserialize)]
@@ -66,7 +60,7 @@ impl Containerd {
         let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
         // Wait briefly for the image load lock, because `delete_stale_lease` also takes it for a
         // short time.
-        let Some(_guard) = LOAD_LOCK.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS))
+        let Some(_guard) = self.load_lock.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS))
         else {
             return Err(rpc.error(Conflict, "another archive is being loaded; try again later"));
         };
@@ -80,13 +74,13 @@ impl Containerd {
         delete_lease(&self.client, &lease);
         loaded
     }
-}
 
-/// Deletes the lease of an image load that was interrupted by a crash. containerd would otherwise
-/// keep the partly loaded content forever.
-pub(super) fn delete_stale_lease(client: &Client, dirs: &StateDirs) {
-    if let Some(_guard) = LOAD_LOCK.try_lock() {
-        delete_lease(client, &dirs.lease_name());
+    /// Deletes the lease of an image load that was interrupted by a crash. containerd would
+    /// otherwise keep the partly loaded content forever.
+    pub(super) fn delete_stale_lease(&self) {
+        if let Some(_guard) = self.load_lock.try_lock() {
+            delete_lease(&self.client, &self.dirs.lease_name());
+        }
     }
 }
 

@@ -70,6 +70,8 @@ pub struct Containerd {
     /// moved to their workloads' volumes.
     volume_adoption: Once,
     events: Mutex<EventSlot>,
+    /// Held while an archive is loaded, because all loads use the same containerd lease.
+    load_lock: Mutex<()>,
     /// The data directory that the engine last reported, or an empty path.
     pub(super) data_root: Mutex<PathBuf>,
 }
@@ -93,6 +95,7 @@ impl Containerd {
             owners: Arc::default(),
             volume_adoption: Once::new(),
             events: Mutex::default(),
+            load_lock: Mutex::default(),
             data_root: Mutex::default(),
         }
     }
