@@ -14,6 +14,10 @@ on:
 permissions:
   contents: read
 
+env:
+  # Incremental compilation only slows down a build from a clean clone.
+  CARGO_INCREMENTAL: "0"
+
 concurrency:
   group: ${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
