@@ -52,7 +52,7 @@ impl Reconciler {
     }
 
     fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, result: OperationResult) {
-        let Self { cx, engine, .. } = self;
+        let Self { cx, engine, engine_recovery, .. } = self;
         let InFlight { kind, resource_update, .. } = in_flight;
         let mut limits = resource_update.map(|update| *update);
         if matches!(result, OperationResult::StartedWithOldResources(_)) {
@@ -94,7 +94,11 @@ impl Reconciler {
                 } else {
                     let id = details.id.clone();
                     let details = engine.override_if_lost(workload, *details);
-                    workload.on_container_found(slot, details, engine.missed_events(), context);
+                    // Docker stops its containers before it exits, so the restart command can
+                    // cause an exit before the agent notices the outage.
+                    let is_outage = engine.missed_events()
+                        || engine_recovery.is_command_running() && !context.engine.live_restore;
+                    workload.on_container_found(slot, details, is_outage, context);
                     cx.workloads.index_container(&id, uid);
                 }
             }

@@ -189,6 +189,28 @@ fn start_that_waited_for_the_command_also_waits_for_its_restarted_dependency() {
     assert_eq!(world.state("proxy"), State::RunningOk);
 }
 
+/// Docker stops its containers before it exits, so the agent can see an exit before the outage.
+#[test]
+fn exit_while_the_command_runs_does_not_roll_back_an_update() {
+    let mut world = running_world(None);
+    world.apply(&[&workload("db", |_| {})]);
+    world.advance(31_000);
+    world.apply(&[&workload("db", |spec| spec.image = "image:2".to_owned())]);
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 2]);
+    update(&mut world);
+    world.advance(5_000);
+    assert_eq!(world.call_count("recover"), 1);
+
+    world.exit("db", 143);
+    assert_eq!(world.status_of("db").rollout.phase, RolloutPhase::Verifying);
+    kill_engine(&mut world);
+    revive_engine(&mut world);
+    world.feed(Event::EngineRecoveryDone(Ok(())));
+    world.advance(31_000);
+    let status = world.status_of("db");
+    assert_eq!((status.state, status.rollout.phase), (State::RunningOk, RolloutPhase::Complete));
+}
+
 #[test]
 fn command_waits_while_reconciliation_is_paused() {
     let mut world = running_world(None);
