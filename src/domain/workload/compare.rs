@@ -45,6 +45,12 @@ impl Workload {
             // container list says nothing about them.
             return Comparison::Same;
         }
+        let is_running = summaries.iter().any(|summary| summary.state == ContainerState::Running);
+        if missed_events && !is_running && self.is_admitted() {
+            // The engine's outage may have stopped the workload's dependencies, so a start that was
+            // allowed before the outage must wait for them again.
+            self.dependencies.revoke_admission();
+        }
         if self.observed.last_activity_seq > sent_at || self.is_busy() {
             self.observed.missed_events |= missed_events;
             self.on_outdated_list(summaries);

@@ -107,6 +107,38 @@ fn blocked_workload_starts_after_its_dependency() {
 }
 
 #[test]
+fn update_interrupted_by_an_engine_restart_starts_after_its_dependency() {
+    let condition = Condition::Running;
+    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let proxy = |image: &str| {
+        workload("proxy", |spec| {
+            spec.image = image.to_owned();
+            spec.depends_on.insert(workload("web", |_| {}).key.clone(), dependency);
+        })
+    };
+    for exits_before_outage in [false, true] {
+        let mut world = running_world(None);
+        world.apply(&[&proxy("image:1")]);
+        world.advance(31_000);
+        world.engine.ignores_sigterm.push("proxy");
+        world.apply(&[&proxy("image:2")]);
+        assert_eq!(world.call_count("SIGTERM"), 1);
+        if exits_before_outage {
+            world.fail_next(FaultPoint::Start, &[EngineErrorKind::Unreachable]);
+            world.exit("proxy", 143);
+        }
+        kill_engine(&mut world);
+        world.engine.calls.clear();
+        world.faults.hanging_calls.push("start");
+        revive_engine(&mut world);
+        assert_eq!(world.call_count("start"), 1, "only web may start: {exits_before_outage}");
+        world.release_responses();
+        let status = world.status_of("proxy");
+        assert_eq!((status.state, status.observed_generation), (State::RunningOk, 2));
+    }
+}
+
+#[test]
 fn command_is_rate_limited_across_agent_restarts() {
     let last_run = World::new().now;
     let mut world = running_world(Some(BootInstant(last_run)));
