@@ -3,6 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
+use bargee::api::wire::Reason;
+
 use crate::support::agent::write_file;
 use crate::support::device::{Device, service};
 use crate::support::scripted_engine::{IMAGE, InjectedFault, Route};
@@ -76,11 +78,11 @@ fn queued_pull_does_not_start_during_a_shutdown() {
     device.engine.inject(Route::Start, InjectedFault::Hang);
     device.engine.inject(Route::Pull, InjectedFault::StalledPull);
     device.deploy(&service("db"));
-    for name in ["a", "b"] {
+    for (name, reason) in [("a", Reason::PullingImage), ("b", Reason::ImagePullQueued)] {
         let image = format!("shop/{name}:1");
         device.engine.publish(&image);
         device.deploy(&service(name).replace(IMAGE, &image).replace("never", "missing"));
-        device.until(name, |workload| workload.state_info.contains(&image));
+        device.until(name, |workload| workload.reason == reason);
     }
     let in_flight = || [Route::Start, Route::Pull].map(|route| device.engine.in_flight(route));
     until("the start and the first pull", || (in_flight() == [1, 1]).then_some(()));
