@@ -146,3 +146,13 @@ fn user_environment_and_directory_can_be_set() {
     let unknown = exec(&["-u", "nosuch"]);
     assert!(unknown.code != 0 && unknown.err.contains("nosuch"), "{unknown:?}");
 }
+
+/// On a busy device, containerd's shim can copy a command's output long after its exit. A
+/// background process that writes late has the same effect.
+#[test]
+#[ignore = "test.sh --full containerd"]
+fn output_that_arrives_after_the_exit_is_kept() {
+    let agent = agent_with_web();
+    let output = agent.run(&["exec", "web", "sh", "-c", "(sleep 1.5; echo late) & exit 3"]);
+    assert_eq!((output.code, output.out.as_str()), (3, "late\n"));
+}
