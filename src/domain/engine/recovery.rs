@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
-use crate::domain::runtime::{EngineError, EngineErrorKind};
+use crate::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
 use crate::domain::status::{ConditionType, Transition, TransitionReason};
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Context;
 use crate::domain::workload::{Deferral, InFlightKind, Workload};
 use crate::limits::{
     ENGINE_RECOVERY_RESULT_WAIT_MS, ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES,
@@ -78,6 +79,20 @@ impl EngineRecovery {
     /// Returns true while the command that restarts the engine is running.
     pub fn is_command_running(&self) -> bool {
         self.running_for.is_some()
+    }
+
+    /// Returns true if an inspect shows a new exit that the running engine restart command may have
+    /// caused. Docker stops its containers before it exits, so the agent can see such an exit
+    /// before it notices the outage.
+    pub fn may_have_caused_exit(
+        &self,
+        workload: &Workload,
+        details: &ContainerDetails,
+        context: Context,
+    ) -> bool {
+        self.is_command_running()
+            && !context.engine.live_restore
+            && workload.is_unhandled_exit(details)
     }
 
     /// Returns when the reconciler stops waiting for the running engine restart command.

@@ -94,10 +94,8 @@ impl Reconciler {
                 } else {
                     let id = details.id.clone();
                     let details = engine.override_if_lost(workload, *details);
-                    // Docker stops its containers before it exits, so the restart command can
-                    // cause an exit before the agent notices the outage.
                     let is_outage = engine.missed_events()
-                        || engine_recovery.is_command_running() && !context.engine.live_restore;
+                        || engine_recovery.may_have_caused_exit(workload, &details, context);
                     workload.on_container_found(slot, details, is_outage, context);
                     cx.workloads.index_container(&id, uid);
                 }

@@ -244,6 +244,27 @@ fn exit_while_the_command_runs_does_not_roll_back_an_update() {
 }
 
 #[test]
+fn inspect_while_the_command_runs_does_not_make_a_later_exit_an_interruption() {
+    let mut world = running_world(None);
+    world.apply(&[&workload("job", |spec| spec.restart.policy = RestartPolicy::Never)]);
+    world.exit("job", 0);
+    world.fail_next(FaultPoint::Start, &[RestartRequired; 2]);
+    update(&mut world);
+    world.advance(5_000);
+    assert_eq!(world.call_count("recover"), 1);
+    let (id, uid) = (world.container_id("job"), world.status_of("job").uid.clone());
+    world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Changed }));
+    world.feed(Event::EngineRecoveryDone(Ok(())));
+
+    // The job exits before the agent sees it running.
+    world.engine.calls.clear();
+    world.engine.crashing_images.push("image:1".to_owned());
+    world.request_action("job", WorkloadAction::Start);
+    world.advance(31_000);
+    assert_eq!(world.call_count("start"), 1);
+}
+
+#[test]
 fn command_waits_while_reconciliation_is_paused() {
     let mut world = running_world(None);
     world.faults.hanging_calls.push("start");

@@ -86,6 +86,13 @@ impl Workload {
         exit.filter(|exit| exit.is_of(&details.id, details.started_at_ns))
     }
 
+    /// Returns true if an inspected container has run and exited, and the agent has not handled
+    /// that exit yet.
+    pub fn is_unhandled_exit(&self, details: &ContainerDetails) -> bool {
+        let has_exited = details.started_at_ns != 0 && !details.state.is_live();
+        has_exited && self.exit_of(details).is_none()
+    }
+
     /// Records that the workload is started, or is running, in this boot.
     pub(in crate::domain::workload) fn record_boot(&mut self, context: Context) {
         if self.record.runs.boot.as_ref() != Some(context.boot) {
