@@ -9,6 +9,7 @@ use crate::support::docker_api::Container;
 use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::proxy::Proxy;
+use crate::support::timing::is_real_time;
 
 /// Returns the workload name, ID and start time of each of the agent's containers. Tests compare
 /// two such lists to check that no container was restarted or replaced.
@@ -56,8 +57,11 @@ fn b02_restarted_agent_adopts_containers_with_one_list_and_no_inspect() {
     assert!(requests.iter().all(|line| line.starts_with("GET ")), "{requests:#?}");
     let count = |path: &str| requests.iter().filter(|line| line.contains(path)).count();
     assert_eq!(count("/containers/json?"), 1, "{requests:#?}");
-    // The uptimes in an old list look like restarts, which the agent rightly checks by inspecting.
-    assert!(!is_list_recent || count("/containers/") == 1, "{requests:#?}");
+    // If the container list arrives late, its uptimes look too short, so the agent suspects a
+    // restart and inspects. Only the full tier may assume a fast machine.
+    if is_list_recent || is_real_time() {
+        assert_eq!(count("/containers/"), 1, "{requests:#?}");
+    }
 }
 
 /// Checks that containers are not replaced because of differences in what the engine reports back:
