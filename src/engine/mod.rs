@@ -377,8 +377,8 @@ impl Engine {
     /// was downloaded, and false if the image was already up to date. The pull has its own
     /// connection, and `cancel` aborts the pull by closing it.
     ///
-    /// A report can have zero bytes. For example, containerd does not say which image it is
-    /// unpacking, so any unpacking counts as progress until the pull's own download starts.
+    /// A progress report can have zero bytes. containerd does not say which image it is unpacking,
+    /// so until this pull downloads something, the unpacking of any image is reported as progress.
     ///
     /// # Errors
     /// `InvalidSpec` for a malformed reference, `Pull` if the engine's message identifies the

@@ -26,8 +26,8 @@ pub struct CreateRequest {
     pub manifest: Arc<WorkloadManifest>,
     /// The ID of the image of an earlier container with the same spec, to reuse if it still exists.
     pub image_id: Option<ImageId>,
-    /// The image tag that an update removed. Docker and Podman restore it when they create the
-    /// container.
+    /// The tag that an update removed from the image `image_id`. On Docker and Podman, bargee adds
+    /// it back before it creates the container.
     pub former_tag: Option<String>,
     /// The host ports that must be free before the container is created.
     pub ports_to_check: Vec<Port>,

@@ -316,7 +316,8 @@ impl exec::Exec for Exec {
             }
         }
         let Some(code) = self.exit_code else { return Ok(None) };
-        // Deleting the exec process makes the shim finish copying the output, so read once more.
+        // Deleting the exec process waits a few seconds for the shim to copy the remaining output,
+        // so read once more afterward.
         if !self.is_finished {
             self.delete()?;
         }

@@ -147,7 +147,7 @@ fn user_environment_and_directory_can_be_set() {
     assert!(unknown.code != 0 && unknown.err.contains("nosuch"), "{unknown:?}");
 }
 
-/// On a busy device, containerd's shim can copy a command's output long after its exit. A
+/// On a busy device, containerd's shim can copy a command's output after its exit. A
 /// background process that writes late has the same effect.
 #[test]
 #[ignore = "test.sh --full containerd"]

@@ -249,8 +249,8 @@ impl StoreServer {
         command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
         command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
         command.args(["--initial-cluster", &peers.collect::<Vec<_>>().join(",")]);
-        // The shortest TTL that etcd grants is 1.5 election timeouts. Several members need a longer
-        // timeout than one, or a short stall of the machine starts an election.
+        // The shortest TTL that etcd grants is 1.5 election timeouts. A multi-member cluster needs
+        // a longer election timeout, or a short stall of the machine starts an election.
         let election_timeout_ms = if self.members.len() > 1 { 2_000 } else { 500 };
         command.arg(format!("--election-timeout={election_timeout_ms}"));
         command.args(["--heartbeat-interval=50", "--bcrypt-cost=4"]);

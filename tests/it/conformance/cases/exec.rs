@@ -125,8 +125,8 @@ pub fn killed_or_dropped_exec_leaves_no_processes(engine: &EngineUnderTest) {
         drop(exec);
         wait_for_original_count(line);
     }
-    // A parent gets only a limited time to reap its children, so one kill on a starved machine can
-    // leave two zombies. Killing the parents first would leave at least four.
+    // Allow two zombies: on a slow machine, one kill may stop waiting for the shell to reap its
+    // children. Always killing the shell first would leave at least four.
     let remaining = processes();
     assert!(remaining.lines().filter(is_zombie).count() <= 2, "{remaining}");
 }
