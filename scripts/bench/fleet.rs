@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bargee::cluster::store::{self, ClusterStore, StoreOptions, StoreUrl};
 use bargee::domain::cluster::keys::Key;
-use bargee::domain::cluster::report::InstanceReport;
 use bargee::domain::cluster::transaction::{Entry, Transaction};
 use bargee::domain::ids::{EngineKind, NodeName};
+use bargee::domain::report::InstanceReport;
 use bargee::limits;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 

@@ -1,5 +1,6 @@
 //! Cluster mode: the clients of the cluster store, and the node and coordinator roles that use it.
-//! The data and the decisions are in `domain::cluster`.
+//! The stored values are in `domain::cluster` and `domain::report`, and the decisions in
+//! `domain::coordinator` and `domain::sources::cluster`.
 //!
 //! The roles reach the outside world only through [`store::ClusterStore`] and [`Platform`], and do
 //! their work in `tick` methods. The simulator therefore runs the same code as the agent's threads.

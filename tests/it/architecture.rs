@@ -192,7 +192,8 @@ fn domain_does_no_io_and_reads_no_clock() {
     assert_none(&find_imports(|from, to| {
         let must_be_pure = is_within(from, "domain") || is_within(from, "util");
         // This counter exists only with the `testkit` feature, and no decision reads it.
-        let is_test_counter = from == "domain::cluster::view::visits" && is_within(to, "std::cell");
+        let is_test_counter =
+            from == "domain::coordinator::view::visits" && is_within(to, "std::cell");
         must_be_pure && !is_test_counter && IMPURE_PATHS.iter().any(|impure| is_within(to, impure))
     }));
 }
@@ -216,10 +217,6 @@ fn tests_named_in_documents_exist() {
 fn import_cycles(root: &str, depth: usize) -> Vec<String> {
     let node = |path: &str| {
         let module = IMPORTS.keys().filter(|module| is_within(path, module)).max()?;
-        // The reconciler imports the stored values in `domain::cluster`, whose scheduling and
-        // planning code imports the reconciler's types. Each submodule of `domain::cluster`
-        // therefore counts as its own module in the search for import cycles.
-        let depth = depth + usize::from(is_within(module, "domain::cluster"));
         let segments: Vec<&str> = module.split("::").take(depth + 1).collect();
         is_within(module, root).then(|| segments.join("::"))
     };

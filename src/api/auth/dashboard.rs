@@ -15,7 +15,7 @@ use crate::api::route::coordinator::{ClusterRoute, ClusterStream};
 use crate::api::route::ui::{ProxyId, UiRoute};
 use crate::api::route::{Route, StreamingRoute, UnaryRoute};
 use crate::api::wire::Login;
-use crate::domain::cluster::admission::ClusterAction;
+use crate::domain::coordinator::admission::ClusterAction;
 use crate::domain::protocol::WorkloadAction;
 use crate::limits;
 use crate::os::{clock, random};

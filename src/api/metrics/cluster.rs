@@ -5,7 +5,7 @@ use super::family::{Family, NodeSample, Values};
 use crate::api::convert::cluster::node::resources;
 use crate::api::wire::ClusterResources;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::rollout::{self, Counts, Phase, RolloutStatus};
+use crate::domain::coordinator::rollout::{self, Counts, Phase, RolloutStatus};
 use crate::domain::ids::{DnsLabel, NodeName};
 
 /// The values of one node that the metrics are derived from.

@@ -2,8 +2,8 @@
 
 use super::query::{EventsQuery, Filter, LogsQuery};
 use crate::api::backend::ApplyOptions;
-use crate::domain::cluster::admission::ClusterAction;
 use crate::domain::cluster::desired::Placement;
+use crate::domain::coordinator::admission::ClusterAction;
 use crate::domain::ids::{DnsLabel, NodeName};
 use crate::domain::record::OneOffRun;
 

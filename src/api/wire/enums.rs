@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::cluster::rollout;
+use crate::domain::coordinator::rollout;
 use crate::domain::protocol::response;
 use crate::domain::record::Desired;
 use crate::domain::runtime::health;

@@ -6,12 +6,12 @@ use super::error::{ClusterError, WriteError};
 use super::journal::{self, Operation};
 use super::shared::Shared;
 use crate::cluster::store::ClusterStoreError;
-use crate::domain::cluster::admission::{
-    self, ClusterApply, ClusterRequest, ClusterResponse, ObjectChanges, Proposal, RequestInputs,
-};
 use crate::domain::cluster::coordination::{ApplyHead, JournalEvent, Processing};
 use crate::domain::cluster::keys::{Key, REPAIRS_PREFIX, reports_prefix};
 use crate::domain::cluster::transaction::{Entry, Transaction, batches, encode};
+use crate::domain::coordinator::admission::{
+    self, ClusterApply, ClusterRequest, ClusterResponse, ObjectChanges, Proposal, RequestInputs,
+};
 use crate::domain::ids::{NodeName, Token};
 use crate::domain::protocol::{Applied, Change, Rejection};
 use crate::domain::time::Millis;

@@ -18,9 +18,9 @@ use crate::cluster::Platform;
 use crate::cluster::store::ClusterStore;
 use crate::domain::cluster::coordination::{Meta, SCHEMA_VERSION};
 use crate::domain::cluster::keys::{Key, journal_prefix};
-use crate::domain::cluster::leader::Leader;
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::{Entry, Transaction};
+use crate::domain::coordinator::leader::Leader;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 

@@ -8,11 +8,11 @@ use crossbeam_channel::{Receiver, bounded};
 use super::commit;
 use super::error::{ClusterError, NotServing};
 use super::shared::{Counters, Shared};
-use crate::domain::cluster::admission::{self, ClusterRequest, ClusterResponse};
 use crate::domain::cluster::desired::ClusterDocuments;
-use crate::domain::cluster::events::ClusterEvent;
 use crate::domain::cluster::keys::{JOURNALS_PREFIX, Key, SERVICES_PREFIX};
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::coordinator::admission::{self, ClusterRequest, ClusterResponse};
+use crate::domain::coordinator::events::ClusterEvent;
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, Token};
 
 /// A handle to a running coordinator. Clones refer to the same one.

@@ -21,4 +21,4 @@ pub use error::{ClusterError, NotServing};
 pub use handle::{Coordinator, CoordinatorStatus, NodeCredentials};
 pub use shared::Counters;
 
-pub use crate::domain::cluster::events::{ClusterEvent, ClusterEventKind};
+pub use crate::domain::coordinator::events::{ClusterEvent, ClusterEventKind};

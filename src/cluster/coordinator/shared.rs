@@ -9,12 +9,12 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use super::error::{NotServing, WriteError};
 use crate::cluster::Platform;
 use crate::cluster::store::{ClusterStore, StoreResult};
-use crate::domain::cluster::events::EventLog;
 use crate::domain::cluster::keys::Key;
-use crate::domain::cluster::leader::Leader;
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::{Entry, Transaction};
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::coordinator::events::EventLog;
+use crate::domain::coordinator::leader::Leader;
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::time::{BootInstant, Millis};
 use crate::{limits, manifest};
 

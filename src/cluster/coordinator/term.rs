@@ -17,8 +17,8 @@ use super::shared::Shared;
 use crate::cluster::store::{ClusterStoreError, StoreResult};
 use crate::domain::cluster::coordination::{ApplyHead, JournalEvent};
 use crate::domain::cluster::keys::{JOURNALS_PREFIX, Key, SERVICES_PREFIX};
-use crate::domain::cluster::leader::{NodePlan, Plan};
 use crate::domain::cluster::transaction::{Entry, Transaction, batches};
+use crate::domain::coordinator::leader::{NodePlan, Plan};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 

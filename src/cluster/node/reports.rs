@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::cluster::store::{ClusterStore, StoreResult};
 use crate::domain::cluster::keys::{Key, reports_prefix};
-use crate::domain::cluster::report::{InstanceReport, NodeReport};
 use crate::domain::cluster::transaction::{Entry, Value, encode};
 use crate::domain::ids::{InstanceId, NodeName};
+use crate::domain::report::{InstanceReport, NodeReport};
 use crate::limits::{CLUSTER_REPORT_BYTES, CLUSTER_REPORT_MESSAGE_BYTES};
 use crate::util::text::truncate;
 

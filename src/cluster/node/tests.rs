@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::*;
 use crate::domain::cluster::assignment::{Head, digest};
-use crate::domain::cluster::report::{InstanceReport, InstanceStatus, NodeReport};
 use crate::domain::ids::{InstanceId, Token, WorkloadKey};
+use crate::domain::report::{InstanceReport, InstanceStatus, NodeReport};
 use crate::testkit::cluster::{Call, FakePlatform, HookedStore, MemoryStore, Phase};
 
 const TIMING: ClusterTiming = ClusterTiming::DEFAULT;

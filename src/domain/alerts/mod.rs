@@ -18,8 +18,8 @@ pub use alert::{Alert, Notification};
 use debounce::Debouncer;
 pub use queue::{Delivery, DeliveryStatus, Queue};
 
-use super::cluster::rollout::{self, Phase};
-use super::cluster::view::ClusterView;
+use super::coordinator::rollout::{self, Phase};
+use super::coordinator::view::ClusterView;
 use super::ids::Uid;
 use super::record::Desired;
 use super::status::{ConditionType, NodeStatus, State, StatusReason, WorkloadStatus};

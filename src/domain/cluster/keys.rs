@@ -49,11 +49,11 @@ pub enum Key {
     RemoteDependency(NodeName, WorkloadKey),
     /// A node's [`Allocation`](super::assignment::Allocation).
     Allocation(NodeName),
-    /// A node's leased [`Heartbeat`](super::report::Heartbeat).
+    /// A node's leased [`Heartbeat`](crate::domain::report::Heartbeat).
     Heartbeat(NodeName),
-    /// A node's [`NodeReport`](super::report::NodeReport).
+    /// A node's [`NodeReport`](crate::domain::report::NodeReport).
     NodeReport(NodeName),
-    /// A node's [`InstanceReport`](super::report::InstanceReport).
+    /// A node's [`InstanceReport`](crate::domain::report::InstanceReport).
     InstanceReport(NodeName, InstanceId),
 }
 

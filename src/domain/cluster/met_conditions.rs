@@ -18,7 +18,7 @@ struct Stored {
     started: bool,
 }
 
-pub(super) fn serialize<S: Serializer>(
+pub fn serialize<S: Serializer>(
     conditions: &BTreeSet<Condition>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
@@ -27,7 +27,7 @@ pub(super) fn serialize<S: Serializer>(
     Stored { met, started }.serialize(serializer)
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+pub fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<BTreeSet<Condition>, D::Error> {
     let Stored { mut met, started } = Stored::deserialize(deserializer)?;

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::domain::cluster::assignment::RemoteDependency;
-use crate::domain::cluster::report::{AssignmentRejection, UpdateState};
 use crate::domain::ids::{InstanceId, WorkloadKey};
 use crate::domain::record::{AppliedAssignment, AppliedChange};
 use crate::domain::spec::Condition;
@@ -99,4 +100,28 @@ pub struct ClusterInstanceStatus {
     /// The states of the workload's dependencies on other nodes, or `None` if the agent has not
     /// received any from the cluster store since it started.
     pub remote: Option<BTreeMap<WorkloadKey, RemoteDependency>>,
+}
+
+/// Whether a generation works on a node. Staged rollouts advance and fail by it.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase")]
+pub enum UpdateState {
+    /// The generation has not run for long enough, or still waits for a dependency or its image.
+    #[default]
+    Progressing,
+    /// The generation's container is stable, or has succeeded as a job.
+    Verified,
+    /// The instance is stopped on request, so the node cannot tell.
+    Stopped,
+    /// The generation was rolled back or has crashed, for this reason. Lasts during retries.
+    Failed(String),
+}
+
+/// A node's reason for not applying an assignment.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct AssignmentRejection {
+    /// The cluster's generation of the rejected assignment.
+    pub generation: u64,
+    /// Why the node rejected the assignment.
+    pub message: String,
 }

@@ -14,7 +14,10 @@ pub mod transition;
 pub mod workload;
 
 pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
-pub use cluster::{ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, LeaseProblem};
+pub use cluster::{
+    AssignmentRejection, ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, LeaseProblem,
+    UpdateState,
+};
 pub use condition::{ConditionType, Conditions};
 pub use managed::{
     ControllerConnection, ControllerError, ControllerErrorReason, ControllerState,

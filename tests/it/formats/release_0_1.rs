@@ -10,9 +10,9 @@ use bargee::domain::cluster::assignment::{
 use bargee::domain::cluster::coordination::{ApplyHead, Holder, Meta};
 use bargee::domain::cluster::desired::{ClusterRegistry, ClusterWorkload, NodeSettings};
 use bargee::domain::cluster::keys::{Key, ObjectKey};
-use bargee::domain::cluster::report::{Heartbeat, InstanceReport, NodeReport};
 use bargee::domain::cluster::revision::{Batch, Revision};
 use bargee::domain::ids::Token;
+use bargee::domain::report::{Heartbeat, InstanceReport, NodeReport};
 use bargee::domain::spec::hash::spec_hash;
 use bargee::manifest;
 use serde::Serialize;

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use bargee::cluster::coordinator::{Coordinator, CoordinatorLoop};
 use bargee::cluster::node::{LocalNode, NodeIdentity, NodeLink, Reports};
 use bargee::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
-use bargee::domain::cluster::local::{instance_reports, node_report};
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::ids::NodeName;
 use bargee::domain::protocol::{ClusterConnection, Event};
+use bargee::domain::report::build::{instance_reports, node_report};
 use bargee::domain::time::BootInstant;
 use parking_lot::Mutex;
 

@@ -6,7 +6,7 @@ use bargee::cluster::store::ClusterStore;
 use bargee::domain::cluster::assignment::{Allocation, Instance};
 use bargee::domain::cluster::desired::{ParsedWorkload, Placement};
 use bargee::domain::cluster::keys::Key;
-use bargee::domain::cluster::view::{ClusterView, NodeView};
+use bargee::domain::coordinator::view::{ClusterView, NodeView};
 use bargee::domain::ids::{NodeName, WorkloadKey};
 use bargee::manifest::parse_stored;
 

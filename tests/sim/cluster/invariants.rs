@@ -8,7 +8,7 @@ use bargee::domain::cluster::assignment::Instance;
 use bargee::domain::cluster::coordination::Holder;
 use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::transaction::Entry;
-use bargee::domain::cluster::view::ClusterView;
+use bargee::domain::coordinator::view::ClusterView;
 use bargee::domain::ids::{ContainerId, InstanceId, NodeName, Uid, WorkloadKey};
 use bargee::domain::record::Desired;
 use bargee::domain::spec::WorkloadManifest;

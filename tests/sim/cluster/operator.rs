@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bargee::cluster::coordinator::{ClusterError, NotServing};
-use bargee::domain::cluster::admission::{
+use bargee::domain::cluster::desired::{ClusterDocuments, Deletion, NodeSettings, OneOff};
+use bargee::domain::coordinator::admission::{
     ActionRequest, ClusterAction, ClusterApply, ClusterRequest, NodeEdit, RunRequest,
 };
-use bargee::domain::cluster::desired::{ClusterDocuments, Deletion, NodeSettings, OneOff};
 use bargee::domain::ids::{Uid, WorkloadKey};
 use bargee::domain::spec::WorkloadManifest;
 use bargee::manifest::parse_for_cluster;

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use bargee::domain::cluster::admission::{
-    ActionRequest, ClusterAction, ClusterApply, ClusterRequest, NodeEdit,
-};
 use bargee::domain::cluster::desired::Deletion;
 use bargee::domain::cluster::timing::ClusterTiming;
+use bargee::domain::coordinator::admission::{
+    ActionRequest, ClusterAction, ClusterApply, ClusterRequest, NodeEdit,
+};
 use bargee::domain::ids::WorkloadKey;
 use bargee::domain::timing::Timing;
 use bargee::limits;

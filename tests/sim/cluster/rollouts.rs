@@ -6,13 +6,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use bargee::domain::cluster::admission::{
-    ActionRequest, ClusterAction, ClusterApply, ClusterRequest, RolloutAction,
-};
 use bargee::domain::cluster::assignment::Instance;
 use bargee::domain::cluster::keys::Key;
-use bargee::domain::cluster::rollout::{self, Phase, Reason};
 use bargee::domain::cluster::transaction::Entry;
+use bargee::domain::coordinator::admission::{
+    ActionRequest, ClusterAction, ClusterApply, ClusterRequest, RolloutAction,
+};
+use bargee::domain::coordinator::rollout::{self, Phase, Reason};
 use bargee::domain::ids::NodeName;
 use bargee::domain::spec::WorkloadManifest;
 use bargee::manifest::{parse_for_cluster, parse_stored};

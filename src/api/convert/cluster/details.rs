@@ -13,7 +13,7 @@ use crate::domain::status::{NodeStatus, Replacement, StatusReason, WorkloadStatu
 use crate::domain::time::Now;
 
 /// Returns the workload `status` as the API shows it, for
-/// [`InstanceStatus::details`](crate::domain::cluster::report::InstanceStatus::details). `all` are
+/// [`InstanceStatus::details`](crate::domain::report::InstanceStatus::details). `all` are
 /// the node's workloads.
 ///
 /// The result has the cluster's generations instead of the node's. A node writes its report

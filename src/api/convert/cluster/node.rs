@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::untrusted;
 use crate::api::wire::{self, ClusterCondition, ClusterResources};
-use crate::domain::cluster::drain::{self, DrainState};
-use crate::domain::cluster::status;
-use crate::domain::cluster::view::{ClusterView, NodeState, NodeView};
+use crate::domain::coordinator::drain::{self, DrainState};
+use crate::domain::coordinator::status;
+use crate::domain::coordinator::view::{ClusterView, NodeState, NodeView};
 use crate::domain::ids::NodeName;
 
 /// Converts a node to its JSON form, which does not include the node's proxy token.

@@ -11,11 +11,11 @@ use crate::api::http::response::Reply;
 use crate::api::route::coordinator::Target;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::admission::{
-    ClusterApply, ClusterRequest, ClusterResponse, RunRequest,
-};
 use crate::domain::cluster::desired::{
     ClusterDocuments, OneOff, Placement, WorkloadDocument, WorkloadPolicy,
+};
+use crate::domain::coordinator::admission::{
+    ClusterApply, ClusterRequest, ClusterResponse, RunRequest,
 };
 use crate::domain::ids::{Source, Uid};
 use crate::domain::record::OneOffRun;

@@ -25,7 +25,7 @@ use crate::api::http::response::Reply;
 use crate::api::route::coordinator::{ClusterRoute, ClusterStream};
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::admission::{ClusterRequest, NodeEdit, RolloutAction};
+use crate::domain::coordinator::admission::{ClusterRequest, NodeEdit, RolloutAction};
 use crate::manifest;
 use crate::util::feature::Feature;
 

@@ -8,7 +8,7 @@ use crate::api::http::response::Reply;
 use crate::api::route::cluster::pool_name;
 use crate::api::wire;
 use crate::cluster::coordinator::{Coordinator, NodeCredentials};
-use crate::domain::cluster::admission::NodeEdit;
+use crate::domain::coordinator::admission::NodeEdit;
 use crate::domain::ids::NodeName;
 
 pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiResult<Reply> {

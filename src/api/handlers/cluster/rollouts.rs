@@ -8,9 +8,9 @@ use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::admission::{ClusterRequest, RolloutAction};
-use crate::domain::cluster::rollout::{self, Outcome};
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::coordinator::admission::{ClusterRequest, RolloutAction};
+use crate::domain::coordinator::rollout::{self, Outcome};
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::WorkloadKey;
 
 fn find_key(view: &ClusterView, name: &str) -> ApiResult<WorkloadKey> {

@@ -11,8 +11,8 @@ use crate::api::route::coordinator::Target;
 use crate::api::select::{Selectable, select};
 use crate::api::wire::{self, DesiredState};
 use crate::domain::cluster::desired::ParsedWorkload;
-use crate::domain::cluster::status::{self, InstanceSummary};
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::coordinator::status::{self, InstanceSummary};
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, WorkloadKey, format_names};
 
 /// A workload and those of its instances that a request addresses.

@@ -12,9 +12,9 @@ use crate::api::route::Filter;
 use crate::api::route::coordinator::Target;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::admission::{ActionRequest, ClusterAction, ClusterRequest};
-use crate::domain::cluster::status::{self, InstanceSummary};
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::coordinator::admission::{ActionRequest, ClusterAction, ClusterRequest};
+use crate::domain::coordinator::status::{self, InstanceSummary};
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, WorkloadKey};
 use crate::limits;
 

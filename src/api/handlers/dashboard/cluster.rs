@@ -16,8 +16,8 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::status::{self, InstanceSummary};
-use crate::domain::cluster::view::ClusterView;
+use crate::domain::coordinator::status::{self, InstanceSummary};
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, WorkloadKey};
 use crate::limits::DASHBOARD_EVENTS;
 

@@ -1,8 +1,8 @@
 //! Tells the cluster whether a workload's latest manifest works on this node. A staged rollout
 //! relies on that before it releases the manifest to more nodes.
 
-use crate::domain::cluster::report::UpdateState;
 use crate::domain::record::{Desired, Exit};
+use crate::domain::report::UpdateState;
 use crate::domain::runtime::Health;
 use crate::domain::status::{State, WorkloadStatus};
 use crate::domain::time::BootInstant;

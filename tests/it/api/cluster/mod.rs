@@ -13,12 +13,12 @@ use bargee::cluster::Platform;
 use bargee::cluster::coordinator::CoordinatorLoop;
 use bargee::domain::cluster::assignment::{Head, Instance};
 use bargee::domain::cluster::keys::{Key, assignments_prefix};
-use bargee::domain::cluster::report::{
-    Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport, UpdateState,
-};
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::{EngineKind, InstanceId, NodeName, Token, WorkloadKey};
+use bargee::domain::report::{
+    Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport, UpdateState,
+};
 use bargee::domain::time::{Millis, Now};
 use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 use parking_lot::Mutex;

@@ -3,10 +3,10 @@
 
 use bargee::domain::cluster::assignment::Allocation;
 use bargee::domain::cluster::keys::Key;
-use bargee::domain::cluster::report::ReportedCondition;
 use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::Token;
 use bargee::domain::protocol::Request;
+use bargee::domain::report::ReportedCondition;
 use bargee::domain::status::ClusterConnection;
 use serde_json::json;
 

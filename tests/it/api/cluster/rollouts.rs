@@ -1,6 +1,6 @@
 //! Tests of the routes and metrics of staged rollouts.
 
-use bargee::domain::cluster::report::UpdateState;
+use bargee::domain::report::UpdateState;
 use serde_json::json;
 
 use super::{Cluster, manifest};

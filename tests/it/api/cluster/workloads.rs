@@ -1,6 +1,6 @@
 //! Tests the routes that deploy, list and act on cluster workloads.
 
-use bargee::domain::cluster::report::AssignmentRejection;
+use bargee::domain::report::AssignmentRejection;
 use serde_json::{Value, json};
 
 use super::{Cluster, manifest};

@@ -5,7 +5,7 @@ mod nodes;
 mod rollouts;
 mod workloads;
 
-use bargee::domain::cluster::report::{InstanceReport, UpdateState};
+use bargee::domain::report::{InstanceReport, UpdateState};
 use serde_json::{Value, json};
 
 use crate::api::cluster::{Cluster, manifest};

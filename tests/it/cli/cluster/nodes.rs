@@ -1,6 +1,6 @@
 //! Tests of `bargee node`, `pool` and `cluster`, and of `status` and `registry` in a cluster.
 
-use bargee::domain::cluster::report::ReportedCondition;
+use bargee::domain::report::ReportedCondition;
 use insta::assert_snapshot;
 use serde_json::json;
 

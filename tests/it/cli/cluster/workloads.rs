@@ -2,8 +2,8 @@
 
 use std::thread;
 
-use bargee::domain::cluster::report::{AssignmentRejection, InstanceReport, ReportedCondition};
 use bargee::domain::ids::Token;
+use bargee::domain::report::{AssignmentRejection, InstanceReport, ReportedCondition};
 use insta::assert_snapshot;
 use serde_json::json;
 

@@ -1,15 +1,15 @@
 //! Tests of how a coordinator validates and applies cluster requests, one at a time.
 
 use bargee::cluster::coordinator::ClusterError;
-use bargee::domain::cluster::admission::{
-    ActionRequest, ClusterAction, ClusterApply, ClusterRequest, NodeEdit,
-};
 use bargee::domain::cluster::desired::{Controls, Deletion, NodeSettings, Placement};
 use bargee::domain::cluster::keys::{Key, ObjectKey};
-use bargee::domain::cluster::report::{InstanceReport, InstanceStatus};
 use bargee::domain::cluster::transaction::Entry;
+use bargee::domain::coordinator::admission::{
+    ActionRequest, ClusterAction, ClusterApply, ClusterRequest, NodeEdit,
+};
 use bargee::domain::ids::{DnsLabel, InstanceId};
 use bargee::domain::protocol::{Change, Rejection};
+use bargee::domain::report::{InstanceReport, InstanceStatus};
 use bargee::limits;
 
 use super::harness::{Cluster, Member, apply, documents, fleet, key, node, run_job, workload};

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bargee::cluster::coordinator::{ClusterError, NotServing};
 use bargee::cluster::store::ClusterStoreError;
-use bargee::domain::cluster::admission::{ClusterApply, ClusterRequest};
 use bargee::domain::cluster::assignment::{Allocation, Head};
 use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::transaction::{Entry, Transaction};
+use bargee::domain::coordinator::admission::{ClusterApply, ClusterRequest};
 use bargee::domain::protocol::Rejection;
 use bargee::testkit::cluster::{Call, Phase};
 use parking_lot::Mutex;

@@ -5,10 +5,10 @@ use crate::domain::cluster::assignment::{
     Allocation, Assignment, AssignmentSnapshot, Head, ParsedAssignment, RemoteDependency, Tombstone,
 };
 use crate::domain::cluster::desired::{Controls, Deletion};
-use crate::domain::cluster::local::{instance_reports, node_report};
-use crate::domain::cluster::report::{InstanceReport, InstanceStatus, NodeReport};
 use crate::domain::ids::{InstanceId, Source, Token};
 use crate::domain::protocol::Rejection;
+use crate::domain::report::build::{instance_reports, node_report};
+use crate::domain::report::{InstanceReport, InstanceStatus, NodeReport};
 use crate::domain::spec::{Condition, Dependency};
 use crate::domain::status::ConditionType;
 

@@ -1,7 +1,7 @@
 //! Tests what a node reports about whether its latest generation works.
 
 use super::*;
-use crate::domain::cluster::report::UpdateState;
+use crate::domain::report::UpdateState;
 
 fn update(world: &World) -> UpdateState {
     world.reported("web").update

@@ -1,0 +1,356 @@
+//! Validates the requests that carry manifests, and exports the manifests of a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sha2::{Digest, Sha256};
+
+use super::{ClusterApply, Proposal, RequestInputs, RunRequest, actions, nodes};
+use crate::domain::cluster::coordination::JournalEvent;
+use crate::domain::cluster::desired::{
+    ClusterDocuments, ClusterRegistry, ClusterWorkload, Controls, Deletion, NodeSettings,
+    ParsedWorkload, Placement, RolloutControls, WorkloadDocument, WorkloadPolicy,
+};
+use crate::domain::cluster::keys::ObjectKey;
+use crate::domain::coordinator::rollout;
+use crate::domain::coordinator::view::{ClusterView, NodeState};
+use crate::domain::dependencies::cycle;
+use crate::domain::dependencies::warnings::missing_health_checks;
+use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey, format_names};
+use crate::domain::protocol::{AppliedRegistry, Change, Rejection};
+use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::{OnUpdate, RestartPolicy, WorkloadManifest};
+use crate::limits;
+
+/// Workloads that are not being removed, each with its manifest.
+type Workloads<'a> = BTreeMap<&'a WorkloadKey, (&'a ClusterWorkload, &'a WorkloadManifest)>;
+
+/// Plans an apply of manifests. A dry run has a response but no changes.
+pub(super) fn apply(
+    view: &ClusterView,
+    request: &ClusterApply,
+    inputs: RequestInputs,
+) -> Result<Proposal, Rejection> {
+    let mut proposal = Proposal::default();
+    let mut updated = Vec::new();
+    for document in &request.documents.workloads {
+        let WorkloadDocument { manifest, placement, policy } = document;
+        let (workload, change) = match view.workloads().get(&manifest.key) {
+            Some(existing) => update(existing, document, request.start)?,
+            None => {
+                let uid = new_uid(inputs, &manifest.key);
+                let created = create(uid, manifest, placement.clone(), inputs);
+                (ClusterWorkload { policy: *policy, ..created }, Change::Created)
+            }
+        };
+        proposal.set_workload(&manifest.key, &workload, change)?;
+        updated.push((workload, manifest));
+    }
+    let mut all = active_workloads(view);
+    if request.prune {
+        let kept: BTreeSet<_> = updated.iter().map(|(_, manifest)| &manifest.key).collect();
+        let applications: BTreeSet<_> = kept.iter().map(|key| &key.application).collect();
+        for (key, (workload, _)) in active_workloads(view) {
+            let is_missing = applications.contains(&key.application) && !kept.contains(key);
+            // A job of `bargee run` has no manifest file, so it is never pruned.
+            if is_missing && workload.one_off.is_none() {
+                let deletion = Some(Deletion::default());
+                let removed = ClusterWorkload { deletion, ..workload.clone() };
+                proposal.set_workload(key, &removed, Change::Removed)?;
+                all.remove(key);
+            }
+        }
+    }
+    let applied: Vec<_> = updated.iter().map(|(_, manifest)| *manifest).collect();
+    let existing = |key: &WorkloadKey| all.get(key).map(|(_, manifest)| *manifest);
+    proposal.response.warnings = placement_warnings(view, &updated);
+    proposal.response.warnings.extend(missing_health_checks(&applied, existing, |_| false));
+    check_workloads(view, all, &updated)?;
+    merge_registries(view, &request.documents.registries, &mut proposal)?;
+    for (name, settings) in &request.documents.nodes {
+        let NodeSettings { labels, pool, bypass, test, .. } = settings.clone();
+        let stored = nodes::settings(view, name);
+        let drain = stored.drain && bypass;
+        let merged = NodeSettings { labels, pool, bypass, drain, test, ..stored };
+        proposal.set_node(view, name, &merged)?;
+    }
+    if request.dry_run {
+        proposal.objects.clear();
+    }
+    Ok(proposal)
+}
+
+/// Returns warnings about workloads that will not run because they have no placement, or because
+/// their node has never connected.
+fn placement_warnings(
+    view: &ClusterView,
+    workloads: &[(ClusterWorkload, &WorkloadManifest)],
+) -> Vec<String> {
+    let is_known = |name: &NodeName| {
+        view.nodes().get(name).is_some_and(|node| node.state() != NodeState::NeverConnected)
+    };
+    let (mut unplaced, mut unknown) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for (workload, manifest) in workloads {
+        match &workload.placement {
+            None => unplaced.push(manifest.key.to_string()),
+            Some(Placement::Node(name)) if !is_known(name) => {
+                unknown.entry(name).or_default().push(manifest.key.to_string());
+            }
+            Some(_) => {}
+        }
+    }
+    let unplaced = (!unplaced.is_empty()).then(|| {
+        let keys = format_names(&unplaced);
+        format!("{keys} will not run without a placement; set spec.placement, --node or --selector")
+    });
+    let unknown = unknown.iter().map(|(name, keys)| {
+        format!("{} will wait for node {name}, which has never connected", format_names(keys))
+    });
+    unplaced.into_iter().chain(unknown).collect()
+}
+
+fn new_uid(inputs: RequestInputs, key: &WorkloadKey) -> Uid {
+    let hash = Sha256::new().chain_update(inputs.seed).chain_update(key.to_string()).finalize();
+    Uid::from_random(std::array::from_fn(|index| hash[index]))
+}
+
+fn create(
+    uid: Uid,
+    manifest: &WorkloadManifest,
+    placement: Option<Placement>,
+    inputs: RequestInputs,
+) -> ClusterWorkload {
+    ClusterWorkload {
+        uid,
+        generation: 1,
+        manifest: manifest.json.to_string(),
+        placement,
+        policy: WorkloadPolicy::default(),
+        rollout: RolloutControls::default(),
+        controls: Controls::default(),
+        node_controls: BTreeMap::new(),
+        one_off: None,
+        deletion: None,
+        created_at_ms: inputs.now_ms,
+    }
+}
+
+/// Applies a manifest to an existing workload. A manifest without a placement keeps the stored
+/// placement, including its `stopAfterDisconnect`, so that a forgotten `--node` removes no
+/// instance.
+fn update(
+    existing: &ParsedWorkload,
+    document: &WorkloadDocument,
+    start: bool,
+) -> Result<(ClusterWorkload, Change), Rejection> {
+    let WorkloadDocument { manifest, placement, policy } = document;
+    if existing.stored.one_off.is_some() {
+        return Err(Rejection::Conflict(format!(
+            "{} is a `bargee run` job; remove it first or choose another name",
+            manifest.key
+        )));
+    }
+    let (mut workload, mut change) = replace_manifest(existing, manifest);
+    workload.policy.rollout = policy.rollout;
+    workload.rollout.rolled_back = None;
+    if placement.is_some() {
+        workload.placement = placement.clone();
+        workload.policy.stop_after_disconnect = policy.stop_after_disconnect;
+    }
+    if change == Change::Unchanged && workload != existing.stored {
+        change = Change::UpdatedInPlace;
+    }
+    if workload.deletion.take().is_some() || start {
+        let stopped = actions::all_controls(&mut workload).filter(|controls| controls.stopped);
+        stopped.for_each(actions::start);
+    }
+    if change == Change::Unchanged && workload != existing.stored {
+        change = Change::Started;
+    }
+    Ok((workload, change))
+}
+
+/// Returns the workload with `manifest` as a new generation, unless it has that manifest already.
+pub(super) fn replace_manifest(
+    existing: &ParsedWorkload,
+    manifest: &WorkloadManifest,
+) -> (ClusterWorkload, Change) {
+    let (mut workload, current) = (existing.stored.clone(), &*existing.manifest);
+    if current.labels == manifest.labels && current.spec == manifest.spec {
+        return (workload, Change::Unchanged);
+    }
+    workload.generation += 1;
+    workload.rollout = RolloutControls::default();
+    workload.manifest = manifest.json.to_string();
+    let same_hash = spec_hash(current) == spec_hash(manifest);
+    (workload, if same_hash { Change::UpdatedInPlace } else { Change::Replaced })
+}
+
+pub(super) fn active_workloads(view: &ClusterView) -> Workloads<'_> {
+    let active = view.workloads().iter().filter(|(_, workload)| workload.stored.deletion.is_none());
+    active.map(|(key, workload)| (key, (&workload.stored, &*workload.manifest))).collect()
+}
+
+/// Adds `updated` to `all`, and rejects the result if it has too many workloads, a dependency
+/// cycle, an unsupported `onUpdate`, or a `rescheduleAfter` that is too short.
+pub(super) fn check_workloads<'a>(
+    view: &ClusterView,
+    mut all: Workloads<'a>,
+    updated: &'a [(ClusterWorkload, &'a WorkloadManifest)],
+) -> Result<(), Rejection> {
+    all.extend(updated.iter().map(|(workload, manifest)| (&manifest.key, (workload, *manifest))));
+    let keys = || updated.iter().map(|(_, manifest)| &manifest.key);
+    // Workloads that are being removed count toward the limit, so that no node is assigned more
+    // workloads than it accepts.
+    let created = keys().filter(|key| !view.workloads().contains_key(*key)).count();
+    if created > 0 && view.workloads().len() + created > limits::MAX_WORKLOADS {
+        let max = limits::MAX_WORKLOADS;
+        return Err(Rejection::Conflict(format!("a cluster can have at most {max} workloads")));
+    }
+    // An undo, or a manifest without a placement, combines a manifest with the stored placement.
+    for (workload, manifest) in updated {
+        let (key, grace) = (&manifest.key, manifest.spec.stop.grace);
+        if let Err(rule) = workload.policy.check_reschedule_after(workload.replicas(), grace) {
+            return Err(Rejection::Conflict(format!(
+                "the rescheduleAfter of {key} {rule}; deploy a longer rescheduleAfter first"
+            )));
+        }
+    }
+    let depends_on = |key: &WorkloadKey| Some(&all.get(key).copied()?.1.spec.depends_on);
+    if let Some(keys) = cycle::find(keys(), depends_on) {
+        return Err(Rejection::Manifest(cycle::describe(&keys)));
+    }
+    for (key, (_, manifest)) in &all {
+        for (other, edge) in &manifest.spec.depends_on {
+            // The default `onUpdate` is allowed too, because a parsed manifest does not show
+            // whether the user wrote it or omitted the field.
+            let is_allowed =
+                [OnUpdate::Ignore, edge.condition.default_on_update()].contains(&edge.on_update);
+            let placement = all.get(other).and_then(|(workload, _)| workload.placement.as_ref());
+            if !is_allowed && matches!(placement, Some(Placement::Selector { .. })) {
+                return Err(Rejection::Manifest(format!(
+                    "{key} sets onUpdate for its dependency {other}, which is placed by a selector \
+                     and can have several instances; only `ignore` is allowed"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn merge_registries(
+    view: &ClusterView,
+    registries: &[ClusterRegistry],
+    proposal: &mut Proposal,
+) -> Result<(), Rejection> {
+    let mut all: BTreeMap<_, _> = view.registries().iter().collect();
+    for registry in registries {
+        let change = match all.insert(&registry.name, registry) {
+            None => Change::Created,
+            Some(existing) if existing == registry => Change::Unchanged,
+            Some(_) => Change::UpdatedInPlace,
+        };
+        if change != Change::Unchanged {
+            proposal.put(ObjectKey::Registry(registry.name.clone()), registry)?;
+        }
+        proposal.response.registries.push(AppliedRegistry { name: registry.name.clone(), change });
+    }
+    if all.len() > limits::MAX_REGISTRIES {
+        let text = format!("a cluster can have at most {} registries", limits::MAX_REGISTRIES);
+        return Err(Rejection::Conflict(text));
+    }
+    let mut names = BTreeMap::new();
+    for ClusterRegistry { name, host, .. } in all.into_values() {
+        if let Some(first) = names.insert(host, name) {
+            return Err(Rejection::Conflict(format!(
+                "{host} would be configured twice, by registries {first} and {name}; remove one \
+                 with `bargee registry rm --cluster {first}`"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Plans the removal of a registry.
+pub(super) fn remove_registry(view: &ClusterView, name: &DnsLabel) -> Result<Proposal, Rejection> {
+    let Some(ClusterRegistry { host, .. }) = view.registries().get(name) else {
+        return Err(Rejection::NotFound(format!("registry {name} not found")));
+    };
+    let text = format!("removed registry {name}; pulls from {host} no longer use credentials");
+    let mut proposal = Proposal::with_message(text);
+    proposal.objects.insert(ObjectKey::Registry(name.clone()), None);
+    Ok(proposal)
+}
+
+/// Plans a change of a workload's resource limits. Fails if the workload is no longer at
+/// `generation`.
+pub(super) fn set_resources(
+    view: &ClusterView,
+    generation: u64,
+    manifest: &WorkloadManifest,
+) -> Result<Proposal, Rejection> {
+    let key = &manifest.key;
+    let existing = actions::find_active(view, key)?;
+    if existing.stored.generation != generation {
+        return Err(Rejection::Conflict(format!("{key} was modified concurrently; try again")));
+    }
+    let intent = Some(JournalEvent::ReallocWorkload { workload: key.clone() });
+    let mut proposal = Proposal { intent, ..Proposal::default() };
+    let (workload, change) = replace_manifest(existing, manifest);
+    proposal.set_workload(key, &workload, change)?;
+    Ok(proposal)
+}
+
+/// Plans the creation of a `bargee run` job. A retry with the same UID changes nothing.
+pub(super) fn run(
+    view: &ClusterView,
+    request: &RunRequest,
+    inputs: RequestInputs,
+) -> Result<Proposal, Rejection> {
+    let RunRequest { manifest, placement, uid, one_off } = request;
+    let key = &manifest.key;
+    if manifest.spec.restart.policy != RestartPolicy::Never {
+        let text = format!("{key}: a one-off run requires restart.policy: never");
+        return Err(Rejection::Manifest(text));
+    }
+    let intent = Some(JournalEvent::CreateLambda { workload: key.clone(), uid: uid.clone() });
+    let mut proposal = Proposal { intent, ..Proposal::default() };
+    match view.workloads().get(key) {
+        Some(job) if job.stored.uid == *uid => {
+            proposal.set_workload(key, &job.stored, Change::Unchanged)?;
+        }
+        None if view.workloads().values().all(|other| other.stored.uid != *uid) => {
+            let job = create(uid.clone(), manifest, Some(placement.clone()), inputs);
+            let job = ClusterWorkload { one_off: Some(*one_off), ..job };
+            proposal.set_workload(key, &job, Change::Created)?;
+            check_workloads(view, active_workloads(view), &[(job, manifest)])?;
+        }
+        _ => {
+            let text = format!("{key} already exists; remove it first or choose another name");
+            return Err(Rejection::Conflict(text));
+        }
+    }
+    Ok(proposal)
+}
+
+/// Returns the manifests that recreate the cluster's desired state in an empty store. Jobs of
+/// `bargee run` and workloads that are being removed are left out.
+pub fn export(view: &ClusterView) -> ClusterDocuments {
+    let workloads = view.workloads().values();
+    let workloads =
+        workloads.filter(|it| it.stored.deletion.is_none() && it.stored.one_off.is_none());
+    let nodes = view.nodes().iter().filter_map(|(name, node)| {
+        let NodeSettings { labels, pool, bypass, test, .. } = node.settings.clone()?;
+        Some((name.clone(), NodeSettings { labels, pool, bypass, test, ..Default::default() }))
+    });
+    ClusterDocuments {
+        workloads: workloads
+            .map(|workload| {
+                let manifest = (*rollout::exported_manifest(view, workload)).clone();
+                let placement = workload.stored.placement_for_grace(manifest.spec.stop.grace);
+                WorkloadDocument { manifest, placement, policy: workload.stored.policy }
+            })
+            .collect(),
+        registries: view.registries().values().cloned().collect(),
+        nodes: nodes.collect(),
+    }
+}

@@ -1,0 +1,172 @@
+//! Validates requests that concern nodes and pools.
+
+use super::{NodeEdit, Proposal};
+use crate::domain::cluster::assignment::Instance;
+use crate::domain::cluster::desired::{NodeSettings, Placement, check_label};
+use crate::domain::cluster::keys::ObjectKey;
+use crate::domain::coordinator::scheduler;
+use crate::domain::coordinator::view::{ClusterView, NodeView};
+use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
+use crate::domain::protocol::Rejection;
+use crate::util::text::quoted;
+
+/// Returns the settings from which a change to a node starts. If the cluster store has none, it may
+/// have lost them, so they get the labels and pool that the node's assigned workloads select.
+/// Storing empty settings instead would make the leader remove those workloads from the node.
+pub(super) fn settings(view: &ClusterView, name: &NodeName) -> NodeSettings {
+    let Some(node) = view.nodes().get(name) else { return NodeSettings::default() };
+    if let Some(stored) = &node.settings {
+        return stored.clone();
+    }
+    let assigned = node.instances.values().filter_map(Instance::assignment);
+    let workloads = assigned.filter_map(|assigned| view.workloads().get(&assigned.workload));
+    let mut implied = NodeSettings::default();
+    for workload in workloads.filter(|workload| !scheduler::excludes(workload, name, node)) {
+        if let Some(Placement::Selector { labels, pool, .. }) = &workload.stored.placement {
+            implied.labels.extend(labels.clone());
+            implied.pool = pool.clone().or(implied.pool);
+        }
+    }
+    implied
+}
+
+fn find<'a>(view: &'a ClusterView, name: &NodeName) -> Result<&'a NodeView, Rejection> {
+    view.nodes().get(name).ok_or_else(|| Rejection::NotFound(format!("node {name} not found")))
+}
+
+/// Plans a change of a node's labels, pool, or cordon and test flags.
+pub(super) fn edit(
+    view: &ClusterView,
+    name: &NodeName,
+    edit: &NodeEdit,
+) -> Result<Proposal, Rejection> {
+    // Other settings can prepare a node before it joins, but cordoning an unknown node is a typo.
+    let NodeEdit { bypass, drain, .. } = *edit;
+    let cordon = drain.then_some(true).or(bypass);
+    let is_only_cordon = *edit == NodeEdit { bypass, drain, ..NodeEdit::default() };
+    if cordon.is_some() && is_only_cordon {
+        find(view, name)?;
+    }
+    let mut settings = settings(view, name);
+    for (key, value) in &edit.labels {
+        let Some(value) = value else {
+            settings.labels.remove(key);
+            continue;
+        };
+        check_label(key, value).map_err(|rule| {
+            Rejection::Manifest(format!("invalid label {}: {rule}", quoted(key)))
+        })?;
+        settings.labels.insert(key.clone(), value.clone());
+    }
+    settings.pool = edit.pool.clone().unwrap_or(settings.pool);
+    settings.bypass = cordon.unwrap_or(settings.bypass);
+    settings.drain = settings.bypass && (settings.drain || drain);
+    settings.test = edit.test.unwrap_or(settings.test);
+    let mut proposal = Proposal::with_message(match cordon.filter(|_| is_only_cordon) {
+        Some(true) if drain => format!("draining node {name}"),
+        Some(true) => format!("cordoned node {name}"),
+        Some(false) => format!("uncordoned node {name}"),
+        None if view.nodes().contains_key(name) => format!("updated node {name}"),
+        None => format!("created node {name}, which has not connected yet"),
+    });
+    proposal.set_node(view, name, &settings)?;
+    Ok(proposal)
+}
+
+/// Plans the removal of a node from the desired state. The coordinator then deletes its reports.
+pub(super) fn remove(
+    view: &ClusterView,
+    name: &NodeName,
+    force: bool,
+) -> Result<Proposal, Rejection> {
+    let node = find(view, name)?;
+    let instances: Vec<_> = node.instances.values().map(|one| one.workload().to_string()).collect();
+    if !force && !instances.is_empty() {
+        return Err(Rejection::Conflict(format!(
+            "node {name} still has instances of {}; move or remove them first, or use --force, \
+             which leaves their containers running",
+            format_names(&instances)
+        )));
+    }
+    if !force && node.is_connected() {
+        let text = format!("node {name} is up and would join again; stop its agent first");
+        return Err(Rejection::Conflict(text));
+    }
+    let mut proposal = Proposal::with_message(format!("removed node {name}"));
+    let placed: Vec<_> = placed_by_name(view, name).map(ToString::to_string).collect();
+    if !placed.is_empty() {
+        let placed = format_names(&placed);
+        proposal.response.message +=
+            &format!("; it stays listed because the placement of {placed} names it");
+    }
+    proposal.response.message +=
+        "; its agent joins again whenever it runs, unless you revoke its cluster store account";
+    proposal.objects.insert(ObjectKey::Node(name.clone()), None);
+    Ok(proposal)
+}
+
+/// Returns true if a node's removal is complete: the cluster store holds nothing about the node, or
+/// the node has no report and stays listed because a workload's placement names it or an instance
+/// with `stopAfterDisconnect` may still be running on it.
+pub fn is_node_removed(view: &ClusterView, name: &NodeName) -> bool {
+    let Some(node) = view.nodes().get(name) else { return true };
+    let may_run = node.instances.values().any(|instance| instance.stops_within().is_some());
+    node.report.is_none() && (may_run || placed_by_name(view, name).next().is_some())
+}
+
+fn placed_by_name<'a>(
+    view: &'a ClusterView,
+    name: &NodeName,
+) -> impl Iterator<Item = &'a WorkloadKey> {
+    let placement = Some(Placement::Node(name.clone()));
+    let active = view.workloads().iter().filter(|(_, workload)| workload.stored.deletion.is_none());
+    active.filter(move |(_, workload)| workload.stored.placement == placement).map(|(key, _)| key)
+}
+
+/// Plans a request that the leader recompute a node's allocated resources from its assignments.
+pub(super) fn repair_node(view: &ClusterView, name: &NodeName) -> Result<Proposal, Rejection> {
+    find(view, name)?;
+    let proposal = Proposal::with_message(format!(
+        "asked the leader to recompute the allocated CPUs, memory and ports of {name}"
+    ));
+    Ok(Proposal { repairs: vec![name.clone()], ..proposal })
+}
+
+/// Plans a request that the leader recompute the allocated resources of every node in a pool.
+pub(super) fn repair_pool(view: &ClusterView, pool: &DnsLabel) -> Result<Proposal, Rejection> {
+    let mut proposal = Proposal::with_message(format!(
+        "asked the leader to recompute the allocated CPUs, memory and ports in pool {pool}"
+    ));
+    for (name, node) in view.nodes() {
+        if node.settings.as_ref().is_some_and(|settings| settings.pool.as_ref() == Some(pool)) {
+            proposal.repairs.push(name.clone());
+        }
+    }
+    if proposal.repairs.is_empty() {
+        return Err(Rejection::NotFound(format!("pool {pool} not found")));
+    }
+    Ok(proposal)
+}
+
+/// Plans `bargee cluster confirm`, which makes nodes follow their assignments again after the
+/// cluster store has lost a change that they had applied.
+pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
+    let (mut proposal, mut names) = (Proposal::default(), Vec::new());
+    for (name, node) in view.nodes() {
+        if node.needs_confirm() {
+            let confirmed_change = node.applied_change().cloned();
+            proposal.set_node(
+                view,
+                name,
+                &NodeSettings { confirmed_change, ..settings(view, name) },
+            )?;
+            names.push(name.to_string());
+        }
+    }
+    proposal.response.message = if names.is_empty() {
+        "no node is waiting for confirmation".to_owned()
+    } else {
+        format!("confirmed the cluster store's current contents for {}", format_names(&names))
+    };
+    Ok(proposal)
+}

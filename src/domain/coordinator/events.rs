@@ -1,0 +1,188 @@
+//! Derives the events of `bargee events --cluster` from the changes to a coordinator's cached copy
+//! of the cluster store.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::rollout::{self, Phase, Reason};
+use super::status;
+use super::view::{ClusterView, NodeState, NodeView};
+use crate::domain::cluster::keys::{Key, ObjectKey};
+use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
+use crate::limits;
+use crate::util::text::truncate;
+
+/// Maximum length of an instance state in an event. Limited because a node can report any text.
+const STATE_BYTES: usize = 64;
+
+/// A change of a node's, an instance's or a rollout's state, as one coordinator saw it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterEvent {
+    /// The event's number, starting at 1 in each coordinator process.
+    pub seq: u64,
+    /// When the coordinator saw the change, in Unix milliseconds.
+    pub at_ms: u64,
+    /// The node that changed or has the instance. `None` for a rollout.
+    pub node: Option<NodeName>,
+    /// The change.
+    pub kind: ClusterEventKind,
+}
+
+/// The change that a [`ClusterEvent`] reports.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClusterEventKind {
+    /// The node has connected.
+    NodeUp,
+    /// The node's heartbeat has expired.
+    NodeDown,
+    /// An instance has changed its state.
+    Instance {
+        /// The workload's `application/name`.
+        workload: WorkloadKey,
+        /// The instance's ID.
+        instance: InstanceId,
+        /// The workload's desired generation, or 0 if the cluster has no such workload.
+        generation: u64,
+        /// The previous state, or `None` if the coordinator did not know the instance.
+        from: Option<String>,
+        /// The new state, such as `Running(Ok)`, or `Removed` if the instance is gone.
+        to: String,
+    },
+    /// A workload's rollout has begun or changed its phase. A first generation has no such events.
+    Rollout {
+        /// The workload's `application/name`.
+        workload: WorkloadKey,
+        /// The workload's latest generation.
+        generation: u64,
+        /// The rollout's new phase.
+        phase: Phase,
+        /// Why the rollout is paused or rolled back.
+        reason: Option<Reason>,
+        /// A description of the phase and the reason.
+        message: String,
+    },
+}
+
+/// The most recent cluster events, and the last seen node and instance states, which are used to
+/// detect the next changes.
+#[derive(Debug, Default)]
+pub struct EventLog {
+    events: VecDeque<ClusterEvent>,
+    /// The state of each node, and whether it waits for `bargee cluster confirm`.
+    nodes: BTreeMap<NodeName, (NodeState, bool)>,
+    instances: BTreeMap<(NodeName, InstanceId), (WorkloadKey, String)>,
+    /// The generation and phase of each workload that has been updated.
+    rollouts: BTreeMap<WorkloadKey, (u64, Phase, Option<Reason>)>,
+}
+
+impl EventLog {
+    /// Records the events that follow from the `changed` keys of `view`.
+    pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>, now_ms: u64) {
+        let mut instances = BTreeSet::new();
+        for key in changed {
+            if let Some(workload) = key.rollout_of() {
+                self.observe_rollout(view, workload, now_ms);
+            }
+            match key {
+                Key::Instance(node, id) | Key::InstanceReport(node, id) => {
+                    instances.insert((node.clone(), id.clone()));
+                }
+                Key::Object(ObjectKey::Workload(workload)) => {
+                    let placed = view.instances_of(workload);
+                    instances.extend(placed.map(|one| (one.node_name.clone(), one.id.clone())));
+                }
+                Key::Heartbeat(name)
+                | Key::NodeReport(name)
+                | Key::Head(name)
+                | Key::Object(ObjectKey::Node(name)) => {
+                    let node = view.nodes().get(name);
+                    if let (true, Some(node)) = (self.observe_node(name, node, now_ms), node) {
+                        let ids = node.instances.keys().chain(node.instance_reports.keys());
+                        instances.extend(ids.map(|id| (name.clone(), id.clone())));
+                    }
+                }
+                _ => {}
+            }
+        }
+        for instance in instances {
+            self.observe_instance(view, instance, now_ms);
+        }
+    }
+
+    /// Returns true if the node has changed in a way that affects the state of its instances.
+    fn observe_node(&mut self, name: &NodeName, node: Option<&NodeView>, now_ms: u64) -> bool {
+        let Some(node) = node else { return self.nodes.remove(name).is_some() };
+        let current = (node.state(), node.needs_confirm());
+        let previous = self.nodes.insert(name.clone(), current);
+        if previous.map(|(state, _)| state) != Some(current.0) {
+            match current.0 {
+                NodeState::Up => self.push(Some(name.clone()), ClusterEventKind::NodeUp, now_ms),
+                NodeState::Down => {
+                    self.push(Some(name.clone()), ClusterEventKind::NodeDown, now_ms)
+                }
+                NodeState::NeverConnected => {}
+            }
+        }
+        previous != Some(current)
+    }
+
+    fn observe_instance(&mut self, view: &ClusterView, key: (NodeName, InstanceId), now_ms: u64) {
+        let current = status::instance(view, &key.0, &key.1).map(|summary| {
+            (summary.workload.clone(), truncate(&summary.state(), STATE_BYTES).to_owned())
+        });
+        let previous = match &current {
+            Some(current) => self.instances.insert(key.clone(), current.clone()),
+            None => self.instances.remove(&key),
+        };
+        let (workload, from, to) = match (previous, current) {
+            (previous, Some(current)) if previous.as_ref() != Some(&current) => {
+                (current.0, previous.map(|(_, state)| state), current.1)
+            }
+            (Some((workload, from)), None) => (workload, Some(from), "Removed".to_owned()),
+            _ => return,
+        };
+        let generation = view.workloads().get(&workload).map_or(0, |one| one.stored.generation);
+        let (node, instance) = key;
+        let kind = ClusterEventKind::Instance { workload, instance, generation, from, to };
+        self.push(Some(node), kind, now_ms);
+    }
+
+    fn observe_rollout(&mut self, view: &ClusterView, key: &WorkloadKey, now_ms: u64) {
+        let Some(workload) = view.workloads().get(key).filter(|it| it.stored.generation > 1) else {
+            self.rollouts.remove(key);
+            return;
+        };
+        let (summary, generation) =
+            (rollout::summarize(view, workload), workload.stored.generation);
+        let (phase, reason, message) = (summary.phase, summary.reason, summary.message);
+        // A rollback creates a new generation midway, so compare the generation that failed.
+        let current = (summary.generation, phase, reason);
+        let is_news = match self.rollouts.insert(key.clone(), current) {
+            Some(previous) => previous != current,
+            // A coordinator that starts does not repeat the events of finished rollouts.
+            None => view.rollout(key).is_some(),
+        };
+        if is_news {
+            let workload = key.clone();
+            let kind = ClusterEventKind::Rollout { workload, generation, phase, reason, message };
+            self.push(None, kind, now_ms);
+        }
+    }
+
+    fn push(&mut self, node: Option<NodeName>, kind: ClusterEventKind, at_ms: u64) {
+        self.events.push_back(ClusterEvent { seq: self.last_seq() + 1, at_ms, node, kind });
+        if self.events.len() > limits::CLUSTER_EVENTS_KEPT {
+            self.events.pop_front();
+        }
+    }
+
+    /// Returns the number of the latest event, or 0 if there is none.
+    pub fn last_seq(&self) -> u64 {
+        self.events.back().map_or(0, |event| event.seq)
+    }
+
+    /// Returns the retained events whose number is higher than `seq`, oldest first.
+    pub fn since(&self, seq: u64) -> Vec<ClusterEvent> {
+        let first = self.events.partition_point(|event| event.seq <= seq);
+        self.events.range(first..).cloned().collect()
+    }
+}

@@ -1,0 +1,211 @@
+//! Decides which assignments and tombstones a node should have.
+//!
+//! A tombstone (the order to remove an instance) is written only at an operator's request: a
+//! deletion, a changed placement or label, or the removal of an unassigned instance; and for a
+//! replica that is replaced. A value that is missing from the cluster store never causes one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::placer::Placer;
+use crate::domain::cluster::assignment::{
+    Allocation, Assignment, Instance, Tombstone, placement_digest,
+};
+use crate::domain::cluster::desired::{Deletion, ParsedWorkload};
+use crate::domain::coordinator::dependencies::Holds;
+use crate::domain::coordinator::rollout::{self, Target};
+use crate::domain::coordinator::scheduler::{self, NodeLoad};
+use crate::domain::coordinator::view::{ClusterView, NodeView, PlacedInstance};
+use crate::domain::ids::{InstanceId, NodeName, Uid, WorkloadKey};
+use crate::domain::spec::image_ref::host_of;
+use crate::domain::time::Millis;
+
+/// The options for removing an instance from a node when its workload is not being deleted. Such a
+/// removal cannot wait for dependents, because they are not going away.
+const FORCED: Deletion = Deletion { force: true, volumes: false };
+
+/// The inputs for the decisions about one node's instances.
+pub(super) struct InstancePlanner<'a> {
+    pub view: &'a ClusterView,
+    pub holds: &'a Holds,
+    pub placer: &'a Placer,
+    pub name: &'a NodeName,
+    pub node: &'a NodeView,
+}
+
+impl InstancePlanner<'_> {
+    /// Returns the assignments and tombstones that the node should have.
+    pub fn plan(&self, random: &mut dyn FnMut() -> [u8; 16]) -> BTreeMap<InstanceId, Instance> {
+        let mut new_id = || InstanceId::new(Uid::from_random(random()).as_str());
+        let mut stopped_for = self.holds.stopped_on(self.name);
+        let mut instances = BTreeMap::new();
+        for (id, old) in &self.node.instances {
+            let new = match old {
+                Instance::Assignment(old) => {
+                    self.follow_workload(id, old, stopped_for.remove(id).unwrap_or_default())
+                }
+                Instance::Tombstone(old) => Some(self.follow_deletion(old)),
+            };
+            let Some(new) = new.filter(|new| !self.is_gone(id, new)) else { continue };
+            // A recreated workload has a new UID and starts again at generation 1, so it gets a new
+            // instance ID to keep old reports from applying to it. The node adopts the container
+            // under the new instance ID.
+            let uids = old.assignment().zip(new.assignment());
+            let is_recreated = uids.is_some_and(|(old, new)| old.uid != new.uid);
+            instances.insert(if is_recreated { new_id() } else { id.clone() }, new);
+        }
+        for (id, report) in self.node.unassigned().filter(|(id, _)| self.must_remove(id)) {
+            instances.insert(
+                id.clone(),
+                tombstone(&report.workload, FORCED, &Allocation::default(), None),
+            );
+        }
+        // New placements come last, so that they can use the resources that an update in the same
+        // apply frees.
+        let assigned = instances.values().filter_map(Instance::assignment);
+        let assigned: BTreeSet<_> = assigned.map(|assigned| assigned.workload.clone()).collect();
+        let mut load = NodeLoad::new(self.name, self.node, instances.values());
+        let candidates = self.view.candidates_for(self.name).into_iter();
+        for workload in candidates.filter_map(|workload| self.view.for_new_instance(workload)) {
+            let stored = &workload.stored;
+            let awaits_node_choice = stored.one_off.is_some() && scheduler::has_selector(workload);
+            if stored.deletion.is_none()
+                && !awaits_node_choice
+                && self.placer.allows(workload, self.name)
+                && !assigned.contains(&workload.manifest.key)
+                && load.check(workload).is_ok()
+                && self.holds.held_dependencies(workload, self.name).is_empty()
+            {
+                let assignment = self.assign(workload);
+                load.add(&assignment.allocation);
+                instances.insert(new_id(), Instance::Assignment(assignment.into()));
+            }
+        }
+        instances
+    }
+
+    /// Returns the updated assignment or the tombstone that should replace `old`, or `None` if its
+    /// key should be deleted.
+    fn follow_workload(
+        &self,
+        id: &InstanceId,
+        old: &Assignment,
+        stopped_for: BTreeSet<WorkloadKey>,
+    ) -> Option<Instance> {
+        let remove =
+            |deletion| Some(tombstone(&old.workload, deletion, &old.allocation, old.stops_within));
+        let keep = |new| Some(Instance::Assignment(Assignment { stopped_for, ..new }.into()));
+        let Some(workload) = self.view.workloads().get(&old.workload) else {
+            return if self.must_remove(id) { remove(FORCED) } else { keep(old.clone()) };
+        };
+        let (hold, deletion) = (self.holds.get(&old.workload), workload.stored.deletion);
+        if deletion.is_some() && !hold.is_some_and(|hold| hold.removal.contains_key(self.name)) {
+            return deletion.and_then(remove);
+        }
+        if deletion.is_none() && scheduler::excludes(workload, self.name, self.node)
+            || self.placer.removes(id)
+        {
+            return remove(FORCED);
+        }
+        // A selector only picks nodes that are up, so if such a node now has no settings, heartbeat
+        // or report, it was removed from the cluster.
+        let is_forgotten = self.node.settings.is_none() && !self.node.has_connected();
+        if is_forgotten && scheduler::has_selector(workload) {
+            return old.stops_within.and_then(|_| remove(FORCED));
+        }
+        let keeps_manifest =
+            deletion.is_some() || hold.is_some_and(|hold| hold.update.contains_key(self.name));
+        let placed = self.node.instances.get(id).filter(|_| !keeps_manifest);
+        let placed = placed.map(|instance| PlacedInstance {
+            node_name: self.name,
+            node: self.node,
+            id,
+            instance,
+        });
+        let mut new = match placed.map(|placed| rollout::target(self.view, workload, placed)) {
+            Some(Target::Latest) => self.assign(workload),
+            Some(Target::Stable(stable)) => self.assign(stable),
+            Some(Target::Unchanged) | None => old.clone(),
+        };
+        if deletion.is_none() {
+            new.placement = workload.stored.placement.as_ref().map(placement_digest);
+            new.stop_after_disconnect = workload.stored.policy.stop_after_disconnect;
+        }
+        new.stops_within = self.stops_within(id, old, &new);
+        new.controls = match hold.is_some_and(|hold| hold.stop.contains_key(self.name)) {
+            true => old.controls,
+            false => workload.stored.controls_on(self.name),
+        };
+        keep(new)
+    }
+
+    /// Returns the `stops_within` of `new`, which replaces `old`. The limit can only shrink once
+    /// the node has applied the assignment, because a disconnected node still follows the old one.
+    fn stops_within(&self, id: &InstanceId, old: &Assignment, new: &Assignment) -> Option<Millis> {
+        let stop_after = new.stop_after_disconnect?;
+        let own = Millis(stop_after.0 + self.view.manifest_of(new)?.spec.stop.grace.0);
+        let report = self.node.trusted_report(id).filter(|report| report.rejection.is_none());
+        let status = report.and_then(|report| report.status.as_ref());
+        let is_applied = old.stop_after_disconnect == new.stop_after_disconnect
+            && old.manifest == new.manifest
+            && status.is_some_and(|status| status.generation == old.generation)
+            && self.node.is_up_to_date()
+            && self.view.is_committed(self.name);
+        if is_applied { Some(own) } else { old.stops_within.map(|old| old.max(own)) }
+    }
+
+    /// Adds the options of a repeated removal, such as `--force`, to a tombstone.
+    fn follow_deletion(&self, old: &Tombstone) -> Instance {
+        let workload = self.view.workloads().get(&old.workload);
+        let new = workload.and_then(|workload| workload.stored.deletion).unwrap_or_default();
+        let Deletion { force, volumes } = old.deletion;
+        let deletion = Deletion { force: force || new.force, volumes: volumes || new.volumes };
+        tombstone(&old.workload, deletion, &old.allocation, old.stops_within)
+    }
+
+    /// Returns true if `instance` is a tombstone that is no longer needed, because the node has
+    /// reported the removal or has never connected. A removed node looks the same as the latter,
+    /// so a tombstone with `stops_within` stays for that long.
+    fn is_gone(&self, id: &InstanceId, instance: &Instance) -> bool {
+        let is_removed = self.node.trusted_report(id).is_some_and(|report| report.removed);
+        let is_stopping = instance.stops_within().is_some()
+            && !self.placer.timers.has_stopped(self.name, instance);
+        instance.assignment().is_none()
+            && (is_removed || !self.node.has_connected() && !is_stopping)
+    }
+
+    fn must_remove(&self, id: &InstanceId) -> bool {
+        self.node.settings.as_ref().is_some_and(|node| node.remove_unassigned.contains(id))
+    }
+
+    fn assign(&self, workload: &ParsedWorkload) -> Assignment {
+        let (stored, host) = (&workload.stored, host_of(&workload.manifest.spec.image));
+        let mut registries = self.view.registries().values();
+        Assignment {
+            workload: workload.manifest.key.clone(),
+            uid: stored.uid.clone(),
+            generation: stored.generation,
+            manifest: stored.manifest.clone(),
+            placement: stored.placement.as_ref().map(placement_digest),
+            registry: registries.find(|registry| registry.host == host).cloned(),
+            controls: stored.controls_on(self.name),
+            stop_after_disconnect: stored.policy.stop_after_disconnect,
+            stops_within: stored
+                .policy
+                .stop_after_disconnect
+                .map(|after| Millis(after.0 + workload.manifest.spec.stop.grace.0)),
+            stopped_for: BTreeSet::new(),
+            one_off: stored.one_off,
+            allocation: Allocation::of(&workload.manifest),
+        }
+    }
+}
+
+fn tombstone(
+    workload: &WorkloadKey,
+    deletion: Deletion,
+    allocation: &Allocation,
+    stops_within: Option<Millis>,
+) -> Instance {
+    let (workload, allocation) = (workload.clone(), allocation.clone());
+    Instance::Tombstone(Tombstone { workload, deletion, allocation, stops_within })
+}

@@ -1,0 +1,144 @@
+//! The values that a node writes to the cluster store about itself. A coordinator treats them as
+//! untrusted input.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::domain::cluster::assignment::Allocation;
+use crate::domain::cluster::desired::Controls;
+use crate::domain::ids::{EngineKind, Token, WorkloadKey};
+use crate::domain::spec::Condition;
+pub use crate::domain::status::{AssignmentRejection, UpdateState};
+
+pub mod build;
+
+/// The leased value that shows that a node is up, and identifies the agent that holds its name.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct Heartbeat {
+    /// The kernel's ID of the device's current boot.
+    pub boot_id: String,
+    /// The inode number of the agent's data directory. Together with `boot_id` it lets a restarted
+    /// agent recognize its own heartbeat.
+    pub data_dir_inode: u64,
+    /// Differs each time the heartbeat is acquired. The node's report writes succeed only while the
+    /// stored heartbeat has this token.
+    pub token: Token,
+}
+
+/// A node's report to the cluster about its version, capacity and conditions.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NodeReport {
+    /// The version of bargee.
+    pub version: String,
+    /// The CPU architecture as image platforms name it, such as `arm64`.
+    pub architecture: String,
+    /// The container engine, or `None` if none has responded yet.
+    pub engine: Option<EngineKind>,
+    /// The number of CPUs.
+    pub cpus: u32,
+    /// The total memory in bytes that workloads may reserve.
+    pub memory_bytes: u64,
+    /// The resources taken by the node's local and manifests-directory workloads.
+    pub other_sources: Allocation,
+    /// How a coordinator reaches the node for `logs` and `exec`, if it can.
+    pub api: Option<NodeApi>,
+    /// The ID of the last change to its assignments that the node has durably applied.
+    pub applied_change: Option<Token>,
+    /// The node's active conditions.
+    pub conditions: Vec<ReportedCondition>,
+}
+
+/// The API of a node, for the coordinator's proxy.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct NodeApi {
+    /// The node's advertised address, as `host:port` or as an `http` or `https` URL.
+    pub address: String,
+    /// A bearer token that the node accepts only for the routes that coordinators proxy.
+    pub token: String,
+}
+
+/// A condition of a node or of the cluster.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct ReportedCondition {
+    /// The type of the condition, such as `DiskPressure`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// A description of the problem, with advice for the user.
+    pub message: String,
+}
+
+/// A node's report about one instance.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub struct InstanceReport {
+    /// The workload's `application/name`.
+    pub workload: WorkloadKey,
+    /// The instance's status, or `None` if the node does not have the instance.
+    pub status: Option<InstanceStatus>,
+    /// Set if the node rejected the instance's latest assignment.
+    pub rejection: Option<AssignmentRejection>,
+    /// True if the node has seen the instance's tombstone and the instance is gone.
+    pub removed: bool,
+}
+
+/// The status of an instance that exists on its node.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase", default)]
+pub struct InstanceStatus {
+    /// The cluster's generation of the last assignment that the node applied.
+    pub generation: u64,
+    /// The start, stop, restart and rebuild requests of the last assignment that the node applied.
+    pub controls: Controls,
+    /// The instance's state for display, such as `Running(Ok)`.
+    pub state: String,
+    /// The dependency conditions that the instance meets. Empty while an update is pending. Once
+    /// the update is rolled back or rejected, the old revision can meet `running` and `healthy`.
+    #[serde(flatten, with = "crate::domain::cluster::met_conditions")]
+    pub met: BTreeSet<Condition>,
+    /// True if the instance needs its dependencies, because it is running or about to start.
+    pub active: bool,
+    /// True if the applied generation needs a new container that has not started yet.
+    pub updating: bool,
+    /// Whether the applied generation works on the node.
+    pub update: UpdateState,
+    /// True if a user started the instance on its node although the leader had stopped it for a
+    /// dependency's update. That update then does not wait for the instance to stop.
+    pub started_locally: bool,
+    /// The workload as the node's API shows it, without the manifest and without the fields that
+    /// change continuously. Used only for display, never for the leader's decisions.
+    pub details: Details,
+}
+
+/// The JSON of [`InstanceStatus::details`]. It stays text until it is displayed, because a parsed
+/// tree takes several times as much of a coordinator's memory.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+pub struct Details(Option<Box<RawValue>>);
+
+impl Details {
+    /// Returns the parsed details, or null if they are missing or nested too deeply.
+    pub fn parse(&self) -> serde_json::Value {
+        serde_json::from_str(self.text()).unwrap_or_default()
+    }
+
+    fn text(&self) -> &str {
+        self.0.as_deref().map_or("null", RawValue::get)
+    }
+}
+
+impl From<serde_json::Value> for Details {
+    fn from(value: serde_json::Value) -> Self {
+        Self(serde_json::value::to_raw_value(&value).ok())
+    }
+}
+
+impl PartialEq for Details {
+    fn eq(&self, other: &Self) -> bool {
+        self.text() == other.text()
+    }
+}
+
+impl Eq for Details {}
