@@ -119,7 +119,8 @@ check() {
     # SQLite is compiled even for a check, and optimizing it would double the time.
     "$CARGO" check --locked --bin bargee --target "$TRIPLE" --target-dir "$TARGET_DIR" \
         "${FEATURES[@]}" \
-        --config 'profile.dev.package."*".opt-level=0' --config 'build.rustflags=["-Dwarnings"]'
+        --config profile.dev.package.libsqlite3-sys.opt-level=0 \
+        --config 'build.rustflags=["-Dwarnings"]'
 }
 
 # build ARCH
