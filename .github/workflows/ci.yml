@@ -15,8 +15,9 @@ permissions:
   contents: read
 
 env:
-  # Incremental compilation only slows down a build from a clean clone.
+  # Incremental compilation and debug information only slow down a build from a clean clone.
   CARGO_INCREMENTAL: "0"
+  CARGO_PROFILE_DEV_DEBUG: "false"
 
 concurrency:
   group: ${{ github.event_name }}-${{ github.ref }}
