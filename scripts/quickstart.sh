@@ -14,7 +14,7 @@ set -euo pipefail
 cd "$TOP"
 
 STATE_DIR=$TOP/target/quickstart
-BARGEE=$TOP/target/dist/bargee-$(uname -m | sed 's/arm64/aarch64/;s/amd64/x86_64/')
+BARGEE=$TOP/target/quick/bargee
 HOST_SOCKET=/var/run/docker.sock
 EXAMPLE_VOLUME=bargee-demo.pages
 # The prefix for printed commands that need root.
@@ -22,6 +22,12 @@ SUDO=${SUDO_UID:+sudo }
 
 # shellcheck source=scripts/quickstart/cluster.sh
 . scripts/quickstart/cluster.sh
+
+build() {
+    need_cargo
+    say "building bargee without optimization; for a device, use scripts/release.sh"
+    "$CARGO" build --locked --profile quick --bin bargee --target-dir "$TOP/target"
+}
 
 # select_agent DIR : makes the functions below and the CLI use the agent whose state is in DIR.
 select_agent() {
@@ -112,7 +118,7 @@ example_workloads() {
 start() {
     local failed=
     need_commands curl=curl
-    scripts/build.sh "${BARGEE##*-}"
+    build
     mkdir -p "$STATE_DIR"
     choose_engine
     start_engine

@@ -29,7 +29,7 @@ start_etcd() {
 start_cluster() {
     local name port=$FIRST_API_PORT
     need_commands curl=curl etcd=etcd-server
-    scripts/build.sh "${BARGEE##*-}"
+    build
     mkdir -p "$CLUSTER_DIR/bin"
     ln -sfn "$BARGEE" "$CLUSTER_DIR/bin/bargee"
     start_etcd
