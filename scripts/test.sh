@@ -7,10 +7,10 @@
 #   scripts/test.sh --list-full        print the names of the parts of the full tier
 #
 # Parts of the default tier:
-#   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64, full and minimal
+#   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
 #   unit          `cargo test`: unit tests, simulator, fuzz corpus, agent on the fake engine
 #   system        tests that need root, promtool or a fake clock, or wait for an I/O timeout
-#   crash         the crash matrix
+#   crash         power cuts, a hanging disk, and the crash matrix for an update
 #   conformance   the engine contract on Docker, Podman and containerd
 #   smoke         the main end-to-end tests on each of these engines
 #   cluster       the cluster store contract on etcd and Redis
@@ -24,6 +24,7 @@
 #   cluster-full  cluster-e2e with the production lease TTLs, a coordinator killed at each store
 #                 write, the loss of an etcd member, rollouts on ten nodes, and a partition
 #   browser       the dashboard in a headless Chromium
+#   crash-full    the crash matrix for the other nine scenarios
 #   crash-pairs   the crash matrix with a second crash, request or fault in each run
 #   scale         tests with very large inputs or many repetitions, such as bit flips in the store
 #   seeds         the simulator and the property tests, from a new seed
@@ -46,13 +47,13 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm minimal scripts
-    cluster-full browser crash-pairs scale init systemd package vm)
+    cluster-full browser crash-full crash-pairs scale init systemd package vm)
 ENGINES=(docker podman containerd)
 STORES=(etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    minimal cluster cluster-e2e cluster-full browser crash-pairs scale systemd vm)
+    minimal cluster cluster-e2e cluster-full browser crash-full crash-pairs scale systemd vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -233,7 +234,7 @@ set_up() {
             need_commands promtool=prometheus faketime=faketime
             need_packages python3-jsonschema
             ;;
-        crash | real-time) need_commands strace=strace ;;
+        crash | crash-full | real-time) need_commands strace=strace ;;
         # Some tests on one engine migrate to another one.
         conformance | smoke | docker | podman | containerd) need_engines "${ENGINES[@]}" ;;
         soak | minimal) need_engines docker ;;
@@ -275,12 +276,16 @@ run_part() {
             step clippy "$CARGO" clippy --locked --all-targets -- -D warnings
             # Any test target turns `testkit` on, so only this step sees the shipped configuration.
             step "check aarch64" scripts/build.sh --check aarch64
-            step "check minimal" scripts/build.sh --minimal --check aarch64
             ;;
         unit) step unit "$CARGO" test --locked --no-fail-fast ;;
         system) run_marked system 8 system ;;
         crash) run_marked crash 3 crash ;;
         browser) run_marked browser 2 browser ;;
+        crash-full)
+            # With the real delays, the matrix would take half an hour.
+            unset BARGEE_TEST_REAL_TIME
+            run_marked crash-full 3 crash-full
+            ;;
         crash-pairs) run_marked crash-pairs 2 crash-pairs ;;
         scale) run_marked scale 2 scale ;;
         conformance) run_marked conformance 6 conformance ;;
@@ -336,6 +341,7 @@ run_part() {
             for kind in tls iofog catalog cluster dashboard; do
                 step "check $kind" "$CARGO" check --locked --no-default-features --features "$kind"
             done
+            step "check minimal" scripts/build.sh --minimal --check x86_64
             step "build minimal" scripts/build.sh --minimal x86_64
             TESTS_IN[minimal]+=$(tr ' ' '\n' <<<"${TESTS_IN[smoke]}" \
                 | grep -vE '^(iofog|e2e::catalog)::' | tr '\n' ' ')

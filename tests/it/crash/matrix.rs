@@ -145,11 +145,17 @@ fn crash_at_every_point(scenario: &Scenario, min_requests: usize, min_syncs: usi
     });
 }
 
+#[test]
+#[ignore = "test.sh crash"]
+fn crash_during_update() {
+    crash_at_every_point(&scenarios::UPDATE, 6, 4);
+}
+
 macro_rules! recovers_from {
     ($($test:ident: $scenario:ident, requests >= $requests:literal, syncs >= $syncs:literal;)*) => {
         $(
             #[test]
-            #[ignore = "test.sh crash"]
+            #[ignore = "test.sh --full crash-full"]
             fn $test() {
                 crash_at_every_point(&scenarios::$scenario, $requests, $syncs);
             }
@@ -163,7 +169,6 @@ recovers_from! {
     crash_during_start: START, requests >= 1, syncs >= 2;
     crash_during_restart: RESTART, requests >= 3, syncs >= 2;
     crash_during_rebuild: REBUILD, requests >= 6, syncs >= 3;
-    crash_during_update: UPDATE, requests >= 6, syncs >= 4;
     crash_during_replace: REPLACE, requests >= 1, syncs >= 1;
     crash_during_recreate: RECREATE, requests >= 3, syncs >= 1;
     crash_during_remove: REMOVE, requests >= 3, syncs >= 4;
