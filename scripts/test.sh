@@ -262,6 +262,14 @@ set_up() {
     esac
 }
 
+# Runs the linters and waits for the aarch64 check, which was started before the build.
+lint() {
+    step format "$CARGO" fmt --check
+    step shellcheck scripts/selftest.sh shell
+    step clippy "$CARGO" clippy --locked --all-targets -- -D warnings
+    finish_step "check aarch64"
+}
+
 # run_part PART
 run_part() {
     local kind
@@ -270,13 +278,6 @@ run_part() {
         local STEP_TIMEOUT_S=$((2 * STEP_TIMEOUT_S))
     fi
     case $1 in
-        lint)
-            step format "$CARGO" fmt --check
-            step shellcheck scripts/selftest.sh shell
-            step clippy "$CARGO" clippy --locked --all-targets -- -D warnings
-            # Any test target turns `testkit` on, so only this step sees the shipped configuration.
-            step "check aarch64" scripts/build.sh --check aarch64
-            ;;
         unit) step unit "$CARGO" test --locked --no-fail-fast ;;
         system) run_marked system 8 system ;;
         crash) run_marked crash 3 crash ;;
@@ -426,8 +427,15 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM HUP
 
+# The compiler uses one core for most of the crate, so the aarch64 check runs beside the build and
+# clippy. Any test target turns `testkit` on, so only this check sees the shipped configuration.
+if contains lint "${PARTS[@]}"; then
+    start_step "check aarch64" nice scripts/build.sh --check aarch64
+fi
 step build "${CARGO_TEST[@]}" --no-run
 if [ $FAILED = 0 ]; then
+    # First, whatever the order of the parts, so that no compiler competes with a test.
+    if contains lint "${PARTS[@]}"; then lint; fi
     read_parts
     for part in "${PARTS[@]}"; do
         # The soak test is mostly idle, so it continues while end-to-end tests run.
