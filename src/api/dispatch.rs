@@ -1,5 +1,6 @@
 //! Calls the handler for a routed and authorized request.
 
+use super::backend::role::Role;
 use super::context::RequestContext;
 use super::convert::deploy::applied;
 use super::error::ApiResult;
@@ -11,17 +12,21 @@ use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
 use super::http::response::Reply;
 use super::route::{StreamingRoute, UnaryRoute};
-use super::server::handoff::UnaryRequest;
 use super::state::ApiState;
 
 /// Handles a request that has a single, buffered response.
-pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
+pub fn unary(
+    state: &ApiState,
+    route: UnaryRoute,
+    role: Role,
+    body: Vec<u8>,
+    is_json: bool,
+) -> ApiResult<Reply> {
     use UnaryRoute::*;
-    let UnaryRequest { head, route, role, body, .. } = request;
     let (backend, membership) = (&*state.backend, state.cluster.as_ref());
-    let files = |body| decode::parse_manifest_files(body, head.is_json);
+    let files = |body| decode::parse_manifest_files(body, is_json);
     let changed = |changes| Reply::ok(&applied(backend, &changes));
-    Ok(match route? {
+    Ok(match route {
         Live => system::live(backend),
         Ready => system::ready(backend, membership),
         Metrics => system::metrics(backend, membership),
@@ -55,7 +60,7 @@ pub fn unary(state: &ApiState, request: UnaryRequest) -> ApiResult<Reply> {
         Adopt(name) => system::adopt(backend, name.as_deref())?,
         RotateToken(role) => system::rotate_token(backend, role)?,
         Submit(request) => Reply::ok(&backend.submit(request)?),
-        Coordinator(route) => cluster::unary(membership, route, role, body, head.is_json)?,
+        Coordinator(route) => cluster::unary(membership, route, role, body, is_json)?,
     })
 }
 

@@ -1,7 +1,7 @@
 //! The HTTP API, served on a Unix socket and optionally on TCP.
 //!
 //! Every request first passes a hardened front end that enforces size and time limits and
-//! authorizes the client. Ordinary requests are then proxied to tiny_http, where a fixed pool of
+//! authorizes the client. Ordinary requests are then forwarded to tiny_http, where a fixed pool of
 //! threads responds from the published status or by calling the agent. Streaming requests stay on
 //! the front end's thread, because tiny_http can neither detect a client disconnect nor read while
 //! it writes.

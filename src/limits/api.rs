@@ -50,7 +50,7 @@ pub const CLIENT_POLL_INTERVAL_MS: u64 = 200;
 /// probes.
 pub const KEEP_ALIVE_PROBE_S: u32 = 30;
 /// How long the API's HTTP front end, which accepts client connections, waits for the response to a
-/// request that it proxied to the agent's internal HTTP server.
+/// request that it forwarded to tiny_http.
 pub const PROXY_TIMEOUT_MS: u64 = 45_000;
 /// How long a coordinator waits for a connection to a node's API, and then for a response that is
 /// not a stream.

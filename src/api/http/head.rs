@@ -16,6 +16,8 @@ pub struct RequestHead {
     pub target: String,
     /// Whether the request uses HTTP/1.0, which does not support chunked encoding.
     pub is_http_1_0: bool,
+    /// The names and values of all headers, except those that are not ASCII.
+    pub headers: Vec<(String, String)>,
     /// Whether the connection closes after this request.
     pub closes_connection: bool,
     /// How the length of the request body is determined, from `Content-Length` or
@@ -109,10 +111,7 @@ fn build_head(
     if length != BodyLength::Fixed(0) && matches!(method, "GET" | "HEAD" | "DELETE") {
         return Err(ApiError::invalid(format!("a {method} request must not have a body")));
     }
-    let has_token = |list: Option<&str>, token: &str| {
-        let mut items = list.unwrap_or_default().split([',', ';']);
-        items.any(|item| item.trim().eq_ignore_ascii_case(token))
-    };
+    let ascii = |header: &Header| Some((header.name.to_owned(), ascii_value(header)?.to_owned()));
     let connection = header("Connection")?;
     // Other servers on the same host may have set cookies that are not ASCII.
     let cookies = headers.iter().filter(|header| header.name.eq_ignore_ascii_case("Cookie"));
@@ -121,9 +120,10 @@ fn build_head(
         method: method.to_owned(),
         target: target.to_owned(),
         is_http_1_0,
+        headers: headers.iter().filter_map(ascii).collect(),
         closes_connection: is_http_1_0 || has_token(connection, "close"),
         length,
-        is_json: has_token(header("Content-Type")?, "application/json"),
+        is_json: is_json(header("Content-Type")?),
         expects_continue: !is_http_1_0 && has_token(header("Expect")?, "100-continue"),
         wants_upgrade: !is_http_1_0
             && has_token(connection, "upgrade")
@@ -136,6 +136,15 @@ fn build_head(
         if_none_match: header("If-None-Match")?.map(str::to_owned),
         accepts_gzip: has_token(header("Accept-Encoding")?, "gzip"),
     })
+}
+
+/// Returns true if the value of a `Content-Type` header is `application/json`.
+pub fn is_json(content_type: Option<&str>) -> bool {
+    has_token(content_type, "application/json")
+}
+
+fn has_token(list: Option<&str>, token: &str) -> bool {
+    list.unwrap_or_default().split([',', ';']).any(|item| item.trim().eq_ignore_ascii_case(token))
 }
 
 fn initiator(host: Option<&str>, origin: Option<&str>, site: Option<&str>) -> Initiator {
@@ -157,10 +166,12 @@ fn unique_header<'a>(headers: &[Header<'a>], name: &str) -> ApiResult<Option<&'a
     if found.next().is_some() {
         return Err(ApiError::invalid(format!("duplicate {name} header")));
     }
-    match std::str::from_utf8(first.value) {
-        Ok(value) if value.is_ascii() => Ok(Some(value)),
-        _ => Err(ApiError::invalid(format!("{name} header must be ASCII"))),
-    }
+    let not_ascii = || ApiError::invalid(format!("{name} header must be ASCII"));
+    ascii_value(first).map(Some).ok_or_else(not_ascii)
+}
+
+fn ascii_value<'a>(header: &Header<'a>) -> Option<&'a str> {
+    std::str::from_utf8(header.value).ok().filter(|value| value.is_ascii())
 }
 
 fn length(length: Option<&str>, coding: Option<&str>, is_http_1_0: bool) -> ApiResult<BodyLength> {

@@ -9,6 +9,11 @@ use crate::limits;
 /// The status of a response that has no body because the client's copy is current.
 pub const NOT_MODIFIED: u16 = 304;
 
+/// The headers that a response has unless it sets them itself. `nosniff` prevents a browser from
+/// rendering a container's log as a web page.
+const DEFAULT_HEADERS: [(&str, &str); 2] =
+    [("Cache-Control", "no-store"), ("X-Content-Type-Options", "nosniff")];
+
 /// A fully buffered HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reply {
@@ -63,14 +68,17 @@ impl Reply {
 pub fn head(status: u16, headers: &[(&str, String)]) -> String {
     let reason = tiny_http::StatusCode(status).default_reason_phrase();
     let mut head = format!("HTTP/1.1 {status} {reason}\r\n");
-    for (name, value) in headers {
+    for (name, value) in with_defaults(headers) {
         head.extend([name, ": ", value, "\r\n"]);
     }
-    if !headers.iter().any(|(name, _)| *name == "Cache-Control") {
-        head += "Cache-Control: no-store\r\n";
-    }
-    // `nosniff` prevents a browser from rendering a container's log as a web page.
-    head + "X-Content-Type-Options: nosniff\r\n\r\n"
+    head + "\r\n"
+}
+
+/// Returns `headers`, followed by the default headers that are not among them.
+pub fn with_defaults<'a>(headers: &'a [(&str, String)]) -> Vec<(&'a str, &'a str)> {
+    let is_unset = |(name, _): &(&str, &str)| headers.iter().all(|(other, _)| other != name);
+    let own = headers.iter().map(|(name, value)| (*name, value.as_str()));
+    own.chain(DEFAULT_HEADERS.into_iter().filter(is_unset)).collect()
 }
 
 impl From<ApiError> for Reply {

@@ -1,6 +1,4 @@
-//! The values that the API server's threads pass to each other. The acceptor thread and the request
-//! threads exchange client connections, and the request threads send requests to the tiny_http
-//! workers.
+//! Passes client connections between the acceptor thread and the request threads.
 
 use std::io;
 use std::sync::Arc;
@@ -10,26 +8,10 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use parking_lot::Mutex;
 
 use crate::api::auth::Listener;
-use crate::api::backend::role::Role;
-use crate::api::error::ApiResult;
 use crate::api::http::connection::Connection;
-use crate::api::http::head::RequestHead;
-use crate::api::route::UnaryRoute;
 
 /// The epoll key of the eventfd that wakes the acceptor thread.
 pub const WAKEUP_KEY: u64 = 0;
-
-/// An authorized request with its complete body, waiting for a tiny_http worker.
-pub struct UnaryRequest {
-    pub number: u64,
-    /// The client's address, or `socket` for the Unix socket.
-    pub peer: String,
-    pub role: Role,
-    pub head: RequestHead,
-    /// The request's route, or the error to respond with if the request matches no route.
-    pub route: ApiResult<UnaryRoute>,
-    pub body: Vec<u8>,
-}
 
 /// An accepted client connection, with the bytes received from it so far.
 #[derive(Debug)]

@@ -3,11 +3,10 @@
 //!
 //! A single acceptor thread accepts connections, reads request heads and rejects bad requests. Only
 //! a complete, authorized request gets its own thread, which reads the body and either streams the
-//! response or proxies the request to tiny_http. The connection then returns to the acceptor.
+//! response or forwards the request to tiny_http. The connection then returns to the acceptor.
 
 pub mod acceptor;
 pub mod handoff;
 pub mod pool;
-mod proxy;
 mod request;
 pub mod tiny_http;

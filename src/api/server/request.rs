@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::handoff::{PendingConnection, Phase, UnaryRequest};
-use super::proxy::proxy;
+use super::handoff::{PendingConnection, Phase};
+use super::tiny_http::Caller;
 use crate::api::auth::{Listener, Principal};
 use crate::api::cluster::has_node_role;
 use crate::api::context::RequestContext;
@@ -87,57 +87,53 @@ impl AdmittedRequest {
     /// closes. On error, nothing has been sent.
     fn respond(&self, state: &ApiState, client: &mut PendingConnection) -> ApiResult<Phase> {
         let &Self { number, ref head, principal, ref route, ref permits } = self;
-        let connection = &client.connection;
+        let connection = &Arc::clone(&client.connection);
         let reader = TimedReader::new(connection, &mut client.unread, head, route.as_ref().ok());
         let mut body = BodyReader::new(reader, head.length);
-        let available = route.as_ref().map_or(Ok(()), |route| require_available(state, route));
         let context = RequestContext { state, connection, head, number, principal, permits };
-        let route = match route.clone() {
-            Ok(Route::Streaming(route)) => {
-                available?;
-                return dispatch::streaming(&context, route, body).map(|()| Phase::CLOSING);
+        let response = match route {
+            Ok(route @ Route::Streaming(stream)) => {
+                require_available(state, route)?;
+                return dispatch::streaming(&context, stream.clone(), body)
+                    .map(|()| Phase::CLOSING);
             }
             #[cfg(feature = "dashboard")]
-            Ok(Route::Ui(route)) => {
-                available?;
-                let outcome = ui::handle(&context, route, &mut body)?;
-                return Ok(complete(outcome, head, client));
+            Ok(route @ Route::Ui(page)) => {
+                require_available(state, route)?;
+                complete(ui::handle(&context, page.clone(), &mut body)?, head, client)
             }
             #[cfg(not(feature = "dashboard"))]
-            Ok(Route::Ui(_)) => Err(NotCompiledIn(Feature::Dashboard).into()),
-            Ok(Route::Unary(route)) => available.map(|()| route),
-            // Pass a routing error to a worker thread, which sends it as an ordinary response and
-            // so keeps the connection usable.
-            Err(error) => Err(error),
+            Ok(Route::Ui(_)) => return Err(NotCompiledIn(Feature::Dashboard).into()),
+            // A worker sends a routing error as an ordinary response, which keeps the connection
+            // usable.
+            Ok(Route::Unary(_)) | Err(_) => {
+                let caller = Caller { number, peer: client.peer.clone(), role: principal.role };
+                state.http_server.forward(caller, head, &decode::read(&mut body)?)?
+            }
         };
-        let (peer, role, body) = (client.peer.clone(), principal.role, decode::read(&mut body)?);
-        let request = UnaryRequest { number, peer, role, head: head.clone(), route, body };
-        proxy(&state.http_server, request, connection)
+        let stays_open = connection.send(&response).is_ok() && !head.closes_connection;
+        Ok(if stays_open { Phase::Idle } else { Phase::CLOSING })
     }
 }
 
-/// Sends the response to a dashboard request, and returns whether the connection stays open or
-/// closes.
+/// Applies the outcome of a dashboard request to its connection, and returns the response.
 #[cfg(feature = "dashboard")]
-fn complete(outcome: Outcome, head: &RequestHead, client: &mut PendingConnection) -> Phase {
-    let (bytes, next) = match outcome {
-        Outcome::Reply(reply) if head.closes_connection => {
-            (reply.into_final_bytes(), Phase::CLOSING)
-        }
-        Outcome::Reply(reply) => (reply.into_bytes(), Phase::Idle),
+fn complete(outcome: Outcome, head: &RequestHead, client: &mut PendingConnection) -> Vec<u8> {
+    match outcome {
+        Outcome::Reply(reply) if head.closes_connection => reply.into_final_bytes(),
+        Outcome::Reply(reply) => reply.into_bytes(),
         Outcome::SwitchListener(listener) => {
             client.listener = listener;
             client.peer = "bargee ui".to_owned();
             let headers = [("Connection", "Upgrade".into()), ("Upgrade", "tcp".into())];
-            (response::head(101, &headers).into_bytes(), Phase::Idle)
+            response::head(101, &headers).into_bytes()
         }
-    };
-    if client.connection.send(&bytes).is_ok() { next } else { Phase::CLOSING }
+    }
 }
 
 /// Fails if `route` needs the node role and the agent does not have it, or if the agent is still
 /// replaying its journal of unfinished container operations and `route` has to wait for that.
-fn require_available(state: &ApiState, route: &Route) -> ApiResult<()> {
+pub(super) fn require_available(state: &ApiState, route: &Route) -> ApiResult<()> {
     if route.needs_node_role() && !has_node_role(state.cluster.as_ref()) {
         let advice = match route {
             Route::Unary(UnaryRoute::Submit(Request::LeaveCluster)) => {

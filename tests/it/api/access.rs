@@ -240,10 +240,29 @@ fn revoking_a_token_ends_its_streams() {
 fn internal_socket_executes_nothing_that_the_front_end_did_not_authorize() {
     let test_server = serve(FakeBackend::new());
     let internal_socket = test_server.socket.with_file_name("http.sock");
-    for path in ["/v1/system/resume", "/3"] {
+    for headers in [bearer(Some(ADMIN_TOKEN)), "Bargee-Request-Key: 3\r\n".to_owned()] {
         let mut client = Connection::open(&internal_socket);
-        client.request("POST", path, "", b"");
-        assert_eq!(client.head().status, 500, "{path}");
+        client.request("POST", "/v1/system/resume", &headers, b"");
+        assert_eq!(client.head().status, 500, "{headers}");
     }
     test_server.fake.set(|state| assert!(state.requests.is_empty()));
+}
+
+#[test]
+fn request_cannot_borrow_the_authorization_of_the_one_before_it() {
+    let test_server = serve(FakeBackend::new());
+    let second = "POST /v1/system/resume HTTP/1.1\r\nHost: x\r\n\r\n";
+    // With `Connection: upgrade`, tiny_http would take everything that follows as the body.
+    let headers = format!("{}Connection: upgrade\r\n", bearer(Some(ADMIN_TOKEN)));
+    let first = format!(
+        "POST /v1/deploy/microservices:apply HTTP/1.1\r\nHost: x\r\n{headers}\
+         Content-Length: {}\r\n\r\n{second}",
+        second.len()
+    );
+    let mut client = Connection::tcp(test_server.address);
+    client.send(format!("{first}{second}").as_bytes());
+    assert_eq!([(); 2].map(|()| client.read_response().status), [200, 401]);
+    test_server.fake.set(|state| {
+        assert_eq!((&*state.applied[0].0[0].text, state.requests.len()), (second, 0));
+    });
 }

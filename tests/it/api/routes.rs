@@ -443,3 +443,16 @@ fn keep_alive_connection_is_reused() {
         assert_eq!(connection.read_response().status, 404);
     }
 }
+
+#[test]
+fn response_to_head_has_no_body_and_http_1_0_closes_the_connection() {
+    let test_server = serve(FakeBackend::new());
+    let mut connection = Connection::open(&test_server.socket);
+    connection.request("HEAD", "/health/live", "", b"");
+    let response = connection.head();
+    let headers = ["Allow", "Cache-Control", "X-Content-Type-Options"];
+    assert_eq!(headers.map(|name| response.header(name)), ["GET", "no-store", "nosniff"].map(Some));
+    connection.send(b"GET /v1/system/version HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
+    let rest = connection.read_to_end();
+    assert!(rest.starts_with("HTTP/1.0 200 ") && rest.ends_with(r#""9.9.9"}"#), "{rest}");
+}
