@@ -11,8 +11,8 @@ use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::spec::{Condition, UnmetDependency};
-use crate::domain::status::reason::list_dependents;
-use crate::domain::status::{StatusReason, WorkloadStatus};
+use crate::domain::status::blocker::list_dependents;
+use crate::domain::status::{Blocker, StatusReason, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
 
 /// Lookup table of the dependencies of all workloads in one API response, built in a single pass.
@@ -131,7 +131,7 @@ impl<'a> DependencyIndex<'a> {
             return unmet.and(blocked_by_message(operation, &blockers.listed, blockers.unlisted));
         }
         match status.reason {
-            StatusReason::WaitingForDependencies(_) => unmet,
+            StatusReason::Blocked(Blocker::Dependencies(_)) => unmet,
             _ => unmet.and(status.reason.message(wait)),
         }
     }

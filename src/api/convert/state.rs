@@ -3,7 +3,7 @@
 use crate::api::wire::{self, Reason, Substate};
 use crate::domain::record::{Exit, ExitReason};
 use crate::domain::status::{
-    Pull, PullStage, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
+    Blocker, Pull, PullStage, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
 };
 
 /// Splits a state into the API's `state` and `substate`.
@@ -34,34 +34,12 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
     use StatusReason as Detail;
     match &status.reason {
         Detail::NotInspected => Reason::NotInspected,
-        Detail::Accepted
-        | Detail::AboutToStart { .. }
-        | Detail::StartQueued
-        | Detail::WaitingForEngineRestart => Reason::Queued,
-        Detail::WaitingForDependencies(_)
-        | Detail::Updating(_, UpdateStep::WaitingForDependencies(_)) => {
-            Reason::WaitingForDependency
+        Detail::Accepted | Detail::AboutToStart { .. } => Reason::Queued,
+        Detail::Blocked(blocker) => blocker_reason(blocker).unwrap_or(Reason::Queued),
+        Detail::Updating(_, UpdateStep::Blocked(blocker)) => {
+            blocker_reason(blocker).unwrap_or(Reason::Updating)
         }
-        Detail::WaitingForDependents { .. }
-        | Detail::Updating(_, UpdateStep::WaitingForDependents(_)) => Reason::WaitingForDependents,
-        Detail::WaitingForOldWorkload => Reason::WaitingForRemoval,
-        Detail::WaitingForHostPort(_) | Detail::Updating(_, UpdateStep::WaitingForHostPort(_)) => {
-            Reason::WaitingForHostPort
-        }
-        Detail::WaitingForCatalog(wait)
-        | Detail::Updating(_, UpdateStep::WaitingForCatalog(wait)) => {
-            if wait.is_failure() {
-                Reason::CatalogItemFailed
-            } else {
-                Reason::WaitingForCatalogItem
-            }
-        }
-        Detail::WaitingForCluster(_) | Detail::Updating(_, UpdateStep::WaitingForCluster(_)) => {
-            Reason::WaitingForCluster
-        }
-        Detail::HostPathUnavailable(_) => Reason::HostPathUnavailable,
-        Detail::VolumeNotFound(_) => Reason::VolumeNotFound,
-        Detail::ForeignContainer(_) => Reason::ForeignContainer,
+        Detail::WaitingForDependents { .. } => Reason::WaitingForDependents,
         Detail::EngineLost { .. } => Reason::EngineReplaced,
         Detail::Pulling(pull) | Detail::Updating(_, UpdateStep::Pulling(pull)) => pull_reason(pull),
         Detail::Creating => Reason::ContainerCreating,
@@ -95,6 +73,23 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Paused => Reason::Paused,
         Detail::UnknownState(_) => Reason::ContainerStatusUnknown,
     }
+}
+
+/// Returns the API `reason` for a blocker, or `None` if the workload only waits for its turn.
+fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
+    Some(match blocker {
+        Blocker::Cluster(_) => Reason::WaitingForCluster,
+        Blocker::Dependencies(_) => Reason::WaitingForDependency,
+        Blocker::HostPath(_) => Reason::HostPathUnavailable,
+        Blocker::Volume(_) => Reason::VolumeNotFound,
+        Blocker::OldWorkload => Reason::WaitingForRemoval,
+        Blocker::ForeignContainer(_) => Reason::ForeignContainer,
+        Blocker::Catalog(wait) if wait.is_failure() => Reason::CatalogItemFailed,
+        Blocker::Catalog(_) => Reason::WaitingForCatalogItem,
+        Blocker::HostPort(_) => Reason::WaitingForHostPort,
+        Blocker::Dependents(_) => Reason::WaitingForDependents,
+        Blocker::Quiesced | Blocker::EngineRestart | Blocker::StartSlot => return None,
+    })
 }
 
 fn pull_reason(pull: &Pull) -> Reason {

@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::ports;
-use crate::domain::reconcile::decision::{self, Decision};
-use crate::domain::reconcile::plan::DependencyGate;
+use crate::domain::reconcile::decision::{self, Decision, DependencyGate};
 use crate::domain::record::Desired;
 use crate::domain::spec::{Dependency, OnUpdate, UnmetDependency};
 use crate::domain::state::Cx;
-use crate::domain::status::BlockingDependents;
+use crate::domain::status::{Blocker, BlockingDependents};
 use crate::domain::workload::dependency_state::Readiness;
-use crate::domain::workload::{Deferral, Slot, Workload};
+use crate::domain::workload::{Slot, Workload};
 use blockers::Blockers;
 use network_owners::NetworkOwners;
 use remote::RemoteDependencies;
@@ -195,8 +194,10 @@ impl DependencyGraph {
         // for the update may start again in the meantime.
         let is_updating = waits_for.is_empty()
             && (is_waiting && should_run
-                || workload.is_deferred(Deferral::StartSlot)
-                || workload.is_deferred(Deferral::EngineRestart)
+                || matches!(
+                    workload.deferral(),
+                    Some(Blocker::StartSlot | Blocker::EngineRestart)
+                )
                 || workload.is_being_replaced(cx.now()));
         cx.update(uid, |workload, _| workload.wait_for(waits_for, blockers));
         if is_state_known && !is_updating {

@@ -8,10 +8,10 @@ use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
 use crate::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
-use crate::domain::status::{ConditionType, Transition, TransitionReason};
+use crate::domain::status::{Blocker, ConditionType, Transition, TransitionReason};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
-use crate::domain::workload::{Deferral, InFlightKind, Workload};
+use crate::domain::workload::{InFlightKind, Workload};
 use crate::limits::{
     ENGINE_RECOVERY_RESULT_WAIT_MS, ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES,
 };
@@ -161,7 +161,7 @@ impl EngineRecovery {
                 cx.update_and_mark(&uid, |workload, _| workload.on_engine_restarted());
             }
         }
-        cx.workloads.mark_if(|workload| workload.is_deferred(Deferral::EngineRestart));
+        cx.workloads.mark_if(|workload| workload.deferral() == Some(&Blocker::EngineRestart));
         if result.is_ok() { cx.out.info(text) } else { cx.out.warn(text) }
     }
 }

@@ -11,8 +11,9 @@ use super::Operations;
 use crate::domain::ids::{OperationId, Uid};
 use crate::domain::record::Desired;
 use crate::domain::state::{Cx, PriorityQueue, QueueKey, Rank};
+use crate::domain::status::Blocker;
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::{Deferral, InFlightKind, Slot, Workload};
+use crate::domain::workload::{InFlightKind, Slot, Workload};
 use crate::limits;
 
 /// Returns true if an engine operation of this kind may lead to a start of `workload`, so that
@@ -90,7 +91,7 @@ impl Operations {
             return true;
         }
         limiter.waiting.insert(key);
-        workload.defer(Deferral::StartSlot);
+        workload.defer(Blocker::StartSlot);
         // Write the workload's record while its container start is queued, so that the start will
         // not have to wait for the store.
         if workload.is_dirty() {

@@ -15,7 +15,7 @@ use crate::domain::ids::Uid;
 use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::spec::{Port, RestartPolicy};
 use crate::domain::state::Cx;
-use crate::domain::status::PortWait;
+use crate::domain::status::{Blocker, PortWait};
 use crate::domain::workload::{Slot, Workload};
 
 /// Tracks the workloads that wait for another workload to release a host port.
@@ -113,7 +113,7 @@ impl PortHandover {
             }
             Remedy::StopHolder | Remedy::Wait => {}
         }
-        cx.update(uid, |workload, _| workload.wait_for_port(wait));
+        cx.update(uid, |workload, _| workload.defer(Blocker::HostPort(wait)));
         self.waiting.insert(uid.clone(), (decision.clone(), obstacle));
         PortGate::Closed
     }
@@ -299,7 +299,7 @@ fn ports_at_stake<'a>(cx: &Cx, workload: &'a Workload) -> &'a [Port] {
     if workload.can_roll_back() {
         return workload.rollback_ports();
     }
-    let is_between_revisions = workload.awaited_port().is_some()
+    let is_between_revisions = workload.awaits_port()
         || workload.is_rolled_back_at(cx.now()) && !workload.will_not_restart(cx.env.context());
     if is_between_revisions { workload.current_ports() } else { &[] }
 }

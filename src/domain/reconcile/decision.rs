@@ -2,7 +2,8 @@
 //! start or stop.
 
 use crate::domain::record::Desired;
-use crate::domain::workload::{BlockedOn, Slot, Workload};
+use crate::domain::status::Blocker;
+use crate::domain::workload::{Slot, Workload};
 
 /// The next step for a workload: an engine operation, or a change to its record only.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -18,7 +19,7 @@ pub enum Decision {
     Inspect(Slot),
     /// Mark the workload as blocked for the given reason, and reconcile it again when the cause may
     /// be gone.
-    Block(BlockedOn),
+    Block(Blocker),
     /// Pull the image from its registry.
     Pull,
     /// Check the preconditions of an update before the old container is stopped.
@@ -68,6 +69,20 @@ pub enum Decision {
     RemoveNetwork,
     /// Delete the workload's record from the store.
     DeleteRecord,
+}
+
+/// How a workload's dependencies and dependents restrict what it may do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum DependencyGate {
+    /// Neither its dependencies nor its dependents keep the workload from starting or stopping.
+    #[default]
+    Open,
+    /// The workload may not start, because a dependency's condition is not met.
+    WaitingForDependency,
+    /// The workload must stop while one of its dependencies is updated.
+    StopForDependencyUpdate,
+    /// The workload may not be stopped or removed yet, because other workloads depend on it.
+    WaitingForDependents,
 }
 
 /// Returns a decision to inspect the first container whose observed state is unknown or stale.

@@ -1,5 +1,6 @@
 //! Read-only functions of one workload: the next action to take, and the status to publish.
 
+mod blocker;
 pub mod decision;
 pub mod drain;
 mod network_owner;

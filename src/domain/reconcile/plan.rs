@@ -5,16 +5,18 @@
 //! yields [`Decision::Nothing`].
 
 use super::{drain, network_owner};
-use crate::domain::reconcile::decision::{Decision, begins_new_run, plan_inspect};
+use crate::domain::reconcile::blocker::{Query, find_blocker};
+use crate::domain::reconcile::decision::{Decision, DependencyGate, plan_inspect};
 use crate::domain::reconcile::stop::{
     is_removal_urgent, plan_previous, plan_retired, plan_stop, plan_stop_any, plan_stopped,
 };
 use crate::domain::reconcile::update::{plan_image_eviction, plan_update};
 use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerState, Observation};
+use crate::domain::status::Blocker;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
-use crate::domain::workload::{BlockedOn, InFlightKind, Slot, Workload};
+use crate::domain::workload::{InFlightKind, Slot, Workload};
 
 /// The node-level state that planning for one workload depends on.
 #[derive(Clone, Copy, Debug)]
@@ -37,20 +39,6 @@ pub struct PlanContext<'a> {
     pub mode: Mode,
     /// How the workload's dependencies and dependents restrict it.
     pub dependency_gate: DependencyGate,
-}
-
-/// How a workload's dependencies and dependents restrict what it may do.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum DependencyGate {
-    /// Neither its dependencies nor its dependents keep the workload from starting or stopping.
-    #[default]
-    Open,
-    /// The workload may not start, because a dependency's condition is not met.
-    WaitingForDependency,
-    /// The workload must stop while one of its dependencies is updated.
-    StopForDependencyUpdate,
-    /// The workload may not be stopped or removed yet, because other workloads depend on it.
-    WaitingForDependents,
 }
 
 /// The agent's operating mode.
@@ -148,19 +136,17 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
         }
         (Desired::Deleted, _) => plan_removal(workload, inputs),
         (Desired::Stopped, _) => plan_stopped(workload, now),
-        (Desired::Running, DependencyGate::Open) => plan_running(workload, inputs),
         (Desired::Running, gate) => {
             let must_stop = gate == DependencyGate::StopForDependencyUpdate;
-            let stop = plan_stop_any(workload, now).filter(|_| must_stop);
-            let wait = Decision::WaitForDependencies;
-            stop.unwrap_or_else(|| defer_start(workload, plan_running(workload, inputs), wait))
+            match plan_stop_any(workload, now).filter(|_| must_stop) {
+                Some(stop) => unless_blocked(workload, stop, DependencyGate::Open, inputs.context),
+                None => {
+                    unless_blocked(workload, plan_running(workload, inputs), gate, inputs.context)
+                }
+            }
         }
     };
-    let decision = unless_waiting_for_catalog(workload, unless_in_backoff(workload, decision, now));
-    let mut decision = network_owner::adjust(workload, decision, now);
-    if workload.lease_problem(now).is_some() {
-        decision = defer_start(workload, decision, Decision::Nothing);
-    }
+    let decision = network_owner::adjust(workload, unless_in_backoff(workload, decision, now), now);
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
     if is_idle && removal != Decision::Nothing { removal } else { decision }
 }
@@ -178,30 +164,23 @@ fn unless_in_backoff(workload: &Workload, decision: Decision, now: BootInstant) 
     if workload.is_call_in_backoff(call, now) { Decision::Nothing } else { decision }
 }
 
-/// Returns `decision`, unless it would create or start a container whose models and knowledge bases
-/// are not mounted yet.
-fn unless_waiting_for_catalog(workload: &Workload, decision: Decision) -> Decision {
-    match decision {
-        _ if workload.catalog_wait().is_none() => decision,
-        // A download can take hours, so give up the name that was reserved for the container.
-        Decision::Create if workload.record().next.is_some() && workload.is_absent(Slot::Next) => {
-            RELEASE_RESERVED_NAME
-        }
-        Decision::Create | Decision::Start(_) => Decision::Nothing,
-        _ => decision,
-    }
-}
-
-/// Returns the planned step `next` of a workload that may not start yet, or `wait` if that step
-/// would start a container.
-fn defer_start(workload: &Workload, next: Decision, wait: Decision) -> Decision {
-    // The workload may wait indefinitely, so give up the container name that was reserved for its
-    // next create call.
-    let is_reserved = workload.record().next.is_some() && workload.is_absent(Slot::Next);
-    match begins_new_run(workload, &next) {
-        true if is_reserved => RELEASE_RESERVED_NAME,
-        true => wait,
-        false => next,
+/// Returns the planned `step`, or the decision to wait if a blocker holds it back.
+fn unless_blocked(
+    workload: &Workload,
+    step: Decision,
+    gate: DependencyGate,
+    context: Context,
+) -> Decision {
+    if find_blocker(workload, Query::Step(&step, gate), context).is_none() {
+        step
+    } else if workload.record().next.is_some() && workload.is_absent(Slot::Next) {
+        // The workload may wait indefinitely, so give up the container name that was reserved for
+        // its next create call.
+        RELEASE_RESERVED_NAME
+    } else if gate == DependencyGate::Open {
+        Decision::Nothing
+    } else {
+        Decision::WaitForDependencies
     }
 }
 
@@ -269,12 +248,12 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
     plan_current(workload, inputs)
 }
 
-fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<BlockedOn> {
+fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Blocker> {
     if inputs.old_workload_exists || inputs.network_being_removed {
-        return Some(BlockedOn::OldWorkloadRemoval);
+        return Some(Blocker::OldWorkload);
     }
     let name = inputs.foreign_container.filter(|_| workload.record().current.is_none())?;
-    Some(BlockedOn::ForeignContainer(name.to_owned()))
+    Some(Blocker::ForeignContainer(name.to_owned()))
 }
 
 /// The decision to abandon the container name reserved for a create call whose outcome is unknown.

@@ -4,17 +4,18 @@
 
 use std::sync::Arc;
 
+use crate::domain::reconcile::blocker::{Query, find_blocker};
 use crate::domain::record::{Desired, Exit, Retry, Run, WorkloadRecord};
 use crate::domain::runtime::{ContainerState, HealthResult, Observation};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{
-    CatalogWait, ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus,
+    Blocker, ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus,
     Replacement, RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause,
     UpdateStep, WaitStatus, WorkloadStatus,
 };
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
-use crate::domain::workload::{BlockedOn, Deferral, InFlightKind, PullPhase, Slot, Workload};
+use crate::domain::workload::{InFlightKind, PullPhase, Slot, Workload};
 
 /// The core of a workload's status: its state, runtime state and reason, plus the deadline that the
 /// reason refers to, such as the next retry.
@@ -85,7 +86,7 @@ pub fn build_status(
             error_reason: workload.pull().error_reason.filter(|_| is_failing(workload)),
         },
         waits: WaitStatus {
-            awaits_resume: workload.is_deferred(Deferral::Quiesced),
+            awaits_resume: workload.deferral() == Some(&Blocker::Quiesced),
             unmet_dependencies: workload.dependencies().unmet.clone(),
             blocking_dependents: workload.dependencies().blocking_dependents.clone(),
         },
@@ -344,45 +345,14 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
 fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary {
     let idle = idle_runtime_state(workload);
     let pulling_or_idle = if is_downloading(workload) { RuntimeState::Pulling } else { idle };
-    if let Some(problem) = workload.lease_problem(context.now.instant)
-        && (workload.needs_update() || !stays_down(workload, context))
+    if let Some(blocker) = find_blocker(workload, Query::Status, context)
+        && let Some((state, runtime)) = blocked_state(&blocker, idle, pulling_or_idle)
     {
-        let reason = StatusReason::WaitingForCluster(problem);
-        return summary(State::PendingWaitingToStart, pulling_or_idle, reason);
-    }
-    // If the engine rejected the container, show that error instead of the wait for dependencies.
-    if !workload.dependencies().unmet.is_empty() && workload.record().backoff.rejections == 0 {
-        let reason = StatusReason::WaitingForDependencies(workload.dependencies().unmet.clone());
-        return summary(State::PendingWaitingToStart, pulling_or_idle, reason);
-    }
-    if let Some(blocked_on) = workload.blocked_on() {
-        let reason = match blocked_on {
-            BlockedOn::HostPath(error) => StatusReason::HostPathUnavailable(error.clone()),
-            BlockedOn::Volume(name) => StatusReason::VolumeNotFound(name.clone()),
-            BlockedOn::OldWorkloadRemoval => StatusReason::WaitingForOldWorkload,
-            BlockedOn::ForeignContainer(name) => StatusReason::ForeignContainer(name.clone()),
-        };
-        return summary(State::PendingWaitingToStart, idle, reason);
-    }
-    if let Some(wait) = reported_catalog_wait(workload, context) {
-        let state = match wait.is_permanent() {
-            true => State::PendingStartingFailed,
-            false => State::PendingWaitingToStart,
-        };
-        let runtime = if wait.is_failure() { RuntimeState::Failed } else { pulling_or_idle };
-        return summary(state, runtime, StatusReason::WaitingForCatalog(wait.clone()));
-    }
-    if let Some(wait) = workload.awaited_port() {
-        let reason = StatusReason::WaitingForHostPort(wait.clone());
-        return summary(State::PendingWaitingToStart, idle, reason);
+        return summary(state, runtime, StatusReason::Blocked(blocker));
     }
     let (runtime, reason) = match in_flight_kind(workload) {
         Some(InFlightKind::Create) => (RuntimeState::Creating, StatusReason::Creating),
         Some(InFlightKind::Start(_)) => (RuntimeState::Starting, StatusReason::Starting),
-        _ if workload.is_deferred(Deferral::StartSlot) => (idle, StatusReason::StartQueued),
-        _ if workload.is_deferred(Deferral::EngineRestart) => {
-            (idle, StatusReason::WaitingForEngineRestart)
-        }
         _ if workload.is_pulling() => (pulling_or_idle, StatusReason::Pulling(pull(workload))),
         _ if workload.needs_update() => (RuntimeState::Updating, updating(workload, context)),
         _ => return summarize_idle(workload, context),
@@ -390,19 +360,27 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     summary(State::PendingStarting, runtime, reason)
 }
 
-/// Returns why a workload that is not running cannot start, if it is waiting for a model or
-/// knowledge base.
-fn reported_catalog_wait<'a>(workload: &'a Workload, context: Context) -> Option<&'a CatalogWait> {
-    if stays_down(workload, context) {
-        return workload.update_catalog_wait().filter(|_| !workload.update_in_backoff());
-    }
-    workload.catalog_wait()
-}
-
-/// Returns true if only an update can make a workload that is not running start again.
-fn stays_down(workload: &Workload, context: Context) -> bool {
-    let has_ended = workload.record().current.is_some() || workload.is_finished_one_off();
-    has_ended && workload.will_not_restart(context)
+/// Returns the state and runtime state of a workload that is not running because of `blocker`, or
+/// `None` if the blocker is only reported as the step of an update.
+fn blocked_state(
+    blocker: &Blocker,
+    idle: RuntimeState,
+    pulling_or_idle: RuntimeState,
+) -> Option<(State, RuntimeState)> {
+    let waiting = State::PendingWaitingToStart;
+    Some(match blocker {
+        // A pause has its own field in the status, which leaves the reason free for the last exit.
+        Blocker::Quiesced | Blocker::Dependents(_) => return None,
+        Blocker::StartSlot | Blocker::EngineRestart => (State::PendingStarting, idle),
+        Blocker::Catalog(wait) if wait.is_permanent() => {
+            (State::PendingStartingFailed, RuntimeState::Failed)
+        }
+        Blocker::Catalog(wait) if wait.is_failure() => (waiting, RuntimeState::Failed),
+        Blocker::Cluster(_) | Blocker::Dependencies(_) | Blocker::Catalog(_) => {
+            (waiting, pulling_or_idle)
+        }
+        _ => (waiting, idle),
+    })
 }
 
 /// Returns the runtime state of a container that is not running and has no operation in progress.
@@ -502,31 +480,18 @@ fn pull(workload: &Workload) -> Pull {
 }
 
 fn updating(workload: &Workload, context: Context) -> StatusReason {
-    let (record, dependencies) = (workload.record(), workload.dependencies());
+    let record = workload.record();
     let replacement = match &record.current {
         Some(current) if current.spec_hash == *workload.desired_hash() => Replacement::Rebuild,
         _ => Replacement::Update(record.generation),
     };
-    if let Some(wait) = workload.awaited_port() {
-        return StatusReason::Updating(replacement, UpdateStep::WaitingForHostPort(wait.clone()));
+    if workload.is_pulling() {
+        return StatusReason::Updating(replacement, UpdateStep::Pulling(pull(workload)));
     }
-    if let Some(problem) = workload.lease_problem(context.now.instant) {
-        return StatusReason::Updating(replacement, UpdateStep::WaitingForCluster(problem));
-    }
-    if let Some(wait) = workload.update_catalog_wait() {
-        return StatusReason::Updating(replacement, UpdateStep::WaitingForCatalog(wait.clone()));
+    if let Some(blocker) = find_blocker(workload, Query::Status, context) {
+        return StatusReason::Updating(replacement, UpdateStep::Blocked(blocker));
     }
     let step = match in_flight_kind(workload) {
-        _ if workload.is_pulling() => UpdateStep::Pulling(pull(workload)),
-        _ if !dependencies.unmet.is_empty() => {
-            UpdateStep::WaitingForDependencies(dependencies.unmet.clone())
-        }
-        _ if !dependencies.blocking_dependents.is_empty() => {
-            UpdateStep::WaitingForDependents(dependencies.blocking_dependents.clone())
-        }
-        _ if workload.is_deferred(Deferral::StartSlot) => UpdateStep::StartQueued,
-        _ if workload.is_deferred(Deferral::EngineRestart) => UpdateStep::WaitingForEngineRestart,
-        _ if workload.is_deferred(Deferral::Quiesced) => UpdateStep::Quiesced,
         Some(InFlightKind::Preflight(_)) => UpdateStep::Preflight,
         Some(InFlightKind::Create) => UpdateStep::Creating,
         Some(InFlightKind::Start(Slot::Next)) => UpdateStep::Starting,

@@ -11,7 +11,8 @@ use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::reconcile::plan::{self, PlanContext};
 use crate::domain::reconcile::stop;
 use crate::domain::record::Desired;
-use crate::domain::workload::{Deferral, Workload};
+use crate::domain::status::Blocker;
+use crate::domain::workload::Workload;
 use crate::limits;
 
 /// The work done by reconcile passes since the counters were last read.
@@ -98,7 +99,7 @@ impl Reconciler {
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         self.pass_stats.due += 1;
-        let waited_for_port = workload.awaited_port().is_some();
+        let waited_for_port = workload.awaits_port();
         workload.begin_pass(context);
         if !is_idle {
             workload.retry_update(waited_for_port, context);
@@ -133,7 +134,7 @@ impl Reconciler {
                 break;
             }
             if decision == Decision::Quiesced {
-                self.cx.update(uid, |workload, _| workload.defer(Deferral::Quiesced));
+                self.cx.update(uid, |workload, _| workload.defer(Blocker::Quiesced));
                 break;
             }
             if iteration == limits::MAX_DECISIONS_PER_RECONCILE {
@@ -147,7 +148,7 @@ impl Reconciler {
                 // down. Defer the start before the dependency check, which would be remembered as
                 // passed although the restart stops the dependencies too.
                 if starts && self.engine_recovery.is_command_running() {
-                    self.cx.update(uid, |workload, _| workload.defer(Deferral::EngineRestart));
+                    self.cx.update(uid, |workload, _| workload.defer(Blocker::EngineRestart));
                     break;
                 }
                 is_waiting = match self.ports.check(&mut self.cx, uid, &decision) {

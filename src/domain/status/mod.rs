@@ -1,5 +1,6 @@
 //! Published state: the immutable snapshots of workloads, tasks and the node that the API serves.
 
+pub(crate) mod blocker;
 mod catalog;
 mod cluster;
 mod condition;
@@ -13,6 +14,7 @@ pub mod task;
 pub mod transition;
 pub mod workload;
 
+pub use blocker::{Blocker, BlockingDependents, PortWait};
 pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
 pub use cluster::{
     AssignmentRejection, ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, LeaseProblem,
@@ -26,9 +28,7 @@ pub use managed::{
 pub use node::{
     JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
 };
-pub use reason::{
-    BlockingDependents, PortWait, Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep,
-};
+pub use reason::{Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep};
 pub use state::{RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};

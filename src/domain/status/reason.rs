@@ -3,38 +3,12 @@
 
 use std::fmt;
 
-use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
 use crate::domain::record::Exit;
 use crate::domain::runtime::PullErrorReason;
-use crate::domain::spec::UnmetDependency;
-use crate::domain::status::catalog::CatalogWait;
-use crate::domain::status::cluster::LeaseProblem;
+use crate::domain::status::blocker::{Blocker, BlockingDependents, after_dependents};
 use crate::domain::time::Millis;
 use crate::limits;
-use crate::util::text::join_limited;
-
-/// Maximum number of dependent workloads that a message lists by name.
-const MAX_DEPENDENTS_LISTED: usize = 5;
-
-/// The dependents that block a workload's update, stop or removal. Only some are named, so that the
-/// cost of publishing a status does not grow with their number.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct BlockingDependents {
-    /// The named dependents. Those whose desired state is running are the last to be left out.
-    pub listed: Vec<WorkloadKey>,
-    /// The number of dependents that are not named.
-    pub unlisted: usize,
-    /// The number of dependents that are not named and whose desired state is running.
-    pub unlisted_staying: usize,
-}
-
-impl BlockingDependents {
-    /// Returns true if no dependent blocks the workload.
-    pub fn is_empty(&self) -> bool {
-        self.listed.is_empty()
-    }
-}
 
 /// Explains a workload's state. `docs/states.md` shows the message of each reason.
 #[derive(Clone, PartialEq, Debug)]
@@ -43,25 +17,8 @@ pub enum StatusReason {
     Accepted,
     /// The container has not been inspected since the agent started.
     NotInspected,
-    /// The workload cannot start until these dependencies are met.
-    WaitingForDependencies(Vec<UnmetDependency>),
-    /// A host path that the workload mounts is missing. The string contains the path and the error.
-    HostPathUnavailable(String),
-    /// The external volume with this name does not exist.
-    VolumeNotFound(String),
-    /// A workload with the same name still has a container that is being removed, or the network
-    /// of the application is being removed, so the new workload cannot start yet.
-    WaitingForOldWorkload,
-    /// The workload cannot start until another workload has released a host port.
-    WaitingForHostPort(PortWait),
-    /// The workload cannot start until its models and knowledge bases are downloaded and mounted.
-    WaitingForCatalog(CatalogWait),
-    /// The workload has `stopAfterDisconnect`, and cannot start until the cluster confirms that it
-    /// is still assigned to this node.
-    WaitingForCluster(LeaseProblem),
-    /// The container with this name belongs to the workload, but was created by an agent with a
-    /// different state store.
-    ForeignContainer(String),
+    /// The workload is not running, and cannot start until the blocker has cleared.
+    Blocked(Blocker),
     /// The container and its named `volumes` are on an engine that no longer responds.
     EngineLost {
         /// The workload's named volumes, whose data is on the engine that was replaced.
@@ -69,10 +26,6 @@ pub enum StatusReason {
     },
     /// The image is being pulled.
     Pulling(Pull),
-    /// The workload waits to start because the limit on concurrent container starts is reached.
-    StartQueued,
-    /// The workload waits to start until the command that restarts the engine has ended.
-    WaitingForEngineRestart,
     /// The agent is about to start the container, either for the first time or after an
     /// interruption such as a reboot.
     AboutToStart {
@@ -236,22 +189,8 @@ pub enum Replacement {
 pub enum UpdateStep {
     /// The new container's image is being pulled.
     Pulling(Pull),
-    /// The new container cannot start until these dependencies are met.
-    WaitingForDependencies(Vec<UnmetDependency>),
-    /// The old container keeps running until these dependents have stopped or finished.
-    WaitingForDependents(BlockingDependents),
-    /// The update waits until another workload has released a host port.
-    WaitingForHostPort(PortWait),
-    /// The old container keeps running until the new one's models and knowledge bases are mounted.
-    WaitingForCatalog(CatalogWait),
-    /// The new container cannot start, because of the workload's `stopAfterDisconnect`.
-    WaitingForCluster(LeaseProblem),
-    /// The update waits for its turn, because the number of concurrent starts is limited.
-    StartQueued,
-    /// The update waits until the command that restarts the engine has ended.
-    WaitingForEngineRestart,
-    /// The update waits because the user has paused reconciliation.
-    Quiesced,
+    /// The update cannot go on until the blocker has cleared.
+    Blocked(Blocker),
     /// The update's preconditions, such as free host ports, are being checked before the old
     /// container is stopped.
     Preflight,
@@ -263,15 +202,6 @@ pub enum UpdateStep {
     Starting,
     /// The update is between two steps, with no engine operation in flight.
     BetweenSteps,
-}
-
-/// A host port that a workload is waiting for.
-#[derive(Clone, PartialEq, Debug)]
-pub struct PortWait {
-    /// The host's side of the port, such as `80/tcp`.
-    pub port: String,
-    /// The workload whose container still has the port.
-    pub holder: WorkloadKey,
 }
 
 /// The state of the pull that a workload is waiting for.
@@ -311,25 +241,9 @@ impl StatusReason {
             Self::Completed | Self::Stopped => Message::default(),
             Self::Accepted => "not started yet".into(),
             Self::NotInspected => "not inspected yet".into(),
-            Self::WaitingForDependencies(unmet) => waiting_for_dependencies(unmet).into(),
-            Self::HostPathUnavailable(error) => error.as_str().into(),
-            Self::VolumeNotFound(name) => {
-                format!("external volume {name} does not exist; create it").into()
-            }
-            Self::WaitingForOldWorkload => {
-                "an earlier workload with this name or network is still being removed".into()
-            }
-            Self::WaitingForHostPort(wait) => wait.to_string().into(),
-            Self::WaitingForCatalog(wait) => wait.to_string().into(),
-            Self::WaitingForCluster(problem) => problem.to_string().into(),
-            Self::ForeignContainer(name) => Message::from(format!(
-                "container {name} was created by an agent with a different database; restore \
-                 that database, or adopt the container with `bargee adopt`"
-            )),
+            Self::Blocked(blocker) => blocker.to_string().into(),
             Self::EngineLost { volumes } => engine_lost(volumes, &when),
             Self::Pulling(pull) => pull.to_string().into(),
-            Self::StartQueued => UpdateStep::StartQueued.to_string().into(),
-            Self::WaitingForEngineRestart => UpdateStep::WaitingForEngineRestart.to_string().into(),
             Self::AboutToStart { interrupted: false } => "about to start".into(),
             Self::AboutToStart { interrupted: true } => {
                 format!("interrupted; about to start again{when}").into()
@@ -405,31 +319,13 @@ impl fmt::Display for UpdateStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Pulling(pull) => pull.fmt(f),
-            Self::WaitingForDependencies(unmet) => f.write_str(&waiting_for_dependencies(unmet)),
-            Self::WaitingForDependents(keys) => f.write_str(&after_dependents("replaced", keys)),
-            Self::WaitingForHostPort(wait) => wait.fmt(f),
-            Self::WaitingForCatalog(wait) => wait.fmt(f),
-            Self::WaitingForCluster(problem) => problem.fmt(f),
-            Self::StartQueued => {
-                let limit = limits::MAX_CONCURRENT_STARTS;
-                write!(f, "waiting for other containers to start ({limit} at a time)")
-            }
-            Self::WaitingForEngineRestart => {
-                f.write_str("waiting for engineRecovery.command to finish")
-            }
-            Self::Quiesced => f.write_str("paused (reconciliation is quiesced)"),
+            Self::Blocked(blocker) => blocker.fmt(f),
             Self::Preflight => f.write_str("checking preconditions"),
             Self::Creating => f.write_str("creating the new container"),
             Self::StoppingOld => f.write_str("stopping the old container"),
             Self::Starting => f.write_str("starting the new container"),
             Self::BetweenSteps => f.write_str("in progress"),
         }
-    }
-}
-
-impl fmt::Display for PortWait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "waiting for {} to release host port {}", self.holder, self.port)
     }
 }
 
@@ -451,33 +347,6 @@ impl fmt::Display for Pull {
             }
             PullStage::Syncing => write!(f, "syncing the layers of {image} to disk"),
         }
-    }
-}
-
-fn waiting_for_dependencies(unmet: &[UnmetDependency]) -> String {
-    let phrases = unmet.iter().map(|unmet| match unmet.is_being_replaced {
-        true => format!("for the update of {}", unmet.key),
-        false => format!("for {} to {}", unmet.key, unmet.condition.verb_phrase()),
-    });
-    format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
-}
-
-fn after_dependents(participle: &str, dependents: &BlockingDependents) -> String {
-    format!(
-        "will be {participle} after {} on it",
-        list_dependents(&dependents.listed, dependents.unlisted)
-    )
-}
-
-/// Formats a list of dependent workloads for a status message, such as `shop/a, shop/b, which
-/// depend`. `unlisted` is the number of further dependents.
-pub(crate) fn list_dependents(dependents: &[impl fmt::Display], unlisted: usize) -> String {
-    let named = &dependents[..dependents.len().min(MAX_DEPENDENTS_LISTED)];
-    let names = join_limited(named, named.len());
-    match dependents.len() - named.len() + unlisted {
-        0 if named.len() == 1 => format!("{names}, which depends"),
-        0 => format!("{names}, which depend"),
-        more => format!("{names} and {more} more, which depend"),
     }
 }
 

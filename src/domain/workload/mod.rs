@@ -43,7 +43,7 @@ use crate::domain::protocol::WorkloadAction;
 use crate::domain::record::{ContainerRecord, Desired, WorkloadRecord};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::spec::hash::{is_comparable, spec_hash};
-use crate::domain::status::WorkloadStatus;
+use crate::domain::status::{Blocker, WorkloadStatus};
 
 pub use catalog::CatalogGate;
 pub use compare::Comparison;
@@ -52,8 +52,8 @@ pub use operation::{Dispatch, InFlight, InFlightKind};
 pub use pull::PullPhase;
 pub use rollout::remove_first::RemoveFirstStage;
 pub use rollout::rollback::UpdateFailure;
-pub use schedule::{Deferral, DrainRank};
-pub use start::{BlockedOn, FollowUp};
+pub use schedule::DrainRank;
+pub use start::FollowUp;
 pub use stop::UserSignal;
 
 /// Selects one of a workload's containers: the current one, the next one that will replace it, the
@@ -96,7 +96,7 @@ pub struct Workload {
     /// The spec hash of the workload's current manifest.
     desired_hash: SpecHash,
     /// The external condition that keeps the workload from starting, if any.
-    blocked_on: Option<BlockedOn>,
+    blocked_on: Option<Box<Blocker>>,
     /// Set while the workload's models and knowledge bases are not mounted with their latest
     /// content.
     catalog_gate: Option<Box<CatalogGate>>,

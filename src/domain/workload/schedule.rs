@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use crate::domain::status::PortWait;
+use crate::domain::status::Blocker;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Dispatch, InFlightKind, Workload};
@@ -10,24 +10,11 @@ use crate::domain::workload::{Dispatch, InFlightKind, Workload};
 /// The workload's place in the reconciler's queues.
 #[derive(Debug, Default)]
 pub(super) struct ScheduleState {
-    deferral: Option<Deferral>,
-    /// The host port that the workload waited for in the last reconcile pass.
-    awaited_port: Option<Box<PortWait>>,
+    /// Why the last reconcile pass put off the workload's planned step.
+    deferral: Option<Box<Blocker>>,
     /// The workload's position in the order in which a drain stops all workloads, if it has to stop
     /// later than usual because of its dependents.
     drain_rank: Option<DrainRank>,
-}
-
-/// Why the last reconcile pass put off a workload's pending work.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Deferral {
-    /// The workload's start is postponed because too many containers are starting at once, or
-    /// because another workload must start first.
-    StartSlot,
-    /// The workload's start is postponed until the command that restarts the engine has ended.
-    EngineRestart,
-    /// Reconciliation is paused.
-    Quiesced,
 }
 
 /// A workload's position in the stop order of a drain, which stops all workloads. Workloads with
@@ -44,7 +31,6 @@ impl Workload {
     /// Prepares the workload for planning by applying its expired timers.
     pub fn begin_pass(&mut self, context: Context) {
         self.schedule.deferral = None;
-        self.schedule.awaited_port = None;
         self.expire_crash_loop(context);
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
@@ -53,24 +39,19 @@ impl Workload {
         self.expire_call_failure(context);
     }
 
-    /// Records why the workload's pending work is put off in this reconcile pass.
-    pub fn defer(&mut self, reason: Deferral) {
-        self.schedule.deferral = Some(reason);
+    /// Records why the workload's planned step is put off in this reconcile pass.
+    pub fn defer(&mut self, blocker: Blocker) {
+        self.schedule.deferral = Some(Box::new(blocker));
     }
 
-    /// Returns true if the last reconcile pass put off the workload's pending work for `reason`.
-    pub fn is_deferred(&self, reason: Deferral) -> bool {
-        self.schedule.deferral == Some(reason)
+    /// Returns why the last reconcile pass put off the workload's planned step, if it did.
+    pub fn deferral(&self) -> Option<&Blocker> {
+        self.schedule.deferral.as_deref()
     }
 
-    /// Records that the workload waits for a host port in this reconcile pass.
-    pub fn wait_for_port(&mut self, wait: PortWait) {
-        self.schedule.awaited_port = Some(Box::new(wait));
-    }
-
-    /// Returns the host port that the workload waited for in the last reconcile pass.
-    pub fn awaited_port(&self) -> Option<&PortWait> {
-        self.schedule.awaited_port.as_deref()
+    /// Returns true if the workload waited for a host port in the last reconcile pass.
+    pub fn awaits_port(&self) -> bool {
+        matches!(self.deferral(), Some(Blocker::HostPort(_)))
     }
 
     /// Returns the earliest future deadline at which the workload must be reconciled again, even if

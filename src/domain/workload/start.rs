@@ -9,24 +9,11 @@ use crate::domain::runtime::{
     ContainerDetails, ContainerState, EngineError, EngineErrorKind, Observation,
 };
 use crate::domain::spec::WorkloadManifest;
+use crate::domain::status::Blocker;
 use crate::domain::time::Millis;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 use crate::limits;
-
-/// An external condition that keeps a workload from starting.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum BlockedOn {
-    /// A host path that the container needs is missing. The string is the status message.
-    HostPath(String),
-    /// An external volume that the container mounts is missing. The string is the volume's name.
-    Volume(String),
-    /// An earlier workload with the same `application/name` is still being removed.
-    OldWorkloadRemoval,
-    /// The container with this name is labeled with the workload's `application/name`, but was
-    /// created by an agent that used a different database.
-    ForeignContainer(String),
-}
 
 /// The reconciler's next step after the engine failed to create a workload's container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,18 +27,18 @@ pub enum FollowUp {
 
 impl Workload {
     /// Returns the external condition that keeps the workload from starting, if any.
-    pub fn blocked_on(&self) -> Option<&BlockedOn> {
-        self.blocked_on.as_ref()
+    pub fn blocked_on(&self) -> Option<&Blocker> {
+        self.blocked_on.as_deref()
     }
 
     /// Returns true if the workload is waiting for a host path or an external volume to appear.
     pub fn awaits_host_path(&self) -> bool {
-        matches!(self.blocked_on, Some(BlockedOn::HostPath(_) | BlockedOn::Volume(_)))
+        matches!(self.blocked_on(), Some(Blocker::HostPath(_) | Blocker::Volume(_)))
     }
 
     /// Records that the workload cannot start until `condition` has cleared.
-    pub fn block(&mut self, condition: BlockedOn) {
-        self.blocked_on = Some(condition);
+    pub fn block(&mut self, condition: Blocker) {
+        self.blocked_on = Some(Box::new(condition));
     }
 
     /// Records that all host paths which the container needs exist.
@@ -168,8 +155,8 @@ impl Workload {
         }
         self.release_reserved_name();
         self.block(match error.kind {
-            EngineErrorKind::VolumeNotFound => BlockedOn::Volume(error.object.clone()),
-            _ => BlockedOn::HostPath(format!("{}: {}", error.object, error.message)),
+            EngineErrorKind::VolumeNotFound => Blocker::Volume(error.object.clone()),
+            _ => Blocker::HostPath(format!("{}: {}", error.object, error.message)),
         });
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
     }

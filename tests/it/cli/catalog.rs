@@ -9,8 +9,8 @@ use bargee::domain::protocol::{Applied, AppliedItem, Change, Request};
 use bargee::domain::runtime::PullErrorReason;
 use bargee::domain::spec::{CatalogItem, CatalogMount, ItemKey, ItemKind, ItemSpec};
 use bargee::domain::status::{
-    CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus, PullProgress,
-    Replacement, StatusReason, Task, TaskAction, TaskState, UpdateStep,
+    Blocker, CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus,
+    PullProgress, Replacement, StatusReason, Task, TaskAction, TaskState, UpdateStep,
 };
 use bargee::domain::time::BootInstant;
 use insta::assert_snapshot;
@@ -176,7 +176,11 @@ fn deploy_fails_if_an_update_waits_for_a_failed_item() {
     let mut workload = view("shop", "web", WEB);
     let ItemState::Failed { error, .. } = wrong_digest() else { unreachable!() };
     let key = ItemKey { kind: ItemKind::Model, name: label("mini") };
-    let step = UpdateStep::WaitingForCatalog(CatalogWait::Failed { key, error, is_retried: false });
+    let step = UpdateStep::Blocked(Blocker::Catalog(CatalogWait::Failed {
+        key,
+        error,
+        is_retried: false,
+    }));
     workload.reason = StatusReason::Updating(Replacement::Update(workload.generation), step);
     let (key, uid) = (workload.manifest.key.clone(), workload.uid.clone());
     let applied = Applied { key, uid, generation: workload.generation, change: Change::Replaced };

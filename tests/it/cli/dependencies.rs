@@ -12,7 +12,7 @@ use bargee::domain::record::{AppliedAssignment, Desired};
 use bargee::domain::runtime::Health;
 use bargee::domain::spec::{Condition, Dependency, OnUpdate, RestartPolicy, UnmetDependency};
 use bargee::domain::status::{
-    ClusterInstanceStatus, State, StatusReason, TaskState, WorkloadStatus,
+    Blocker, ClusterInstanceStatus, State, StatusReason, TaskState, WorkloadStatus,
 };
 use bargee::domain::time::Millis;
 use insta::assert_snapshot;
@@ -51,7 +51,7 @@ fn waiting(view: WorkloadStatus, dependencies: &[(&str, Condition)]) -> Workload
     };
     let unmet_dependencies: Vec<_> = dependencies.iter().map(unmet).collect();
     let state = State::PendingWaitingToStart;
-    let reason = StatusReason::WaitingForDependencies(unmet_dependencies.clone());
+    let reason = StatusReason::Blocked(Blocker::Dependencies(unmet_dependencies.clone()));
     with_dependencies(
         modified(view, |status| {
             status.state = state;

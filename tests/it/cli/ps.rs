@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bargee::domain::ids::Source;
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::Health;
-use bargee::domain::status::{PullProgress, RuntimeState, State, StatusReason, WorkloadStatus};
+use bargee::domain::status::{
+    Blocker, PullProgress, RuntimeState, State, StatusReason, WorkloadStatus,
+};
 use bargee::domain::time::{BootInstant, Millis};
 use bargee::limits;
 use insta::assert_snapshot;
@@ -179,7 +181,7 @@ fn json_output_lists_the_same_workloads() {
 #[test]
 fn control_characters_are_replaced() {
     let hostile = WorkloadStatus {
-        reason: StatusReason::HostPathUnavailable("a\x1b[2Jb\nc".into()),
+        reason: StatusReason::Blocked(Blocker::HostPath("a\x1b[2Jb\nc".into())),
         ..view("shop", "web", WEB)
     };
     let output = Terminal::of(&serve(FakeBackend::new().with([hostile]))).run("ps");

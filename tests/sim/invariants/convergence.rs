@@ -8,7 +8,9 @@ use bargee::domain::protocol::{FileState, ScanResult};
 use bargee::domain::record::Desired;
 use bargee::domain::resources::cpuset;
 use bargee::domain::spec::{CrashLoopPolicy, RestartPolicy};
-use bargee::domain::status::{JournalCounts, RuntimeState, State, StatusReason, WorkloadStatus};
+use bargee::domain::status::{
+    Blocker, JournalCounts, RuntimeState, State, StatusReason, WorkloadStatus,
+};
 use bargee::testkit::FakeContainer;
 
 use super::Violation;
@@ -73,7 +75,7 @@ impl World {
     fn check_not_running(&self, status: &WorkloadStatus) -> Option<String> {
         let spec = &status.manifest.spec;
         let image = &spec.image;
-        let waits_for_port = matches!(status.reason, StatusReason::WaitingForHostPort(_));
+        let waits_for_port = matches!(status.reason, StatusReason::Blocked(Blocker::HostPort(_)));
         if self.port_is_blocked(status, 9) || waits_for_port && self.update_failed_for_good(status)
         {
             return None;

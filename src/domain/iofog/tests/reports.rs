@@ -10,8 +10,8 @@ use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, ItemSpec};
 use crate::domain::status::{
-    ItemError, ItemErrorReason, ItemState, ItemStatus, ManagedRejection, RuntimeState, State,
-    StatusReason, WorkloadStatus,
+    Blocker, ItemError, ItemErrorReason, ItemState, ItemStatus, ManagedRejection, RuntimeState,
+    State, StatusReason, WorkloadStatus,
 };
 
 fn workload(uid: &str, change: impl FnOnce(&mut WorkloadStatus)) -> WorkloadSample {
@@ -88,7 +88,7 @@ fn waiting_and_rejected_microservices_and_an_unreachable_engine_are_explained() 
     let mut world = World::synced();
     let waiting = workload("a", |status| {
         (status.state, status.runtime_state) = (State::PendingWaitingToStart, RuntimeState::Queued);
-        status.reason = StatusReason::HostPathUnavailable("no /srv".into());
+        status.reason = StatusReason::Blocked(Blocker::HostPath("no /srv".into()));
     });
     world.snapshot.workloads = vec![waiting, workload("b", |_| {})];
     let node = Arc::make_mut(&mut world.snapshot.node);

@@ -447,7 +447,7 @@ fn new_store_adopts_matching_containers_and_blocks_on_others() {
     assert_eq!(world.state("same"), State::RunningOk);
     assert_eq!(world.container_id("same"), same);
     assert_eq!(world.state("other"), State::PendingWaitingToStart);
-    assert_reason!(world.status_of("other"), StatusReason::ForeignContainer(_));
+    assert_reason!(world.status_of("other"), StatusReason::Blocked(Blocker::ForeignContainer(_)));
     assert_eq!(world.state("third"), State::RunningOk);
     assert_eq!(world.container_count(), containers.len() + 1);
     // The blocked workload starts once the conflicting container, created with the lost state

@@ -187,7 +187,7 @@ fn no_container_starts_until_the_command_has_ended_or_is_overdue() {
         world.apply(&[&workload("other", |_| {})]);
         world.advance(ENGINE_RECOVERY_RESULT_WAIT_MS - 1);
         assert_eq!(world.call_count("start"), 0);
-        assert_eq!(world.status_of("other").reason, StatusReason::WaitingForEngineRestart);
+        assert_eq!(world.status_of("other").reason, StatusReason::Blocked(Blocker::EngineRestart));
         match result {
             Some(result) => world.feed(Event::EngineRecoveryDone(result)),
             None => world.advance(1),

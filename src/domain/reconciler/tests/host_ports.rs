@@ -63,7 +63,7 @@ fn rotation_continues_after_an_agent_crash() {
     for mut world in worlds() {
         world.engine.ignores_sigterm.push("b");
         rotate(&mut world);
-        assert_reason!(world.status_of("a"), StatusReason::WaitingForHostPort(_));
+        assert_reason!(world.status_of("a"), StatusReason::Blocked(Blocker::HostPort(_)));
         world.crash_and_restart();
         world.advance(11_000);
         assert_running(&world, &["a:81", "b:82", "c:80"]);
@@ -118,7 +118,7 @@ fn rollback_takes_back_the_port_from_a_new_workload_unless_it_runs_only_once() {
             world.apply(&[&server("a", 90), &Arc::new(new)]);
             world.advance(MINUTE);
             assert_running(&world, &running);
-            assert_reason!(world.status_of(waiting), StatusReason::WaitingForHostPort(_));
+            assert_reason!(world.status_of(waiting), StatusReason::Blocked(Blocker::HostPort(_)));
             world.engine.exiting_images.clear();
             world.advance(5 * MINUTE);
             assert_running(&world, &["a:90", "b:81", "c:82", "new:80"]);

@@ -189,7 +189,7 @@ fn workload_starts_only_after_running_orphan_with_its_name_is_removed() {
     add_container(&mut world, &Uid::new("newer"), "web-newer", ContainerState::Running);
     world.crash_and_restart();
     world.apply(&[&workload("web", |_| {})]);
-    assert_eq!(world.status_of("web").reason, StatusReason::WaitingForOldWorkload);
+    assert_eq!(world.status_of("web").reason, StatusReason::Blocked(Blocker::OldWorkload));
     for _ in 0..30 {
         world.advance(limits::ENGINE_POLL_INTERVAL_MS);
         assert!(world.running_count() <= 1, "{:?}", world.engine.calls);

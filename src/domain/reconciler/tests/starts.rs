@@ -167,7 +167,7 @@ fn status_shows_wait_for_start_slot() {
         (status.state, status.runtime_state),
         (State::PendingStarting, RuntimeState::Created)
     );
-    assert_eq!(status.reason, StatusReason::StartQueued);
+    assert_eq!(status.reason, StatusReason::Blocked(Blocker::StartSlot));
     release_oldest(&mut world);
     assert_eq!(world.status_of("w04").reason, StatusReason::Starting);
 }
@@ -261,7 +261,7 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
     assert_eq!(
         status.reason,
-        StatusReason::Updating(Replacement::Update(2), UpdateStep::StartQueued)
+        StatusReason::Updating(Replacement::Update(2), UpdateStep::Blocked(Blocker::StartSlot))
     );
     assert_eq!((world.call_count("create image:2"), world.call_count("SIGTERM")), (1, 0));
     // The update's new container must wait, because another workload was queued earlier behind the

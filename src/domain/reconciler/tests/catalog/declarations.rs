@@ -189,7 +189,10 @@ fn managed_item_takes_the_name_and_only_managed_workloads_mount_it() {
 
     send_snapshot(&mut world, &[], &["a"]);
     let status = world.status_of("managed");
-    assert_eq!(status.reason, StatusReason::WaitingForCatalog(CatalogWait::Unknown(key("a"))));
+    assert_eq!(
+        status.reason,
+        StatusReason::Blocked(Blocker::Catalog(CatalogWait::Unknown(key("a"))))
+    );
     assert_eq!(status.runtime_state, RuntimeState::Failed);
 
     send_snapshot(&mut world, &[model("a", "2")], &["a"]);

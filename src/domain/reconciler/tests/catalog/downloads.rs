@@ -234,7 +234,7 @@ fn missing_content_is_pulled_again() {
     world.reboot_device();
     assert_reason!(
         world.status_of("web"),
-        StatusReason::WaitingForCatalog(CatalogWait::Pulling(_))
+        StatusReason::Blocked(Blocker::Catalog(CatalogWait::Pulling(_)))
     );
     world.end_item_pull("a", Ok("a1"));
     assert_eq!((world.state("web"), world.mounted()), (State::RunningOk, vec!["a1"]));

@@ -5,7 +5,7 @@ use crate::domain::protocol::{ManagedSnapshot, ManagedWorkload};
 
 fn assert_waits(world: &World, state: State, runtime: RuntimeState, wait: CatalogWait) {
     let status = world.status_of("web");
-    let expected = (state, runtime, &StatusReason::WaitingForCatalog(wait));
+    let expected = (state, runtime, &StatusReason::Blocked(Blocker::Catalog(wait)));
     assert_eq!((status.state, status.runtime_state, &status.reason), expected);
 }
 
@@ -39,7 +39,7 @@ fn failed_item_fails_the_waiting_workload_until_it_is_ready() {
     ] {
         world.end_item_pull("b", Err(error));
         let status = world.status_of("web");
-        assert_reason!(status, StatusReason::WaitingForCatalog(CatalogWait::Failed { .. }));
+        assert_reason!(status, StatusReason::Blocked(Blocker::Catalog(CatalogWait::Failed { .. })));
         assert_eq!((status.state, status.runtime_state), (state, RuntimeState::Failed));
         world.advance(MINUTE);
     }
@@ -94,7 +94,7 @@ fn new_content_skips_the_backoff_but_an_agent_restart_does_not() {
 fn old_container_keeps_running_and_restarting_until_the_update_has_its_items() {
     for mut world in on_both_engines() {
         world.deploy(&[model("b", "1")], &[&web("web:2", &["b"])]).unwrap();
-        let step = UpdateStep::WaitingForCatalog(CatalogWait::Pulling(key("b")));
+        let step = UpdateStep::Blocked(Blocker::Catalog(CatalogWait::Pulling(key("b"))));
         let waiting = StatusReason::Updating(Replacement::Update(2), step);
         assert_eq!(world.status_of("web").reason, waiting);
         world.exit("web", 1);
@@ -108,6 +108,16 @@ fn old_container_keeps_running_and_restarting_until_the_update_has_its_items() {
         world.advance(2 * MINUTE);
         assert_eq!(world.mounted(), ["b1"]);
     }
+}
+
+#[test]
+fn rebuild_reports_that_it_waits_for_its_directory() {
+    let mut world = with_running_web(World::new());
+    world.catalog.holds_layouts = true;
+    world.crash_and_restart();
+    world.request_action("web", WorkloadAction::Rebuild);
+    let step = UpdateStep::Blocked(Blocker::Catalog(CatalogWait::Mounting(ItemKind::Model)));
+    assert_eq!(world.status_of("web").reason, StatusReason::Updating(Replacement::Rebuild, step));
 }
 
 #[test]

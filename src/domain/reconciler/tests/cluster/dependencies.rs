@@ -47,7 +47,7 @@ fn workload_on_the_node_decides_while_it_exists() {
 fn workload_stopped_for_an_update_waits_for_the_updated_dependency() {
     let (mut world, mut cluster) = web_with_remote_db();
     cluster.edit("web", |it| it.stopped_for = [key("db")].into()).send(&mut world);
-    assert_reason!(world.status_of("web"), StatusReason::WaitingForDependencies(_));
+    assert_reason!(world.status_of("web"), StatusReason::Blocked(Blocker::Dependencies(_)));
     assert!(!world.reported("web").active);
     cluster.edit("web", |it| it.stopped_for.clear()).remote("db", &[]).send(&mut world);
     world.advance(600_000);

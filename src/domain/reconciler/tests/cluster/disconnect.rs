@@ -33,7 +33,7 @@ impl World {
     #[track_caller]
     fn assert_waits(&self, problem: LeaseProblem) {
         let status = self.status_of("db");
-        assert_eq!(status.reason, StatusReason::WaitingForCluster(problem));
+        assert_eq!(status.reason, StatusReason::Blocked(Blocker::Cluster(problem)));
         assert_eq!(status.state, State::PendingWaitingToStart);
     }
 }
@@ -155,7 +155,7 @@ fn update_keeps_the_old_container_while_the_new_one_may_not_start() {
     world.quiesce(TTL_MS);
     cluster.assign(&with_image("db", "image:2")).connect(&mut world);
     world.advance(TTL_MS + 1_000);
-    let step = UpdateStep::WaitingForCluster(LeaseProblem::Disconnected);
+    let step = UpdateStep::Blocked(Blocker::Cluster(LeaseProblem::Disconnected));
     assert_eq!(world.status_of("db").reason, StatusReason::Updating(Replacement::Update(2), step));
     assert_eq!((world.running_count(), world.call_count("start")), (1, 0));
 }

@@ -171,7 +171,7 @@ fn stopped_dependent_reports_which_update_it_waits_for() {
     assert_eq!(status.state, State::PendingWaitingToStart);
     assert_reason!(
         status,
-        StatusReason::WaitingForDependencies(ref unmet) if unmet[0].is_being_replaced
+        StatusReason::Blocked(Blocker::Dependencies(ref unmet)) if unmet[0].is_being_replaced
     );
 }
 

@@ -41,7 +41,7 @@ fn assert_shares_network(world: &World) {
 fn assert_waits_for_owner(world: &World) {
     assert_reason!(
         world.status_of("app"),
-        StatusReason::WaitingForDependencies(ref unmet) if unmet[0].key == key("vpn")
+        StatusReason::Blocked(Blocker::Dependencies(ref unmet)) if unmet[0].key == key("vpn")
     );
     assert_eq!(world.running_count(), 0);
 }

@@ -18,7 +18,7 @@ fn dependents_start_after_their_dependencies() {
         let status = world.status_of("d");
         assert_eq!(status.state, State::PendingWaitingToStart);
         let awaited = |name| match &world.status_of(name).reason {
-            StatusReason::WaitingForDependencies(unmet) => {
+            StatusReason::Blocked(Blocker::Dependencies(unmet)) => {
                 unmet.iter().map(|unmet| unmet.key.name.to_string()).collect::<Vec<_>>()
             }
             other => panic!("{name}: {other:?}"),
@@ -178,7 +178,10 @@ fn old_revision_runs_while_update_waits_for_dependency() {
         assert_eq!(world.status_of("web").observed_generation, 1);
         assert_reason!(
             world.status_of("web"),
-            StatusReason::Updating(Replacement::Update(2), UpdateStep::WaitingForDependencies(_))
+            StatusReason::Updating(
+                Replacement::Update(2),
+                UpdateStep::Blocked(Blocker::Dependencies(_))
+            )
         );
         world.request_action("db", WorkloadAction::Start);
         world.advance(60_000);

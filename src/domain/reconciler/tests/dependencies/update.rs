@@ -119,7 +119,7 @@ fn update_waits_for_running_dependent_job() {
         assert_eq!((world.running_count(), world.status_of("db").observed_generation), (3, 1));
         assert_reason!(
             world.status_of("db"),
-            StatusReason::Updating(_, UpdateStep::WaitingForDependents(ref keys))
+            StatusReason::Updating(_, UpdateStep::Blocked(Blocker::Dependents(ref keys)))
                 if keys.listed.iter().any(|key| key.name.as_str() == "job")
         );
         world.exit("job", 0);

@@ -1,0 +1,130 @@
+//! The reasons why a workload may not start a container, or go on with its update.
+
+use std::fmt;
+
+use crate::domain::ids::WorkloadKey;
+use crate::domain::spec::UnmetDependency;
+use crate::domain::status::catalog::CatalogWait;
+use crate::domain::status::cluster::LeaseProblem;
+use crate::limits;
+use crate::util::text::join_limited;
+
+/// Maximum number of dependent workloads that a message lists by name.
+const MAX_DEPENDENTS_LISTED: usize = 5;
+
+/// A condition that holds back a workload's start or update. `reconcile::blocker` decides which one
+/// applies.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Blocker {
+    /// The workload has `stopAfterDisconnect`, and the cluster has not confirmed that it is still
+    /// assigned to this node.
+    Cluster(LeaseProblem),
+    /// These dependencies are not met.
+    Dependencies(Vec<UnmetDependency>),
+    /// A host path that the workload mounts is missing. The string contains the path and the error.
+    HostPath(String),
+    /// The external volume with this name does not exist.
+    Volume(String),
+    /// A workload with the same name, or the network of the application, is still being removed.
+    OldWorkload,
+    /// The container with this name belongs to the workload, but was created by an agent with a
+    /// different state store.
+    ForeignContainer(String),
+    /// The workload's models and knowledge bases are not downloaded and mounted yet.
+    Catalog(CatalogWait),
+    /// Reconciliation is paused.
+    Quiesced,
+    /// The command that restarts the engine is running.
+    EngineRestart,
+    /// Another workload has not released a host port yet.
+    HostPort(PortWait),
+    /// Too many containers are starting at once, or another workload must start first.
+    StartSlot,
+    /// The old container keeps running until these dependents have stopped or finished.
+    Dependents(BlockingDependents),
+}
+
+impl fmt::Display for Blocker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster(problem) => problem.fmt(f),
+            Self::Dependencies(unmet) => f.write_str(&waiting_for_dependencies(unmet)),
+            Self::HostPath(error) => f.write_str(error),
+            Self::Volume(name) => write!(f, "external volume {name} does not exist; create it"),
+            Self::OldWorkload => {
+                f.write_str("an earlier workload with this name or network is still being removed")
+            }
+            Self::ForeignContainer(name) => write!(
+                f,
+                "container {name} was created by an agent with a different database; restore \
+                 that database, or adopt the container with `bargee adopt`"
+            ),
+            Self::Catalog(wait) => wait.fmt(f),
+            Self::Quiesced => f.write_str("paused (reconciliation is quiesced)"),
+            Self::EngineRestart => f.write_str("waiting for engineRecovery.command to finish"),
+            Self::HostPort(PortWait { port, holder }) => {
+                write!(f, "waiting for {holder} to release host port {port}")
+            }
+            Self::StartSlot => {
+                let limit = limits::MAX_CONCURRENT_STARTS;
+                write!(f, "waiting for other containers to start ({limit} at a time)")
+            }
+            Self::Dependents(keys) => f.write_str(&after_dependents("replaced", keys)),
+        }
+    }
+}
+
+/// The dependents that block a workload's update, stop or removal. Only some are named, so that the
+/// cost of publishing a status does not grow with their number.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct BlockingDependents {
+    /// The named dependents. Those whose desired state is running are the last to be left out.
+    pub listed: Vec<WorkloadKey>,
+    /// The number of dependents that are not named.
+    pub unlisted: usize,
+    /// The number of dependents that are not named and whose desired state is running.
+    pub unlisted_staying: usize,
+}
+
+impl BlockingDependents {
+    /// Returns true if no dependent blocks the workload.
+    pub fn is_empty(&self) -> bool {
+        self.listed.is_empty()
+    }
+}
+
+/// A host port that a workload is waiting for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PortWait {
+    /// The host's side of the port, such as `80/tcp`.
+    pub port: String,
+    /// The workload whose container still has the port.
+    pub holder: WorkloadKey,
+}
+
+fn waiting_for_dependencies(unmet: &[UnmetDependency]) -> String {
+    let phrases = unmet.iter().map(|unmet| match unmet.is_being_replaced {
+        true => format!("for the update of {}", unmet.key),
+        false => format!("for {} to {}", unmet.key, unmet.condition.verb_phrase()),
+    });
+    format!("waiting {}", phrases.collect::<Vec<_>>().join(", "))
+}
+
+pub(super) fn after_dependents(participle: &str, dependents: &BlockingDependents) -> String {
+    format!(
+        "will be {participle} after {} on it",
+        list_dependents(&dependents.listed, dependents.unlisted)
+    )
+}
+
+/// Formats a list of dependent workloads for a status message, such as `shop/a, shop/b, which
+/// depend`. `unlisted` is the number of further dependents.
+pub(crate) fn list_dependents(dependents: &[impl fmt::Display], unlisted: usize) -> String {
+    let named = &dependents[..dependents.len().min(MAX_DEPENDENTS_LISTED)];
+    let names = join_limited(named, named.len());
+    match dependents.len() - named.len() + unlisted {
+        0 if named.len() == 1 => format!("{names}, which depends"),
+        0 => format!("{names}, which depend"),
+        more => format!("{names} and {more} more, which depend"),
+    }
+}
