@@ -60,7 +60,7 @@ pub fn build_status(
         Desired::Stopped => summarize_stopped(workload),
         Desired::Running => summarize_desired_running(workload, context),
     };
-    let summary = with_call_failure(summary, workload);
+    let summary = with_call_failure(summary, workload, context.now.instant);
     let record = workload.record();
     let mut status = WorkloadStatus {
         uid: record.uid.clone(),
@@ -207,10 +207,19 @@ impl StatusSummary {
 
 /// If an engine call for the workload keeps failing, shows that as the reason in its status
 /// `summary`, because the workload then makes no progress, whatever its state.
-fn with_call_failure(summary: StatusSummary, workload: &Workload) -> StatusSummary {
+fn with_call_failure(
+    summary: StatusSummary,
+    workload: &Workload,
+    now: BootInstant,
+) -> StatusSummary {
     let is_reported = matches!(summary.reason, StatusReason::RemovalFailed(_));
     let failure = workload.call_failure().filter(|_| !is_reported && !workload.is_engine_lost());
     let Some(failure) = failure else { return summary };
+    if summary.state == State::PendingWaitingToStart && failure.retry_at.is_some_and(|at| at <= now)
+    {
+        // The retry is due, but a blocker holds it back.
+        return summary;
+    }
     let reason = StatusReason::EngineCallFailing(failure.error.to_string());
     StatusSummary { reason, deadline: failure.retry_at.or(summary.deadline), ..summary }
 }

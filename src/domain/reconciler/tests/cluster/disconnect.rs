@@ -161,6 +161,17 @@ fn update_keeps_the_old_container_while_the_new_one_may_not_start() {
 }
 
 #[test]
+fn failing_start_is_not_reported_as_retried_while_the_lease_holds_it_back() {
+    let (mut world, _) = connected(World::new());
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::Timeout; 100]);
+    world.exit("db", 1);
+    world.stay_connected(120);
+    assert_reason!(world.status_of("db"), StatusReason::EngineCallFailing(_));
+    world.advance(600_000);
+    world.assert_waits(LeaseProblem::Disconnected);
+}
+
+#[test]
 fn lease_does_not_count_with_ignored_assignments_or_an_uncommitted_tombstone() {
     let (mut world, mut cluster) = connected(World::new());
     let mut foreign = Cluster::new("b");
