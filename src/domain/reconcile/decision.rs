@@ -17,9 +17,8 @@ pub enum Decision {
     /// Inspect the workload's current container, its replacement, its predecessor or one queued for
     /// removal.
     Inspect(Slot),
-    /// Mark the workload as blocked for the given reason, and reconcile it again when the cause may
-    /// be gone.
-    Block(Blocker),
+    /// Mark the workload as blocked for the given reason, or as no longer blocked.
+    Block(Option<Blocker>),
     /// Pull the image from its registry.
     Pull,
     /// Check the preconditions of an update before the old container is stopped.

@@ -210,9 +210,14 @@ fn plan_removal(workload: &Workload, inputs: &PlanContext) -> Decision {
 }
 
 fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
-    if let Some(blocked_on) = blocking_condition(workload, inputs) {
-        let is_known = workload.blocked_on() == Some(&blocked_on);
-        return if is_known { Decision::Nothing } else { Decision::Block(blocked_on) };
+    let condition = blocking_condition(workload, inputs);
+    // Only an engine call can tell that a missing host path has appeared.
+    let recorded = workload.blocked_on().filter(|_| !workload.awaits_host_path());
+    if condition.as_ref() != recorded {
+        return Decision::Block(condition);
+    }
+    if condition.is_some() {
+        return Decision::Nothing;
     }
     if workload.retired_may_be_running() {
         // Do not start a replacement until every container queued for removal has been observed

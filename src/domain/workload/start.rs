@@ -36,9 +36,9 @@ impl Workload {
         matches!(self.blocked_on(), Some(Blocker::HostPath(_) | Blocker::Volume(_)))
     }
 
-    /// Records that the workload cannot start until `condition` has cleared.
-    pub fn block(&mut self, condition: Blocker) {
-        self.blocked_on = Some(Box::new(condition));
+    /// Records the external condition that keeps the workload from starting, or that it has cleared.
+    pub fn block(&mut self, condition: Option<Blocker>) {
+        self.blocked_on = condition.map(Box::new);
     }
 
     /// Records that all host paths which the container needs exist.
@@ -154,10 +154,10 @@ impl Workload {
             return self.fail_verification(error.into(), context);
         }
         self.release_reserved_name();
-        self.block(match error.kind {
+        self.block(Some(match error.kind {
             EngineErrorKind::VolumeNotFound => Blocker::Volume(error.object.clone()),
             _ => Blocker::HostPath(format!("{}: {}", error.object, error.message)),
-        });
+        }));
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
     }
 

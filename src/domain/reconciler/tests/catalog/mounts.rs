@@ -30,6 +30,19 @@ fn first_container_waits_until_its_directory_is_confirmed() {
 }
 
 #[test]
+fn wait_for_an_item_is_reported_once_the_earlier_workload_is_gone() {
+    let mut world = with_running_web(World::new());
+    world.fail_next(FaultPoint::IgnoreSignal, &[EngineErrorKind::Transient]);
+    world.request_action("web", WorkloadAction::Remove);
+    world.deploy(&[model("b", "1")], &[&web("web:1", &["b"])]).unwrap();
+    let waits = StatusReason::Blocked(Blocker::OldWorkload);
+    assert!(world.workload_statuses.values().any(|status| status.reason == waits));
+    world.advance(MINUTE);
+    let wait = CatalogWait::Pulling(key("b"));
+    assert_waits(&world, State::PendingWaitingToStart, RuntimeState::Queued, wait);
+}
+
+#[test]
 fn failed_item_fails_the_waiting_workload_until_it_is_ready() {
     let mut world = World::new();
     world.deploy(&[model("a", "1"), model("b", "1")], &[&web("web:1", &["a", "b"])]).unwrap();
