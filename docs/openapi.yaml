@@ -3147,7 +3147,7 @@ components:
       type: object
       additionalProperties: false
       required: [uid, application, name, source, node, image, desiredState, generation, state,
-        substate, runtimeState, errorMessage, reason, rollout]
+        substate, runtimeState, errorMessage, reason, rollout, result]
       properties:
         uid:
           type: string
@@ -3267,6 +3267,7 @@ components:
             unreachable, the state is the last known one and this time does not advance. Omitted
             until the container has been inspected.
         rollout: {$ref: "#/components/schemas/Rollout"}
+        result: {$ref: "#/components/schemas/DeployResult"}
         oneOff: {type: boolean, description: "True if `bargee run` created the workload."}
         hasHealthCheck:
           type: boolean
@@ -3346,6 +3347,33 @@ components:
             as soon as its container starts. `RolledBack`: the update failed; see `failedUpdate`. A
             retry begins again at `Progressing`.
         generation: {type: integer, description: "The generation that `phase` refers to."}
+    DeployResult:
+      description: >-
+        The result of deploying a generation of a workload. It describes the present, so it changes
+        again if the workload crashes later, or if a failed update is retried.
+      type: object
+      additionalProperties: false
+      required: [generation, status, reason]
+      properties:
+        generation:
+          type: integer
+          description: >-
+            The generation that the result is about. If it is higher than the one that a client has
+            deployed, that deploy was superseded.
+        status:
+          type: string
+          enum: [Progressing, Succeeded, Failed]
+          description: "`Progressing` while a client should keep waiting, then `Succeeded` or `Failed`."
+        reason:
+          type: string
+          enum: [Pending, WaitingForHealth, WaitingForUptime, Verifying, WaitingForNode, Ready,
+            Completed, Stopped, RolledBack, ContainerFailed, SpecRejected, CatalogItemFailed,
+            DependencyBlocked, Removing, NotScheduled, RejectedByNode]
+          description: >-
+            Why the deploy has this status; see docs/reference/api.md. Later versions may add reasons.
+        message:
+          type: string
+          description: The cause of a failure, or what the deploy waits for. Omitted after a success.
     RejectedResize:
       description: >-
         The last change of resource limits that the engine rejected since the agent started.
@@ -3382,6 +3410,9 @@ components:
         unsatisfiable:
           type: boolean
           description: True if only a change of a manifest can end the wait.
+        nodeDown:
+          type: boolean
+          description: True if the dependency is on another node of the cluster, and that node is down.
     PullProgress:
       description: The progress of an image pull.
       type: object
@@ -3580,6 +3611,11 @@ components:
             [dns, connect, tls, clockSkew, auth, notFound, rateLimited, diskFull, stalled,
              digestMismatch, unsafePath, invalidContent, unknownRegistry, other]
         message: {type: string, description: "The explanation of why the download failed."}
+        needsFix:
+          type: boolean
+          description: >-
+            True if the download failed because of the manifest, the credentials or the registry's
+            content, so that waiting for a retry is pointless.
         nextAttemptAt:
           type: integer
           description: When the failed download is retried. Omitted if it is not retried.

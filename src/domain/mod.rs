@@ -7,6 +7,7 @@ pub(crate) mod catalog;
 pub mod cluster;
 pub mod coordinator;
 pub mod dependencies;
+pub mod deploy_result;
 pub mod engine;
 pub(crate) mod gc;
 pub mod ids;

@@ -1,6 +1,8 @@
 //! Timeouts and polling intervals of the command line client.
 
-use super::{ENGINE_WRITE_MS, FAILED_OUTPUT_MS, RETRY_AFTER_S, SILENT_PULL_TIMEOUT_MS};
+use super::{
+    DEPLOY_MIN_RUNNING_MS, ENGINE_WRITE_MS, FAILED_OUTPUT_MS, RETRY_AFTER_S, SILENT_PULL_TIMEOUT_MS,
+};
 
 /// The CLI's timeout for connecting to the agent's socket.
 pub const CLI_CONNECT_TIMEOUT_MS: u64 = 5_000;
@@ -56,8 +58,6 @@ pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;
 /// first health check, plus the 30 s for which the agent watches an updated container before
 /// declaring success.
 pub const DEPLOY_WAIT_MS: u64 = 120_000;
-/// How long a workload must run before `deploy --wait` reports success.
-pub const DEPLOY_MIN_RUNNING_MS: u64 = 5_000;
 /// Default percentage of the device's memory that all workloads together may reserve.
 pub const MEMORY_PERCENT: u64 = 80;
 /// Interval at which `bargee set` checks whether the container has its new limits.

@@ -31,6 +31,8 @@ pub const START_EVENT_MS: u64 = 5_000;
 /// How long a container must run continuously before its error message and restart backoff are
 /// reset.
 pub const MIN_STABLE_MS: u64 = 30_000;
+/// How long a workload must run before its deploy has succeeded.
+pub const DEPLOY_MIN_RUNNING_MS: u64 = 5_000;
 /// Delays before a failed update is retried, by attempt. The last delay applies to all further
 /// attempts.
 pub const UPDATE_RETRY_DELAYS_MS: [u64; 5] = [300_000, 600_000, 1_200_000, 2_400_000, 3_600_000];

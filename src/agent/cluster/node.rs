@@ -9,10 +9,11 @@ use crate::agent::{AgentContext, now};
 use crate::api;
 use crate::cluster::node::{LocalNode, NodeLink, Reports};
 use crate::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
+use crate::domain::deploy_result::min_uptime_at;
 use crate::domain::protocol::Event;
 use crate::domain::report::NodeApi;
 use crate::domain::report::build::{instance_reports, node_report};
-use crate::domain::status::ClusterConnection;
+use crate::domain::status::{ClusterConnection, State};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
 
@@ -25,11 +26,12 @@ pub fn start(
     stop: Receiver<()>,
 ) -> io::Result<()> {
     let run = move |context: AgentContext| {
-        let mut agent = LocalAgent { context: &context, api };
+        let mut agent = LocalAgent { context: &context, api, next_change: None };
         let status_changes = &context.status_cache.subscribe();
         loop {
             let _ = status_changes.try_recv();
             let deadline = link.tick(&mut agent);
+            let deadline = agent.next_change.take().map_or(deadline, |at| at.min(deadline));
             // Ignore status changes for a moment, so that a burst of them is reported at once.
             let pause_until = now().instant + Millis(limits::CLUSTER_REPORT_INTERVAL_MS);
             if !wait(&link, &stop, Some(status_changes), deadline) {
@@ -66,6 +68,8 @@ fn wait(
 struct LocalAgent<'a> {
     context: &'a AgentContext,
     api: Option<NodeApi>,
+    /// When the last reports become outdated, even if no status changes.
+    next_change: Option<BootInstant>,
 }
 
 impl LocalNode for LocalAgent<'_> {
@@ -77,6 +81,8 @@ impl LocalNode for LocalAgent<'_> {
         let instances = instance_reports(&status, &workloads, |workload| {
             api::cluster_details(workload, &workloads, &status, now)
         })?;
+        let running = workloads.iter().filter(|it| it.state == State::RunningOk);
+        self.next_change = running.map(|it| min_uptime_at(it)).filter(|at| *at > now.instant).min();
         let version = env!("CARGO_PKG_VERSION");
         let node = node_report(&status, &workloads, version, architecture(), self.api.clone());
         Some(Reports { node, instances })

@@ -51,6 +51,7 @@ fn item(status: &ItemStatus, workloads: &[Arc<WorkloadStatus>], now: Now) -> wir
         ItemState::Pulling(pull) => item.pull_progress = Some(progress(*pull, 0)),
         ItemState::Failed { error, retry_at } => {
             item.reason = reason(error.reason).to_owned();
+            item.needs_fix = error.reason.needs_fix();
             item.message.clone_from(&error.message);
             item.next_attempt_at =
                 retry_at.map_or(0, |at| now.wall_ms.saturating_add(at.since(now.instant).0));

@@ -6,7 +6,8 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use crate::api::wire;
-use crate::domain::cluster::assignment::RemoteDependency;
+use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, RemoteDependency};
+use crate::domain::deploy_result::AwaitedDependency;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
@@ -74,6 +75,19 @@ impl<'a> DependencyIndex<'a> {
         }
     }
 
+    /// Returns the dependencies that a workload waits for, except for those on other nodes.
+    pub fn awaited<'s>(
+        &'s self,
+        status: &'s WorkloadStatus,
+    ) -> impl Iterator<Item = AwaitedDependency<'s>> {
+        let declared = &status.manifest.spec.depends_on;
+        status.waits.unmet_dependencies.iter().filter_map(move |UnmetDependency { key, .. }| {
+            let condition = declared.get(key)?.condition;
+            let is_local = self.find_remote(status, key).is_none();
+            is_local.then(|| AwaitedDependency { key, condition, status: self.find(key) })
+        })
+    }
+
     /// Returns the dependencies of a workload, each with its current state.
     pub fn dependencies(&self, status: &WorkloadStatus, now: Now) -> Vec<wire::Dependency> {
         let all = status.manifest.spec.depends_on.iter().map(|(key, dependency)| {
@@ -82,16 +96,17 @@ impl<'a> DependencyIndex<'a> {
             if let Some(remote) = self.find_remote(status, key) {
                 return wire::Dependency {
                     name: key.to_string(),
-                    condition: condition.as_str().to_owned(),
+                    condition: condition.into(),
                     met: matches!(remote, Remote::Known(known) if known.met.contains(&condition)),
                     state: remote.state().to_owned(),
+                    node_down: remote.state() == AGENT_DISCONNECTED,
                     awaited,
                     ..wire::Dependency::default()
                 };
             }
             wire::Dependency {
                 name: key.to_string(),
-                condition: condition.as_str().to_owned(),
+                condition: condition.into(),
                 met: condition.is_met_by(other),
                 state: other.map(|other| other.state.text()).unwrap_or_default(),
                 since: other.map_or(0, |other| to_wall_ms(other.state_since, now)),
@@ -102,6 +117,7 @@ impl<'a> DependencyIndex<'a> {
                     .unwrap_or_default(),
                 unsatisfiable: awaited
                     && other.is_some_and(|other| condition.is_ruled_out_by_spec(other)),
+                node_down: false,
             }
         });
         all.collect()

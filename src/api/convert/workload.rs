@@ -9,6 +9,7 @@ use crate::api::convert::message::visible_text;
 use crate::api::convert::state::{reason, state_parts};
 use crate::api::route::Filter;
 use crate::api::wire;
+use crate::domain::deploy_result::{DeployResult, deploy_result};
 use crate::domain::ids::Source;
 use crate::domain::message::Message;
 use crate::domain::spec::WorkloadManifest;
@@ -59,6 +60,8 @@ pub fn workload(
     let countdown = wait_ms.filter(|_| hindrance.is_none()).map(Millis);
     let message = context.dependency_index.status_message(status, countdown, context.now);
     let message = Message::from(hindrance.unwrap_or_default()).and(message);
+    let awaited = context.dependency_index.awaited(status);
+    let deployed = deploy_result(status, awaited, context.status, context.now.instant);
     wire::Workload {
         uid: status.uid.as_str().to_owned(),
         application: key.application.to_string(),
@@ -84,6 +87,7 @@ pub fn workload(
             phase: status.rollout.phase.into(),
             generation: status.generation,
         },
+        result: result(&deployed, status.generation, context.role),
         has_health_check: status.has_health_check(),
         one_off: status.is_one_off,
         health: status.health.map(Into::into),
@@ -124,6 +128,16 @@ pub fn workload(
         labels: status.manifest.labels.clone().into_iter().collect(),
         cluster: None,
         manifest: visible_manifest(&status.manifest, status.source, context.role),
+    }
+}
+
+/// Converts the result of deploying `generation` to its JSON form.
+pub(super) fn result(result: &DeployResult, generation: u64, role: Role) -> wire::DeployResult {
+    wire::DeployResult {
+        generation,
+        status: result.reason.status().into(),
+        reason: result.reason.into(),
+        message: visible_text(&result.message, role),
     }
 }
 

@@ -144,7 +144,7 @@ pub fn one(page: &ClusterWorkloadPage, viewer: Viewer) -> Markup {
     };
     let depends_on = html! {
         @for one in &selected.dependencies {
-            div { (workload_link(CLUSTER_WORKLOADS, &one.name)) " " (message(&one.condition)) }
+            div { (workload_link(CLUSTER_WORKLOADS, &one.name)) " " (one.condition) }
         }
     };
     html! {

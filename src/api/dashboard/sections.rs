@@ -56,7 +56,7 @@ pub fn dependencies(list_url: &str, dependencies: &[Dependency]) -> Markup {
         @for dependency in dependencies {
             tr {
                 th scope="row" { (workload_link(list_url, &dependency.name)) }
-                td data-label="Condition" { (message(&dependency.condition)) }
+                td data-label="Condition" { (dependency.condition) }
                 td data-label="Status" {
                     @match (dependency.met, dependency.blocked_reason.is_empty()) {
                         (true, _) => (badge(Severity::Ok, "Met")),

@@ -42,6 +42,10 @@ pub struct CatalogItem {
     /// The explanation of why the download failed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// True if the download failed because of the manifest, the credentials or the registry's
+    /// content, so that waiting for a retry is pointless.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub needs_fix: bool,
     /// When a failed download is retried, in Unix milliseconds. Omitted if it is not retried.
     #[serde(skip_serializing_if = "is_zero")]
     pub next_attempt_at: u64,

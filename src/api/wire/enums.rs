@@ -6,9 +6,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::domain::coordinator::rollout;
+use crate::domain::deploy_result;
 use crate::domain::protocol::response;
 use crate::domain::record::Desired;
 use crate::domain::runtime::health;
+use crate::domain::spec;
 use crate::domain::status::{self, task, transition, workload};
 use crate::util::text::display_as_serialized;
 
@@ -111,6 +113,27 @@ api_enum! {
 api_enum! {
     /// The phase of rolling out a new generation of a workload's spec.
     RolloutPhase from workload::RolloutPhase { Progressing, Verifying, Complete, RolledBack, }
+}
+
+api_enum! {
+    /// Whether the deploy of a generation has ended, and how.
+    DeployStatus from deploy_result::DeployStatus { Progressing, Succeeded, Failed, }
+}
+
+api_enum! {
+    /// Why a deploy has its status. `docs/reference/api.md` explains each value.
+    DeployReason from deploy_result::DeployReason {
+        Pending, WaitingForHealth, WaitingForUptime, Verifying, WaitingForNode,
+        Ready, Completed, Stopped,
+        RolledBack, ContainerFailed, SpecRejected, CatalogItemFailed, DependencyBlocked, Removing,
+        NotScheduled, RejectedByNode,
+    }
+}
+
+api_enum! {
+    /// The condition that a workload's dependency must meet.
+    #[serde(rename_all = "camelCase")]
+    DependencyCondition from spec::Condition { Running, Healthy, Succeeded, Failed, Started, }
 }
 
 api_enum! {

@@ -39,8 +39,9 @@ pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange};
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,
-    ControllerState, DesiredState, DrainPhase, Health, ItemState, NodeState, ProblemType, Reason,
-    RolloutPhase, RolloutReason, State, Substate, TaskState, TransitionReason,
+    ControllerState, DependencyCondition, DeployReason, DeployStatus, DesiredState, DrainPhase,
+    Health, ItemState, NodeState, ProblemType, Reason, RolloutPhase, RolloutReason, State,
+    Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
@@ -59,5 +60,6 @@ pub use system::{
 pub use task::{Accepted, Task};
 pub use ui::{Login, LoginCode, Session};
 pub use workload::{
-    Dependency, FailedUpdate, LastExit, PullProgress, RejectedResize, Rollout, Workload,
+    Dependency, DeployResult, FailedUpdate, LastExit, PullProgress, RejectedResize, Rollout,
+    Workload,
 };

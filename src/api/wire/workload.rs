@@ -7,7 +7,10 @@ use serde_json::value::RawValue;
 
 use super::cluster::ClusterInstance;
 use super::common::is_zero;
-use super::enums::{DesiredState, Health, Reason, RolloutPhase, State, Substate};
+use super::enums::{
+    DependencyCondition, DeployReason, DeployStatus, DesiredState, Health, Reason, RolloutPhase,
+    State, Substate,
+};
 use crate::domain::status::RuntimeState;
 
 /// The status of one workload. Timestamps are in Unix milliseconds.
@@ -50,6 +53,8 @@ pub struct Workload {
     #[serde(skip_serializing_if = "is_zero")]
     pub observed_at: u64,
     pub rollout: Rollout,
+    /// Whether the deploy of the workload's latest generation has succeeded.
+    pub result: DeployResult,
     /// Whether the manifest defines a health check. A check in the image does not count.
     #[serde(skip_serializing_if = "is_zero")]
     pub has_health_check: bool,
@@ -178,6 +183,22 @@ pub struct Rollout {
     pub generation: u64,
 }
 
+/// The result of deploying a generation of a workload. It describes the present, so it changes
+/// again if the workload crashes later, or if a failed update is retried.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+pub struct DeployResult {
+    /// The generation that the result is about. If it is higher than the one that a client has
+    /// deployed, that deploy was superseded.
+    pub generation: u64,
+    /// `Progressing` while a client should keep waiting, then `Succeeded` or `Failed`.
+    pub status: DeployStatus,
+    /// Why the deploy has this status. Later versions may add reasons.
+    pub reason: DeployReason,
+    /// The cause of a failure, or what the deploy waits for. Omitted after a success.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
+}
+
 /// The last change of resource limits that the engine rejected since the agent started.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RejectedResize {
@@ -194,7 +215,7 @@ pub struct Dependency {
     /// The `application/name` of the workload that is depended on.
     pub name: String,
     /// The state that the dependency must reach, such as `running` or `healthy`.
-    pub condition: String,
+    pub condition: DependencyCondition,
     /// Whether the dependency is currently in the required state, such as `running` or `healthy`.
     pub met: bool,
     /// Whether the workload's start or update is waiting for this dependency.
@@ -214,6 +235,9 @@ pub struct Dependency {
     /// Whether only a manifest change can end the wait for this dependency.
     #[serde(skip_serializing_if = "is_zero")]
     pub unsatisfiable: bool,
+    /// Whether the dependency is on another node of the cluster, and that node is down.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub node_down: bool,
 }
 
 /// The progress of an image pull.

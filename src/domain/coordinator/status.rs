@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::dependencies::{AGENT_DISCONNECTED, Holds, NOT_SCHEDULED, Waits};
+use super::dependencies::{Holds, NOT_SCHEDULED, Waits};
 use super::rollout;
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeState, NodeView, PlacedInstance};
+use crate::domain::cluster::assignment::AGENT_DISCONNECTED;
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey, format_names};

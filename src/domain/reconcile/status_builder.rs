@@ -97,7 +97,7 @@ pub fn build_status(
             restart_count: record.runs.restart_count,
             attempts: record.backoff.failures,
         },
-        rollout: rollout_status(workload),
+        rollout: rollout_status(workload, context),
     };
     status.container.observed_at = observed_at(workload, &status, context.now);
     status
@@ -130,12 +130,13 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
     }
 }
 
-fn rollout_status(workload: &Workload) -> RolloutStatus {
+fn rollout_status(workload: &Workload, context: Context) -> RolloutStatus {
     let failed = workload.failed_update();
     let previous = workload.details(Slot::Previous).filter(|details| details.state.is_live());
     RolloutStatus {
         phase: rollout_phase(workload),
         is_verifying: workload.is_verifying_rollout(),
+        running_since: running_since(workload, context),
         rollback_manifests: rollback_manifests(workload.record()),
         kept_images: kept_images(workload.record()),
         previous_process: previous.map(|details| (details.id.clone(), details.pid)),
@@ -145,6 +146,19 @@ fn rollout_status(workload: &Workload) -> RolloutStatus {
         output_pending: workload.pending_output_container().is_some(),
         will_retry: failed.is_some_and(|failed| failed.retry != Retry::Never),
     }
+}
+
+/// Returns since when the container has been running with the observed generation. A change that
+/// keeps the container, such as a lower memory limit, can still make it crash, so it counts anew.
+fn running_since(workload: &Workload, context: Context) -> Option<BootInstant> {
+    let started = workload.running_since(context)?;
+    let changed = workload.status().and_then(|before| {
+        match before.observed_generation == workload.record().observed_generation {
+            true => before.rollout.running_since,
+            false => Some(context.now.instant),
+        }
+    });
+    changed.max(Some(started))
 }
 
 /// Returns when the workload entered `state`, which is now if its last published state was

@@ -86,6 +86,22 @@ pub enum ItemErrorReason {
     Other,
 }
 
+impl ItemErrorReason {
+    /// Returns true if the failure fails a deploy, because a retry is unlikely to help.
+    pub fn needs_fix(self) -> bool {
+        match self {
+            Self::Pull(reason) => {
+                matches!(reason, PullErrorReason::Auth | PullErrorReason::NotFound)
+            }
+            Self::UnknownRegistry
+            | Self::DigestMismatch
+            | Self::UnsafePath
+            | Self::InvalidContent => true,
+            Self::NotCompiledIn | Self::Other => false,
+        }
+    }
+}
+
 /// Why a workload's models and knowledge bases are not ready for its container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CatalogWait {

@@ -4,7 +4,7 @@ use crate::support::fake_backend::{DB, modified};
 use bargee::api::backend::role::Role;
 use bargee::domain::runtime::health::failure_message;
 use bargee::domain::spec::{Condition, UnmetDependency};
-use bargee::domain::status::{State, StatusReason};
+use bargee::domain::status::{RolloutPhase, State, StatusReason};
 
 use bargee::limits;
 
@@ -176,6 +176,7 @@ fn no_read_only_route_shows_probe_or_container_output() {
         };
         status.failures.message = error.clone();
         status.failures.last_error = error.clone();
+        status.rollout.phase = RolloutPhase::RolledBack;
         status.rollout.failed_update = Some((2, error.clone()));
         status.rollout.failed_output = "secret".into();
     });

@@ -182,6 +182,7 @@ fn schemas_are_closed_and_match_wire_type_fields() {
         ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
         ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport CatalogItem
         FieldChange HistoryEntry ClusterRollout RolloutFailure DrainedInstance LoginCode
+        DeployResult
     }
     assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
 }
@@ -203,6 +204,9 @@ fn documented_enum_values_are_known_to_the_wire_types() {
     check::<wire::AgentHealth>("Status", "health");
     check::<wire::ProblemType>("Problem", "type");
     check::<wire::RolloutPhase>("Rollout", "phase");
+    check::<wire::DeployStatus>("DeployResult", "status");
+    check::<wire::DeployReason>("DeployResult", "reason");
+    check::<wire::DependencyCondition>("Dependency", "condition");
     check::<wire::Action>("Task", "action");
     check::<wire::TaskState>("Task", "state");
     check::<wire::Change>("AppliedWorkload", "change");

@@ -54,6 +54,7 @@ fn running_workload_has_expected_json_fields() {
             "observedGeneration": 1, "state": "Running", "substate": "Ok",
             "reason": "Running", "observedAt": NOW.wall_ms - 100_000,
             "rollout": {"phase": "Complete", "generation": 1},
+            "result": {"generation": 1, "status": "Succeeded", "reason": "Ready"},
             "runtimeState": "RUNNING", "containerId": "c-web", "pid": 77,
             "ipAddress": "10.0.0.2", "ports": ["0.0.0.0:8080->80/tcp"],
             "createdAt": NOW.wall_ms - 90_000, "startedAt": NOW.wall_ms - 61_000,

@@ -17,7 +17,7 @@ use crate::domain::time::Now;
 /// the node's workloads.
 ///
 /// The result has the cluster's generations instead of the node's. A node writes its report
-/// whenever it changes, so the result leaves out everything that changes with time alone.
+/// whenever it changes, so the result leaves out everything that changes continuously.
 pub fn cluster_details(
     status: &WorkloadStatus,
     all: &[Arc<WorkloadStatus>],
@@ -63,8 +63,12 @@ pub fn cluster_details(
 /// that was offline has skipped some.
 fn renumber(item: &mut wire::Workload, reason: &mut StatusReason, latest: u64) {
     let own_latest = item.generation;
-    let current =
-        [&mut item.generation, &mut item.observed_generation, &mut item.rollout.generation];
+    let current = [
+        &mut item.generation,
+        &mut item.observed_generation,
+        &mut item.rollout.generation,
+        &mut item.result.generation,
+    ];
     let failed = item.failed_update.as_mut().map(|update| &mut update.generation);
     let rejected = item.rejected_resize.as_mut().map(|resize| &mut resize.generation);
     let mentioned = match reason {

@@ -4,6 +4,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use super::result::instance_result;
 use super::untrusted;
 use crate::api::backend::role::Role;
 use crate::api::convert::message::visible_text;
@@ -64,6 +65,7 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
         cluster.rejection = untrusted::text(&rejection.message);
     }
     set_state(&mut item, summary);
+    item.result = instance_result(&item, &cluster, summary.status.map(|it| &it.update), role);
     wire::Workload { cluster: Some(cluster), ..item }
 }
 
@@ -73,7 +75,12 @@ fn redact(item: &mut wire::Workload, role: Role) {
         update.output.retain(|_| role == Role::Admin);
         &mut update.message
     });
-    let messages = [&mut item.state_info, &mut item.error_message, &mut item.last_error];
+    let messages = [
+        &mut item.state_info,
+        &mut item.error_message,
+        &mut item.last_error,
+        &mut item.result.message,
+    ];
     for text in messages.into_iter().chain(failed_update) {
         *text = visible_text(&Message::from_stored(std::mem::take(text)), role);
     }
@@ -102,7 +109,7 @@ fn set_desired_state(
     if item.dependencies.is_empty() {
         let dependencies = manifest.spec.depends_on.iter().map(|(key, edge)| wire::Dependency {
             name: key.to_string(),
-            condition: edge.condition.as_str().to_owned(),
+            condition: edge.condition.into(),
             ..Default::default()
         });
         item.dependencies = dependencies.collect();

@@ -7,5 +7,6 @@ pub mod details;
 pub mod event;
 pub mod instance;
 pub mod node;
+mod result;
 pub mod rollout;
 pub mod untrusted;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::view::{ClusterView, NodeState, PlacedInstance};
 use super::{rollout, scheduler};
-use crate::domain::cluster::assignment::{Assignment, RemoteDependency};
+use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, Assignment, RemoteDependency};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::domain::spec::Condition;
@@ -17,8 +17,6 @@ use crate::util::text::truncate;
 
 mod update;
 
-/// The state of an instance whose node is down.
-pub(super) const AGENT_DISCONNECTED: &str = "AgentDisconnected";
 /// The state of a workload that has no instance.
 pub(super) const NOT_SCHEDULED: &str = "NotScheduled";
 /// Maximum length of a reported state that is copied to other nodes.

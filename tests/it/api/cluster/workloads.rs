@@ -41,6 +41,25 @@ fn workload_without_a_placement_is_not_scheduled() {
 }
 
 #[test]
+fn result_is_the_nodes_only_while_its_report_is_current() {
+    let cluster = Cluster::with_nodes(&["n1"]);
+    let result = || cluster.list("/ms", &["/result/generation", "/result/reason"]);
+    cluster.deploy("web", "node=n1");
+    cluster.report("n1", |report| {
+        let result = json!({"generation": 1, "status": "Succeeded", "reason": "Completed"});
+        report.status.as_mut().unwrap().details = json!({"result": result}).into();
+    });
+    assert_eq!(result(), json!([[1, "Completed"]]));
+    cluster.change("POST", "/deploy/microservices:apply", &manifest("web", "user: app"));
+    assert_eq!(result(), json!([[2, "WaitingForNode"]]));
+    // A report that is too large has no details, but says whether the generation is verified.
+    cluster.report("n1", |report| report.status.as_mut().unwrap().details = Default::default());
+    assert_eq!(result(), json!([[2, "Ready"]]));
+    cluster.expire_heartbeat("n1");
+    assert_eq!(result(), json!([[2, "WaitingForNode"]]));
+}
+
+#[test]
 fn several_instances_need_a_node() {
     let cluster = Cluster::with_nodes(&["n1", "n2"]);
     cluster.deploy("web", "selector=site%3Doslo");
@@ -195,6 +214,7 @@ fn read_only_token_sees_no_manifest_output_or_proxy_token() {
         report.status.as_mut().unwrap().details = json!({
             "stateInfo": probe, "errorMessage": probe, "lastError": probe,
             "failedUpdate": {"generation": 1, "message": probe, "output": ["secret"]},
+            "result": {"generation": 1, "status": "Failed", "reason": "RolledBack", "message": probe},
         })
         .into();
     });
@@ -204,7 +224,7 @@ fn read_only_token_sees_no_manifest_output_or_proxy_token() {
         assert!(response.starts_with("HTTP/1.1 200") && !response.contains("secret"), "{response}");
     }
     assert!(cluster.get_read_only("/ms").contains("exitCode=1"));
-    assert_eq!(cluster.get("/ms/web").to_string().matches("secret").count(), 6);
+    assert_eq!(cluster.get("/ms/web").to_string().matches("secret").count(), 7);
     assert!(!cluster.get("/nodes/n1").to_string().contains("secret"));
 }
 

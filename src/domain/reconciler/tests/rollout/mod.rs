@@ -11,6 +11,7 @@ mod logging;
 mod output;
 mod rebuild;
 mod recreate;
+mod result;
 mod retries;
 
 const MINUTE: u64 = 60_000;
