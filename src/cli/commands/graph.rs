@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::api::wire::{Dependency, DesiredState, Health, Workload, plain_state};
+use crate::api::wire::{
+    Dependency, DependencyCondition, DesiredState, Health, Workload, plain_state,
+};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::Format;
@@ -132,7 +134,7 @@ struct Node<'a> {
 struct Edge<'a> {
     from: &'a str,
     to: &'a str,
-    condition: &'a str,
+    condition: DependencyCondition,
     met: bool,
 }
 
@@ -144,7 +146,7 @@ impl<'a> Graph<'a> {
         for (name, workload) in workloads {
             nodes.push(Node { name, state: Some(workload.state.clone()), health: workload.health });
             for Dependency { name: to, condition, met, .. } in &workload.dependencies {
-                edges.push(Edge { from: name, to, condition, met: *met });
+                edges.push(Edge { from: name, to, condition: *condition, met: *met });
                 if !workloads.contains_key(to) {
                     missing.insert(to.as_str());
                 }
@@ -166,7 +168,7 @@ impl<'a> Graph<'a> {
         }
         for Edge { from, to, condition, met } in &self.dependencies {
             let style = if *met { "" } else { ", style=dashed" };
-            let (from, to, condition) = (escape(from), escape(to), escape(condition));
+            let (from, to) = (escape(from), escape(to));
             dot += &format!("  \"{from}\" -> \"{to}\" [label=\"{condition}\"{style}];\n");
         }
         dot + "}\n"

@@ -7,7 +7,9 @@ use super::instance::{
     Delivery, Progress, describe_node, describe_state, name_of, quiesced_error, unavailable_error,
 };
 use super::{DEPENDENTS_HINT, queued_error};
-use crate::api::wire::{Action, DesiredState, RolloutPhase, State, Substate, Workload};
+use crate::api::wire::{
+    Action, DependencyCondition, DesiredState, RolloutPhase, State, Substate, Workload,
+};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::scope::Scope;
@@ -143,10 +145,11 @@ fn lasting_dependent(all: &[Workload], key: String) -> Option<&Workload> {
 }
 
 fn needs(instance: &Workload, key: &str) -> bool {
+    use DependencyCondition::{Healthy, Running};
     use State::{Failed, NotScheduled, Stopped, Succeeded};
     !matches!(instance.state, Stopped | Succeeded | Failed | NotScheduled)
         && instance.dependencies.iter().any(|dependency| {
-            dependency.name == key && matches!(&*dependency.condition, "running" | "healthy")
+            dependency.name == key && matches!(dependency.condition, Running | Healthy)
         })
 }
 

@@ -12,10 +12,6 @@ use crate::domain::spec::ItemKind;
 use crate::domain::time::Millis;
 use crate::limits;
 
-/// The download failures that are not worth waiting for, even if the agent retries them.
-const LASTING_FAILURES: [&str; 6] =
-    ["auth", "notFound", "unknownRegistry", "invalidContent", "digestMismatch", "unsafePath"];
-
 /// Waits until workloads can mount every applied model and knowledge base. Fails as soon as a
 /// download has failed for a lasting reason, or once `timeout` has passed since `start_ms`.
 pub(crate) fn wait_for_items(
@@ -41,7 +37,7 @@ pub(crate) fn wait_for_items(
             let state = item.state.to_string().to_lowercase();
             let stage = join_nonempty(&[&key, &state, &failure], ": ");
             let text = join_nonempty(&[&stage, &detail], ", ");
-            if LASTING_FAILURES.contains(&item.reason.as_str()) {
+            if item.needs_fix {
                 return Err(CliError::failed(format!("failed to download {key}: {failure}"))
                     .with_hint("correct the manifest or the registry, then deploy again"));
             }

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::instance::{Delivery, node_of};
-use super::rollout::{RolloutWatch, WaitFor, WaitState, blocked_by};
+use super::instance::node_of;
+use super::rollout::{RolloutWatch, WaitFor, WaitState};
 use super::{Blocker, queued_error};
-use crate::api::wire::{AppliedWorkload, Workload};
+use crate::api::wire::{AppliedWorkload, DependencyCondition, DeployReason, Substate, Workload};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::io::Io;
@@ -95,7 +95,8 @@ fn fail_blocked(watches: &mut [RolloutWatch], workloads: &[Workload]) {
 /// Returns the reason if a dependency of `workload` cannot be met without the user's help.
 /// `watches` track the workloads that were deployed with it.
 pub(super) fn blocked_reason(watches: &[RolloutWatch], workload: &Workload) -> Option<String> {
-    if Delivery::of(workload) != Delivery::Applied {
+    let result = &workload.result;
+    if result.reason == DeployReason::WaitingForNode {
         return None;
     }
     workload.dependencies.iter().find_map(|dependency| {
@@ -106,7 +107,27 @@ pub(super) fn blocked_reason(watches: &[RolloutWatch], workload: &Workload) -> O
             let is_ready = matches!(watch.state(), WaitState::Ready(_));
             (watch.node == node_of(workload), !watch.is_finished(), is_ready)
         });
-        blocked_by(workload, dependency, deployed.map(RolloutWatch::state))
+        let (name, is_down) = (&dependency.name, dependency.node_down);
+        let is_waiting = (workload.substate == Substate::WaitingToStart || dependency.awaited)
+            && !dependency.met;
+        match deployed.map(RolloutWatch::state) {
+            // In a cluster, the node may not know yet that this deploy changes the dependency.
+            Some(WaitState::Waiting { .. }) if !dependency.unsatisfiable => None,
+            _ if result.reason == DeployReason::DependencyBlocked
+                && !dependency.blocked_reason.is_empty() =>
+            {
+                Some(result.message.clone())
+            }
+            _ if is_waiting && is_down => {
+                Some(format!("dependency {name} is on a node that is down"))
+            }
+            Some(WaitState::Failed(_) | WaitState::Queued(_))
+                if is_waiting && dependency.condition != DependencyCondition::Failed =>
+            {
+                Some(format!("dependency {name} did not become ready"))
+            }
+            _ => None,
+        }
     })
 }
 
@@ -135,10 +156,11 @@ pub(super) fn print_changes(
     printed: &mut BTreeMap<String, String>,
 ) {
     for watch in watches {
-        let stage = match watch.state() {
-            WaitState::Waiting { stage, .. } => stage.as_str(),
-            WaitState::Ready(summary) => summary,
-            WaitState::Failed(_) | WaitState::Queued(_) => continue,
+        let stage = match (watch.state(), &watch.failed_stage) {
+            (WaitState::Waiting { stage, .. }, _) => stage.as_str(),
+            (WaitState::Ready(summary), _) => summary,
+            (WaitState::Failed(_), Some(stage)) if !io.stderr_is_terminal => stage,
+            (WaitState::Failed(_) | WaitState::Queued(_), _) => continue,
         };
         let printed = printed.entry(watch.name()).or_default();
         if stage != printed {

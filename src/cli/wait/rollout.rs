@@ -1,9 +1,10 @@
-//! Decides from polled statuses whether a deployed workload is ready. Performs no I/O.
+//! Turns the polled `result` of a deployed workload into progress lines and errors. The agent
+//! decides whether the deploy has succeeded. Performs no I/O.
 
 use super::instance::{Delivery, node_of, quiesced_error, unavailable_error};
 use crate::api::wire::{
-    AppliedWorkload, Change, Dependency, DesiredState, FailedUpdate, Health, PullProgress, Reason,
-    RolloutPhase, RuntimeState, State, Substate, Workload, plain_state,
+    AppliedWorkload, Change, Dependency, DependencyCondition, DeployReason, DeployResult,
+    DeployStatus, PullProgress, RolloutPhase, State, Workload, plain_state,
 };
 use crate::cli::error::CliError;
 use crate::cli::text::{self, join_nonempty};
@@ -60,6 +61,8 @@ pub(crate) struct RolloutWatch {
     pub(crate) pull: Option<PullProgress>,
     /// The last log lines of a failed update.
     pub(crate) failed_output: Vec<String>,
+    /// The stage in which the workload itself failed, which ends its progress lines.
+    pub(crate) failed_stage: Option<String>,
     /// True if the workload has a container that has started, and so may have a log.
     pub(crate) has_log: bool,
     generation: u64,
@@ -69,25 +72,14 @@ pub(crate) struct RolloutWatch {
     pruned: bool,
     /// True if the deploy replaced the container of an existing workload.
     is_update: bool,
-    /// True before the first poll after `deploy --start`, which may still show the failed update
-    /// that the deploy retries.
-    may_be_stale: bool,
-    run: Option<Run>,
+    /// True before the first poll after `deploy --start`, which retries a failed update.
+    may_retry: bool,
+    /// The container's `started_at`, and when the CLI first saw that, on its monotonic clock.
+    run: (u64, u64),
+    /// True if only the minimum uptime keeps the workload from being ready.
+    awaits_uptime: bool,
     update_failed_at_ms: Option<u64>,
-    failed_in_last_poll: bool,
     state: WaitState,
-}
-
-/// One execution of a container, from start to exit.
-#[derive(Clone, Debug)]
-struct Run {
-    container_id: String,
-    started_at: u64,
-    /// When the CLI first saw the container running since its latest start, on the CLI's monotonic
-    /// clock.
-    first_seen_ms: u64,
-    /// True if the container meets every readiness condition except the minimum uptime.
-    awaiting_uptime: bool,
 }
 
 impl RolloutWatch {
@@ -98,15 +90,16 @@ impl RolloutWatch {
             node: String::new(),
             pull: None,
             failed_output: Vec::new(),
+            failed_stage: None,
             has_log: false,
             generation: applied.generation,
             wait_for,
             pruned: applied.change == Change::Removed,
             is_update: applied.change == Change::Replaced,
-            may_be_stale: applied.change == Change::Started,
-            run: None,
+            may_retry: applied.change == Change::Started,
+            run: (0, 0),
+            awaits_uptime: false,
             update_failed_at_ms: None,
-            failed_in_last_poll: false,
             state: WaitState::waiting("not started yet".to_owned()),
         }
     }
@@ -137,17 +130,16 @@ impl RolloutWatch {
     /// means that the workload no longer exists.
     pub(crate) fn observe(&mut self, workload: Option<&Workload>, now_ms: u64) {
         self.has_log = workload.is_some_and(|workload| workload.started_at > 0);
-        self.state = match workload.map(|workload| (workload, Delivery::of(workload))) {
-            Some((instance, Delivery::NodeUnavailable)) => {
+        (self.pull, self.awaits_uptime, self.failed_stage) = (None, false, None);
+        self.state = match workload {
+            Some(instance) if Delivery::of(instance) == Delivery::NodeUnavailable => {
                 WaitState::Queued(unavailable_error(instance, "deploy"))
             }
-            Some((instance, _)) if instance.quiesced => {
+            Some(instance) if instance.quiesced => {
                 WaitState::Queued(quiesced_error(instance, "deploy"))
             }
-            Some((workload, _)) if self.pruned => describe_wait(workload),
-            Some((_, Delivery::Refused(reason))) => self.failure(&reason),
-            Some((instance, Delivery::Pending)) => describe_pending(instance),
-            Some((workload, Delivery::Applied)) => self.evaluate(workload, now_ms),
+            Some(workload) if self.pruned => describe_wait(workload),
+            Some(workload) => self.read_result(workload, now_ms),
             None if self.pruned => WaitState::Ready("removed"),
             None => self.failure("the workload was removed"),
         };
@@ -164,12 +156,12 @@ impl RolloutWatch {
     /// ended.
     pub(crate) fn time_out(&mut self, timeout: Millis) {
         let WaitState::Waiting { stage, detail } = &self.state else { return };
-        let suffix = match &self.run {
-            Some(run) if run.awaiting_uptime => {
-                format!(", but for less than {}", Millis(limits::DEPLOY_MIN_RUNNING_MS))
-            }
-            _ if self.pull.is_some() => format!(", {detail}; the pull continues in the background"),
-            _ => String::new(),
+        let suffix = if self.awaits_uptime {
+            format!(", but for less than {}", Millis(limits::DEPLOY_MIN_RUNNING_MS))
+        } else if self.pull.is_some() {
+            format!(", {detail}; the pull continues in the background")
+        } else {
+            String::new()
         };
         let message =
             format!("timed out after {timeout} waiting for {}: {stage}{suffix}", self.name());
@@ -180,60 +172,55 @@ impl RolloutWatch {
         WaitState::Failed(format!("{}: {reason}", self.name()))
     }
 
-    fn evaluate(&mut self, workload: &Workload, now_ms: u64) -> WaitState {
+    fn read_result(&mut self, workload: &Workload, now_ms: u64) -> WaitState {
+        let DeployResult { generation, status, reason, message } = &workload.result;
+        let (own, may_retry) = (self.generation, std::mem::take(&mut self.may_retry));
         self.pull = workload.pull_progress;
-        let previous_run = self.run.take();
-        if self.is_update && workload.generation > self.generation {
-            let (own, newer) = (self.generation, workload.generation);
-            return self.failure(&format!("generation {own} was superseded by generation {newer}"));
+        if self.is_update && *generation > own {
+            return self
+                .failure(&format!("generation {own} was superseded by generation {generation}"));
         }
-        if std::mem::take(&mut self.may_be_stale) && workload.failed_update.is_some() {
-            return WaitState::waiting("retrying the failed update".to_owned());
-        }
-        if let Some(update) = &workload.failed_update
-            && workload.rollout.phase == RolloutPhase::RolledBack
-            && workload.rollout.generation >= self.generation
-        {
-            return self.evaluate_failed_update(update, now_ms);
-        }
-        if let Some(rejected) = &workload.rejected_resize
-            && workload.cluster.is_some()
-            && rejected.generation == self.generation
-        {
-            return self.failure(&format!("failed to set limits: {}", rejected.message));
-        }
-        let is_current = workload.observed_generation >= self.generation;
-        match workload.desired_state {
-            DesiredState::Stopped => return WaitState::Ready("stopped by request"),
-            DesiredState::Deleted => return self.failure("the workload is being removed"),
-            _ if self.wait_for != WaitFor::Resized => {}
-            _ if is_current => return WaitState::Ready("resized"),
-            _ if workload.state == State::Running => return describe_wait(workload),
-            _ => return WaitState::Ready("not running; the limits apply when it starts"),
-        }
-        // The first status poll after a deploy may still show the workload's previous failure, so
-        // require two failed polls in a row.
-        let failed = workload.state == State::Failed
-            || workload.runtime_state == RuntimeState::Failed
-            || workload.reason == Reason::CatalogItemFailed;
-        if std::mem::replace(&mut self.failed_in_last_poll, failed) && failed {
-            return self.failure(&describe_failure(workload));
-        }
-        match workload.state {
-            _ if workload.is_status_unknown() => describe_wait(workload),
-            State::Running if is_current => self.evaluate_running(workload, previous_run, now_ms),
-            State::Succeeded if is_current => WaitState::Ready("succeeded"),
-            _ => describe_wait(workload),
+        match (status, reason) {
+            (DeployStatus::Unknown, _) => self.failure(
+                "the agent reports no deploy result; restart it if bargee has been upgraded",
+            ),
+            (_, DeployReason::WaitingForNode) => WaitState::waiting(message.clone()),
+            (_, DeployReason::Stopped) => WaitState::Ready("stopped by request"),
+            _ if *generation < own => describe_wait(workload),
+            (_, DeployReason::RolledBack) => self.rolled_back(workload, now_ms),
+            (_, DeployReason::Removing | DeployReason::RejectedByNode) => self.failure(message),
+            (_, DeployReason::NotScheduled) => self.failure(&describe_failure(workload)),
+            _ if self.wait_for == WaitFor::Resized => self.read_resize(workload),
+            // The caller ends this wait, because it knows the other workloads of the deploy.
+            (_, DeployReason::DependencyBlocked) => describe_wait(workload),
+            (DeployStatus::Failed, _) => {
+                if let WaitState::Waiting { stage, .. } = describe_wait(workload) {
+                    self.failed_stage = Some(stage);
+                }
+                self.failure(&describe_failure(workload))
+            }
+            (_, DeployReason::Completed) => WaitState::Ready("succeeded"),
+            (DeployStatus::Succeeded, _) => ready(workload),
+            (_, DeployReason::Verifying) if self.wait_for == WaitFor::Running => ready(workload),
+            _ if may_retry && workload.failed_update.is_some() => {
+                WaitState::waiting("retrying the failed update".to_owned())
+            }
+            (_, DeployReason::WaitingForHealth) => describe_health_wait(workload),
+            (_, DeployReason::WaitingForUptime | DeployReason::Verifying) => {
+                self.describe_running(workload, now_ms)
+            }
+            (DeployStatus::Progressing, _) => describe_wait(workload),
         }
     }
 
     /// Reports a workload's update as failed, after briefly waiting for the agent to collect the
     /// container's output.
-    fn evaluate_failed_update(&mut self, update: &FailedUpdate, now_ms: u64) -> WaitState {
+    fn rolled_back(&mut self, workload: &Workload, now_ms: u64) -> WaitState {
+        let DeployResult { generation, message, .. } = &workload.result;
+        let update = workload.failed_update.clone().unwrap_or_default();
         let retry = if update.will_retry { " (will be retried)" } else { "" };
-        let FailedUpdate { generation, message, .. } = update;
         let failed_at_ms = *self.update_failed_at_ms.get_or_insert(now_ms);
-        self.failed_output.clone_from(&update.output);
+        self.failed_output = update.output;
         if update.output_pending && now_ms - failed_at_ms < limits::DEPLOY_OUTPUT_MS {
             return WaitState::waiting("the update failed, rolling back".to_owned());
         }
@@ -242,75 +229,43 @@ impl RolloutWatch {
         ))
     }
 
-    fn evaluate_running(
-        &mut self,
-        workload: &Workload,
-        previous_run: Option<Run>,
-        now_ms: u64,
-    ) -> WaitState {
-        let (container_id, started_at) = (workload.container_id.clone(), workload.started_at);
-        let first_seen_ms = previous_run
-            .filter(|run| run.container_id == container_id && run.started_at == started_at)
-            .map_or(now_ms, |run| run.first_seen_ms);
-        let has_check = workload.has_health_check;
-        let awaiting_health = has_check && workload.health != Some(Health::Healthy);
-        // An older agent, still running after an upgrade of the binary, reports no rollout phase.
-        let awaiting_rollout = self.wait_for == WaitFor::Complete
-            && !matches!(workload.rollout.phase, RolloutPhase::Complete | RolloutPhase::Unknown);
-        let awaiting_uptime = !awaiting_health && !awaiting_rollout;
-        self.run = Some(Run { container_id, started_at, first_seen_ms, awaiting_uptime });
-
-        let uptime_ms = now_ms - first_seen_ms;
-        let detail = format!("up {}", text::duration(uptime_ms));
-        if awaiting_health {
-            WaitState::waiting(match workload.error_text() {
-                "" => format!("{}, waiting for the health check", workload.status_text()),
-                error => format!("{}: {error}", workload.status_text()),
-            })
-        } else if awaiting_rollout {
-            let stage = format!("{}, verifying the rollout", workload.status_text());
-            WaitState::Waiting { stage, detail }
-        } else if uptime_ms < limits::DEPLOY_MIN_RUNNING_MS {
-            WaitState::Waiting { stage: workload.status_text(), detail }
-        } else {
-            WaitState::Ready(if has_check { "ready and healthy" } else { "ready" })
+    /// Returns the state of a wait for new resource limits, which need no working container.
+    fn read_resize(&self, workload: &Workload) -> WaitState {
+        match &workload.rejected_resize {
+            Some(rejected) if rejected.generation == self.generation => {
+                self.failure(&format!("failed to set limits: {}", rejected.message))
+            }
+            _ if workload.observed_generation >= self.generation => WaitState::Ready("resized"),
+            _ if workload.state == State::Running => describe_wait(workload),
+            _ => WaitState::Ready("not running; the limits apply when it starts"),
         }
+    }
+
+    fn describe_running(&mut self, workload: &Workload, now_ms: u64) -> WaitState {
+        if self.run.0 != workload.started_at {
+            self.run = (workload.started_at, now_ms);
+        }
+        let is_verifying =
+            self.wait_for == WaitFor::Complete && workload.rollout.phase == RolloutPhase::Verifying;
+        self.awaits_uptime = !is_verifying;
+        let suffix = if is_verifying { ", verifying the rollout" } else { "" };
+        let detail = format!("up {}", text::duration(now_ms - self.run.1));
+        WaitState::Waiting { stage: workload.status_text() + suffix, detail }
     }
 }
 
-/// Returns the reason if the workload's `dependency` will not be met without the user's help.
-/// `deployed` is the deploy status of the workload depended on, if the same command deployed it.
-pub(crate) fn blocked_by(
-    workload: &Workload,
-    dependency: &Dependency,
-    deployed: Option<&WaitState>,
-) -> Option<String> {
-    let Dependency { name, condition, met, state, blocked_reason, unsatisfiable, .. } = dependency;
-    let is_waiting = (workload.substate == Substate::WaitingToStart || dependency.awaited) && !met;
-    match deployed {
-        Some(WaitState::Waiting { .. }) if !unsatisfiable => None,
-        _ if !blocked_reason.is_empty() => {
-            Some(format!("blocked by dependency {name}: {blocked_reason}"))
-        }
-        _ if is_waiting && *state == State::AgentDisconnected.to_string() => {
-            Some(format!("dependency {name} is on a node that is down"))
-        }
-        Some(WaitState::Failed(_) | WaitState::Queued(_))
-            if is_waiting && condition != "failed" =>
-        {
-            Some(format!("dependency {name} did not become ready"))
-        }
-        _ => None,
-    }
+fn ready(workload: &Workload) -> WaitState {
+    WaitState::Ready(if workload.has_health_check { "ready and healthy" } else { "ready" })
 }
 
-/// Returns the wait state of an instance whose node has not reported the deploy yet. The node's
-/// status message predates the deploy, so only messages from the coordinator are shown.
-fn describe_pending(instance: &Workload) -> WaitState {
-    WaitState::waiting(match instance.reason {
-        Reason::WaitingForDependents | Reason::WaitingForNode => instance.state_info.clone(),
-        _ if instance.node.is_empty() => "not assigned to a node yet".to_owned(),
-        _ => "not applied by the node yet".to_owned(),
+fn describe_failure(workload: &Workload) -> String {
+    join_nonempty(&[&workload.status_text(), &workload.result.message], ": ")
+}
+
+fn describe_health_wait(workload: &Workload) -> WaitState {
+    WaitState::waiting(match workload.error_text() {
+        "" => format!("{}, waiting for the health check", workload.status_text()),
+        error => format!("{}: {error}", workload.status_text()),
     })
 }
 
@@ -347,33 +302,22 @@ fn describe_wait(workload: &Workload) -> WaitState {
 /// the result contains no timers.
 fn awaited_dependencies(workload: &Workload) -> Vec<String> {
     let describe = |Dependency { name, condition, state, .. }: &Dependency| {
-        let known = Condition::NAMES.iter().find(|(text, _)| *text == condition.as_str());
+        let known = Condition::NAMES
+            .iter()
+            .find(|(_, known)| *condition == DependencyCondition::from(*known));
         let goal = known.map_or("be ready", |(_, condition)| condition.verb_phrase());
-        match state.as_str() {
-            "" => format!("{name}, which does not exist"),
-            state => format!("{name} to {goal} (currently {})", plain_state(state, None)),
+        match state.is_empty() {
+            true => format!("{name}, which does not exist"),
+            false => format!("{name} to {goal} (currently {})", plain_state(state, None)),
         }
     };
     workload.dependencies.iter().filter(|dependency| dependency.awaited).map(describe).collect()
 }
 
-fn describe_failure(workload: &Workload) -> String {
-    let messages = [workload.error_text(), workload.last_error_text(), &workload.state_info];
-    let state = workload.status_text();
-    if workload.reason == Reason::CatalogItemFailed {
-        return format!("{state}: {}", workload.state_info);
-    }
-    match (messages.into_iter().find(|message| !message.is_empty()), workload.exit_code) {
-        (Some(message), _) => format!("{state}: {message}"),
-        (None, Some(code)) => format!("{state}: exit code {code}"),
-        (None, None) => state,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::wire::Rollout;
+    use crate::api::wire::FailedUpdate;
 
     fn watch_for(change: Change) -> RolloutWatch {
         let (key, uid) = ("shop/web".to_owned(), "u".to_owned());
@@ -383,8 +327,8 @@ mod tests {
 
     /// Simulates `deploy --wait` for generation 2 of a workload, with the given `(time, status)`
     /// poll results.
-    fn poll(polls: &[(u64, &Workload)]) -> RolloutWatch {
-        let mut watch = watch_for(Change::Replaced);
+    fn poll(change: Change, polls: &[(u64, &Workload)]) -> RolloutWatch {
+        let mut watch = watch_for(change);
         for (now_ms, workload) in polls {
             assert!(!watch.is_finished(), "finished before {now_ms}: {watch:?}");
             watch.observe(Some(workload), *now_ms);
@@ -392,187 +336,66 @@ mod tests {
         watch
     }
 
-    fn workload(state: State, substate: Substate, observed_generation: u64) -> Workload {
-        Workload {
-            desired_state: DesiredState::Running,
-            state,
-            substate,
-            rollout: Rollout { phase: RolloutPhase::Complete, generation: 2 },
-            observed_generation,
-            container_id: "c1".to_owned(),
-            started_at: 1,
-            ..Workload::default()
-        }
+    fn workload(generation: u64, status: DeployStatus, reason: DeployReason) -> Workload {
+        let result = DeployResult { generation, status, reason, message: "no image".to_owned() };
+        Workload { state: State::Pending, result, ..Workload::default() }
     }
 
-    fn running() -> Workload {
-        workload(State::Running, Substate::Ok, 2)
-    }
-
-    fn with_check(health: Option<Health>) -> Workload {
-        Workload { health, has_health_check: true, ..running() }
-    }
-
-    fn with_failed_update(update: FailedUpdate) -> Workload {
-        let update = FailedUpdate { message: "no image".to_owned(), ..update };
-        let rollout = Rollout { phase: RolloutPhase::RolledBack, generation: update.generation };
-        Workload {
-            failed_update: Some(update),
-            rollout,
-            ..workload(State::Running, Substate::Ok, 1)
-        }
-    }
-
-    fn update(generation: u64) -> FailedUpdate {
-        FailedUpdate { generation, ..FailedUpdate::default() }
+    fn pending() -> Workload {
+        workload(2, DeployStatus::Progressing, DeployReason::Pending)
     }
 
     fn failed(reason: &str) -> WaitState {
         WaitState::Failed(format!("shop/web: {reason}"))
     }
 
-    fn timed_out(stage: &str) -> WaitState {
-        WaitState::Failed(format!("timed out after 60s waiting for shop/web: {stage}"))
+    #[test]
+    fn newer_generation_supersedes_only_an_update() {
+        let ready = |generation| workload(generation, DeployStatus::Succeeded, DeployReason::Ready);
+        let state = |change| poll(change, &[(0, &ready(1)), (1, &ready(3))]).state;
+        assert_eq!(state(Change::Replaced), failed("generation 2 was superseded by generation 3"));
+        assert_eq!(state(Change::Created), WaitState::Ready("ready"));
     }
 
     #[test]
-    fn ready_after_five_seconds_without_a_restart() {
-        let restarted = Workload { started_at: 2, ..running() };
-        let watch = poll(&[
-            (1_000, &running()),
-            (5_999, &running()),
-            (6_000, &restarted),
-            (7_000, &workload(State::Pending, Substate::Starting, 2)),
-            (8_000, &restarted),
-            (12_999, &restarted),
-            (13_000, &restarted),
-        ]);
-        assert_eq!(watch.state, WaitState::Ready("ready"));
-    }
-
-    #[test]
-    fn waits_for_the_manifests_health_check() {
-        let unhealthy =
-            Workload { error_message: "boom".into(), ..with_check(Some(Health::Unhealthy)) };
-        let mut watch = poll(&[
-            (0, &with_check(Some(Health::Starting))),
-            (5_000, &with_check(None)),
-            (100_000, &unhealthy),
-        ]);
-        let mut expired = watch.clone();
-        expired.time_out(Millis(60_000));
-        assert_eq!(expired.state, timed_out("Running (unhealthy): boom"));
-        watch.observe(Some(&with_check(Some(Health::Healthy))), 100_001);
-        assert_eq!(watch.state, WaitState::Ready("ready and healthy"));
-    }
-
-    #[test]
-    fn ignores_the_health_check_of_the_image() {
-        let web = Workload { health: Some(Health::Unhealthy), ..running() };
-        assert_eq!(poll(&[(0, &web), (5_000, &web)]).state, WaitState::Ready("ready"));
-    }
-
-    #[test]
-    fn ignores_the_previous_generation() {
-        let watch = poll(&[
-            (0, &workload(State::Running, Substate::Ok, 1)),
-            (10_000, &workload(State::Running, Substate::Ok, 1)),
-            (20_000, &workload(State::Succeeded, Substate::Ok, 1)),
-            (30_000, &workload(State::Succeeded, Substate::Ok, 2)),
-        ]);
-        assert_eq!(watch.state, WaitState::Ready("succeeded"));
-    }
-
-    #[test]
-    fn stopped_is_ready_but_deleted_fails() {
-        let state = |desired_state| poll(&[(0, &Workload { desired_state, ..running() })]).state;
-        assert_eq!(state(DesiredState::Stopped), WaitState::Ready("stopped by request"));
-        assert_eq!(state(DesiredState::Deleted), failed("the workload is being removed"));
+    fn unknown_reason_counts_by_its_status_and_a_missing_result_fails() {
+        let state = |status| {
+            poll(Change::Replaced, &[(0, &workload(2, status, DeployReason::Unknown))]).state
+        };
+        assert_eq!(state(DeployStatus::Progressing), WaitState::waiting("Pending".to_owned()));
+        assert_eq!(state(DeployStatus::Succeeded), WaitState::Ready("ready"));
+        assert_eq!(state(DeployStatus::Failed), failed("Pending: no image"));
+        assert!(matches!(state(DeployStatus::Unknown), WaitState::Failed(_)));
     }
 
     #[test]
     fn pruned_workload_is_ready_when_gone() {
-        let mut watch = watch_for(Change::Removed);
-        watch.observe(Some(&workload(State::Stopping, Substate::RequestedAtRuntime, 1)), 0);
+        let removing = workload(2, DeployStatus::Failed, DeployReason::Removing);
+        let mut watch = poll(Change::Removed, &[(0, &removing)]);
         assert!(!watch.is_finished());
         watch.observe(None, 1);
         assert_eq!(watch.state, WaitState::Ready("removed"));
     }
 
     #[test]
-    fn permanent_failure_ends_the_wait_on_the_second_poll() {
-        let exited =
-            Workload { exit_code: Some(3), ..workload(State::Failed, Substate::ExecFailed, 2) };
-        let rejected = Workload {
-            runtime_state: RuntimeState::Failed,
-            error_message: "no such command".to_owned(),
-            ..workload(State::Pending, Substate::StartingFailed, 1)
-        };
-        for (web, reason) in
-            [(exited, "Failed: exit code 3"), (rejected, "Pending: no such command")]
-        {
-            assert_eq!(poll(&[(0, &web), (1, &web)]).state, failed(reason));
-        }
-    }
-
-    #[test]
-    fn keeps_waiting_while_a_failed_start_is_retried() {
-        let web = Workload {
-            runtime_state: RuntimeState::Queued,
-            ..workload(State::Pending, Substate::StartingFailed, 1)
-        };
-        let mut watch = poll(&[(0, &web), (1, &web), (2, &web)]);
-        watch.time_out(Millis(60_000));
-        assert_eq!(watch.state, timed_out("Pending"));
-    }
-
-    #[test]
-    fn ignores_failed_updates_of_earlier_generations() {
-        let watch =
-            poll(&[(0, &with_failed_update(update(1))), (1, &with_failed_update(update(2)))]);
-        assert_eq!(
-            watch.state,
-            failed("update to generation 2 failed and was rolled back: no image")
-        );
-    }
-
-    #[test]
-    fn first_poll_after_start_treats_a_failed_update_as_being_retried() {
-        let mut watch = watch_for(Change::Started);
-        watch.observe(Some(&with_failed_update(update(2))), 0);
+    fn first_poll_after_start_says_that_a_failed_update_is_retried() {
+        let retried = Workload { failed_update: Some(FailedUpdate::default()), ..pending() };
+        let watch = poll(Change::Started, &[(0, &retried)]);
         assert_eq!(watch.state, WaitState::waiting("retrying the failed update".to_owned()));
     }
 
     #[test]
-    fn superseded_update_fails() {
-        let watch = poll(&[(0, &Workload { generation: 3, ..running() })]);
-        assert_eq!(watch.state, failed("generation 2 was superseded by generation 3"));
-    }
-
-    #[test]
-    fn agent_without_rollout_phases_needs_only_the_minimum_uptime() {
-        let workload = Workload { rollout: Rollout::default(), ..running() };
-        let watch = poll(&[(0, &workload), (limits::DEPLOY_MIN_RUNNING_MS, &workload)]);
-        assert_eq!(watch.state, WaitState::Ready("ready"));
-    }
-
-    #[test]
-    fn failed_update_mentions_the_retry() {
-        let watch =
-            poll(&[(0, &with_failed_update(FailedUpdate { will_retry: true, ..update(2) }))]);
-        let reason =
-            "update to generation 2 failed and was rolled back: no image (will be retried)";
-        assert_eq!(watch.state, failed(reason));
-    }
-
-    #[test]
     fn waits_a_bounded_time_for_the_output_of_a_failed_update() {
-        let pending = with_failed_update(FailedUpdate { output_pending: true, ..update(2) });
-        let complete =
-            with_failed_update(FailedUpdate { output: vec!["boom".into()], ..update(2) });
+        let with = |update| Workload {
+            failed_update: Some(update),
+            ..workload(2, DeployStatus::Failed, DeployReason::RolledBack)
+        };
+        let pending = with(FailedUpdate { output_pending: true, ..Default::default() });
+        let complete = with(FailedUpdate { output: vec!["boom".into()], ..Default::default() });
         let limit = limits::DEPLOY_OUTPUT_MS;
         for (last, output) in [(&complete, &["boom"][..]), (&pending, &[])] {
-            let watch = poll(&[(7, &pending), (6 + limit, &pending), (7 + limit, last)]);
+            let polls = [(7, &pending), (6 + limit, &pending), (7 + limit, last)];
+            let watch = poll(Change::Replaced, &polls);
             assert_eq!(
                 watch.state,
                 failed("update to generation 2 failed and was rolled back: no image")
@@ -585,7 +408,7 @@ mod tests {
     fn names_only_the_awaited_dependencies() {
         let dependency = |name: &str, state: &str, awaited| Dependency {
             name: name.into(),
-            condition: "running".into(),
+            condition: DependencyCondition::Running,
             state: state.into(),
             awaited,
             ..Dependency::default()
@@ -598,17 +421,18 @@ mod tests {
                 dependency("shop/db", "Running(Ok)", false),
                 dependency("shop/db2", "Pending(Starting)", true),
             ],
-            ..workload(State::Pending, Substate::WaitingToStart, 0)
+            ..pending()
         };
         assert_eq!(awaited_dependencies(&web), ["shop/db2 to run (currently Starting)"]);
     }
 
     #[test]
-    fn engine_outage_is_one_stage_and_the_workload_is_not_ready() {
+    fn engine_outage_is_one_stage() {
         let state_info = "container engine has been unreachable for 9s".to_owned();
-        let web = Workload { engine_unreachable: true, state_info, ..running() };
+        let web =
+            Workload { engine_unreachable: true, state_info, state: State::Running, ..pending() };
         let stage = "Unknown: the container engine is unreachable".to_owned();
-        assert_eq!(poll(&[(0, &web), (9_000, &web)]).state, WaitState::waiting(stage));
+        assert_eq!(describe_wait(&web), WaitState::waiting(stage));
     }
 
     #[test]
@@ -618,7 +442,7 @@ mod tests {
                 state_info: "restart 1 in 9 s".to_owned(),
                 error_message: error.to_owned(),
                 next_attempt_at: 1,
-                ..workload(State::Pending, Substate::Starting, 1)
+                ..pending()
             };
             let expected =
                 WaitState::Waiting { stage: stage.into(), detail: web.state_info.clone() };

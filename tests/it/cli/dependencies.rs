@@ -122,10 +122,14 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
         let server = serve(FakeBackend::new().with(views));
         let list = get(&server.socket, "/v1/ms?source=cluster").json();
         let [web] = &list["items"].as_array().unwrap()[..] else { panic!("{list}") };
-        let expected = json!([{
+        let mut expected = json!([{
             "name": "shop/db", "condition": "running", "met": false, "awaited": true,
             "state": state,
         }]);
+        if state == "AgentDisconnected" {
+            expected[0]["nodeDown"] = true.into();
+        }
+        assert_eq!(web["result"]["reason"], "Pending", "the dependency is not missing");
         assert_eq!(web["dependencies"], expected);
         assert_eq!(web["stateInfo"], format!("waiting for shop/db to be running {message}"));
     }
@@ -279,9 +283,7 @@ fn deploy(
     });
     let applied = applied.collect();
     server.fake.set(|state| state.apply_results.push_back(Ok(applied)));
-    let update = |now| {
-        server.fake.set(|state| state.views = statuses_at(now).into_iter().map(Arc::new).collect());
-    };
+    let update = |now| server.fake.publish_at(now, statuses_at(now));
     update(0);
     let terminal = Terminal::of(&server).on_sleep(update);
     (terminal.transcript(&["deploy -f - --wait"]), terminal.clock.now_ms())
@@ -316,12 +318,7 @@ fn deploy_waits_for_a_dependency_that_it_deployed() {
     };
     let web = || waiting(view("shop", "web", WEB), &[("job", Condition::Succeeded)]);
     let (transcript, _) = deploy(&[("web", WEB), ("job", JOB)], |now| match now {
-        // The fake agent's clock is fixed, so backdate the workload's last state change to make the
-        // duration in the status message count up.
-        0..4_000 => {
-            let state_since = NOW.instant - Millis(12_000 + now);
-            vec![web(), WorkloadStatus { state_since, ..job(State::PendingStarting) }]
-        }
+        0..4_000 => vec![web(), job(State::PendingStarting)],
         _ => vec![view("shop", "web", WEB), job(State::SucceededOk)],
     });
     assert_snapshot!(transcript);

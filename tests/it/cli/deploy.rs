@@ -166,7 +166,7 @@ fn agent_updating_web() -> TestServer {
 /// workload `shop/web`.
 fn deploy_web(command: &str, status_at: impl Fn(u64) -> WorkloadStatus) -> String {
     let server = agent_updating_web();
-    let update = |now| server.fake.set(|state| state.views = vec![Arc::new(status_at(now))]);
+    let update = |now| server.fake.publish_at(now, vec![status_at(now)]);
     update(0);
     Terminal::of(&server).on_sleep(update).transcript(&[command])
 }
@@ -309,9 +309,9 @@ fn waits_for_several_workloads_together() {
         applied("web", WEB, 2, Change::Replaced),
         applied("db", DB, 1, Change::Created),
     ]));
-    let workloads = [running(), stopped("shop", "db", DB)];
-    server.fake.set(|state| state.views = workloads.map(Arc::new).to_vec());
-    assert_snapshot!(Terminal::of(&server).transcript(&["deploy -f - --wait"]));
+    let update = |now| server.fake.publish_at(now, vec![running(), stopped("shop", "db", DB)]);
+    update(0);
+    assert_snapshot!(Terminal::of(&server).on_sleep(update).transcript(&["deploy -f - --wait"]));
 }
 
 #[test]

@@ -35,7 +35,7 @@ use bargee::domain::runtime::{
 };
 use bargee::domain::spec::{ItemKind, WorkloadManifest};
 use bargee::domain::status::{
-    ItemStatus, NodeStatus, Task, TaskAction, TaskState, Transition, WorkloadStatus,
+    ItemStatus, NodeStatus, State, Task, TaskAction, TaskState, Transition, WorkloadStatus,
 };
 use bargee::domain::time::{BootInstant, Millis, Now};
 use bargee::limits;
@@ -214,6 +214,20 @@ impl FakeBackend {
         let streams = FakeStreams { stored_logs, ..FakeStreams::default() };
         let state = Mutex::new(FakeState { status, streams, ..FakeState::default() });
         Arc::new(Self { identity, state, changed: Condvar::new() })
+    }
+
+    /// Sets the clock to `elapsed_ms` and replaces the workloads. A running workload's uptime
+    /// counts from the first call in which it runs.
+    pub fn publish_at(&self, elapsed_ms: u64, mut views: Vec<WorkloadStatus>) {
+        self.set(|state| {
+            for view in views.iter_mut().filter(|view| view.state == State::RunningOk) {
+                let before = state.views.iter().find(|before| before.uid == view.uid);
+                let since = before.and_then(|before| before.rollout.running_since);
+                view.rollout.running_since = since.or(Some(NOW.instant + Millis(elapsed_ms)));
+            }
+            state.elapsed_ms = elapsed_ms;
+            state.views = views.into_iter().map(Arc::new).collect();
+        });
     }
 
     /// Runs `change` on the fake backend's state, then wakes any call that is waiting for workload

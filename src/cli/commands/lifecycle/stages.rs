@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::api::wire::{Action, Dependency, DesiredState, State, Workload};
+use crate::api::wire::{Action, Dependency, DependencyCondition, DesiredState, State, Workload};
 
 /// A workload that a command such as `bargee start`, `stop` or `rm` acts on.
 pub(super) struct Target {
@@ -23,7 +23,8 @@ impl Target {
     /// workload in `not_started`, or one that was started but must fail first (condition `failed`).
     pub(super) fn blocked_by(&self, not_started: &BTreeSet<&str>) -> Option<&str> {
         let blocks = |dependency: &&Dependency| {
-            not_started.contains(&*dependency.name) != (dependency.condition == "failed")
+            not_started.contains(&*dependency.name)
+                != (dependency.condition == DependencyCondition::Failed)
         };
         self.awaited.iter().find(blocks).map(|dependency| &*dependency.name)
     }

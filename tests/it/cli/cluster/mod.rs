@@ -6,6 +6,7 @@ mod rollouts;
 mod workloads;
 
 use bargee::domain::report::{InstanceReport, UpdateState};
+use bargee::limits;
 use serde_json::{Value, json};
 
 use crate::api::cluster::{Cluster, manifest};
@@ -19,11 +20,14 @@ fn terminal<'a>(
     nodes: &'a [&str],
     edit: impl Fn(&mut InstanceReport) + 'a,
 ) -> Terminal<'a> {
-    Terminal::of(&cluster.server).on_sleep(move |_| {
+    Terminal::of(&cluster.server).on_sleep(move |now_ms| {
         cluster.settle();
         for node in nodes {
             cluster.report(node, |report| {
                 obey(report);
+                if now_ms <= limits::DEPLOY_MIN_RUNNING_MS {
+                    set_result(report, "Progressing", "WaitingForUptime", "");
+                }
                 edit(report);
             });
         }
@@ -58,6 +62,16 @@ fn fail_generation_2(report: &mut InstanceReport) {
     let rollout = json!({"phase": "RolledBack", "generation": 2});
     let details = json!({"failedUpdate": failed, "rollout": rollout, "observedGeneration": 1});
     set_status(report, "Running(Ok)", details);
+    set_result(report, "Failed", "RolledBack", "exit code 1");
+}
+
+/// Sets the deploy result in an instance's report, unless the instance is stopped.
+fn set_result(report: &mut InstanceReport, status: &str, reason: &str, message: &str) {
+    let Some(own) = report.status.as_ref().filter(|it| !it.controls.stopped) else { return };
+    let result = json!({
+        "generation": own.generation, "status": status, "reason": reason, "message": message,
+    });
+    set_status(report, "Running(Ok)", json!({"result": result}));
 }
 
 /// Sets the workload state in an instance's report, and overwrites the status fields in `details`.
