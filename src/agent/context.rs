@@ -3,8 +3,10 @@
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
-use crossbeam_channel::{Sender, bounded};
+use crossbeam_channel::{RecvTimeoutError, Sender, TrySendError, bounded};
+use parking_lot::Mutex;
 
 use super::attach::WaitingClients;
 use super::credentials::registry_auth::RegistryCredentials;
@@ -16,11 +18,13 @@ use super::monitor::message::Message;
 use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::StoreRead;
+use crate::api::backend::BackendError;
 use crate::catalog::Catalog;
 use crate::domain::ids::StoreId;
-use crate::domain::protocol::Event;
+use crate::domain::protocol::{Event, Rejection, Request, Response};
 use crate::domain::spec::ValidationError;
 use crate::domain::timing::Timing;
+use crate::limits;
 use crate::manifest::Documents;
 use crate::os::thread;
 use crate::store::RemovalReserve;
@@ -42,6 +46,8 @@ pub struct AgentContext {
     pub volume_names: Arc<VolumeNames>,
     pub pull_journals: Arc<PullJournals>,
     pub removal_reserve: Arc<RemovalReserve>,
+    /// Locked while an image or volume is being removed, so that only one removal runs at a time.
+    pub removal_lock: Arc<Mutex<()>>,
     /// Asks the store writer thread, which owns the database, to read from it.
     pub store_reads: Sender<StoreRead>,
     pub timing: Timing,
@@ -90,6 +96,26 @@ impl AgentContext {
         let _ = self.inbox.try_send(Message::Event(Box::new(event)));
     }
 
+    /// Sends an API request to the monitor thread and waits for the response. Returns the response
+    /// together with the store's revision (its count of desired-state changes) after the request.
+    pub fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
+        let (response_sender, response_receiver) = bounded(1);
+        match self.inbox.try_send(Message::Request(Box::new(request), response_sender)) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => {
+                let text = "the agent is busy; retry in a few seconds".to_owned();
+                return Err(Rejection::Busy(text).into());
+            }
+            Err(TrySendError::Disconnected(_)) => return Err(stopping_error()),
+        }
+        match response_receiver.recv_timeout(Duration::from_millis(limits::REQUEST_TIMEOUT_MS)) {
+            Ok((Response::Rejected(rejection), _)) => Err(rejection.into()),
+            Ok(response) => Ok(response),
+            Err(RecvTimeoutError::Timeout) => Err(BackendError::Timeout),
+            Err(RecvTimeoutError::Disconnected) => Err(stopping_error()),
+        }
+    }
+
     /// Parses manifest files and validates them against the engine's capabilities, if the engine
     /// kind is known.
     pub fn parse_manifests(
@@ -99,4 +125,8 @@ impl AgentContext {
         let status = self.status_cache.status();
         self.secrets.parse_manifests(files, status.engine_kind, &status.registries)
     }
+}
+
+fn stopping_error() -> BackendError {
+    BackendError::Unavailable("the agent is stopping".to_owned())
 }

@@ -36,9 +36,11 @@ mod context;
 mod credentials;
 mod engine;
 mod images;
+mod inventory;
 #[cfg_attr(not(feature = "iofog"), path = "iofog/disabled.rs")]
 mod iofog;
 mod monitor;
+mod panic;
 mod reload;
 mod server;
 mod shutdown;
@@ -158,7 +160,8 @@ pub fn run(
 
     let mut exit_reason = outcome?;
     if let (ExitReason::EngineMigrated, Some(switch)) = (exit_reason, switch)
-        && let Err(error) = commit_migration(config, switch)
+        && let Err(error) =
+            startup::open_store(config).and_then(|opened| commit_migration(opened, switch))
     {
         log::error!("failed to switch container engines: {error}");
         exit_reason = ExitReason::MigrationFailed;

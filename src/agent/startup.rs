@@ -199,6 +199,7 @@ fn create_context(
         volume_names: Arc::new(VolumeNames::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
+        removal_lock: Arc::default(),
         store_reads,
         timing: timing().map_err(AgentError::Config)?,
     };
@@ -221,19 +222,13 @@ fn create_backend(
         boot_id: boot::boot_id().unwrap_or_default(),
         capacity: capacity(config),
     };
-    Arc::new_cyclic(|backend| AgentBackend {
-        controller: ControllerLink::new(
-            config,
-            context.clone(),
-            backend.clone(),
-            usage_samples.clone(),
-        ),
+    Arc::new(AgentBackend {
+        controller: ControllerLink::new(config, context.clone(), usage_samples.clone()),
         identity,
         config: config.clone().into(),
         tokens,
         context,
         usage_samples,
-        removal_lock: Default::default(),
     })
 }
 

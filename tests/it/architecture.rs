@@ -215,6 +215,15 @@ fn tests_named_in_documents_exist() {
 /// Returns the imports that lie on a cycle between the modules under `root`. Modules nested more
 /// than `depth` levels below `root` count as part of their ancestor.
 fn import_cycles(root: &str, depth: usize) -> Vec<String> {
+    import_cycles_except(root, depth, |_, _| false)
+}
+
+/// Like [`import_cycles`], but without the imports between modules that `is_ignored` selects.
+fn import_cycles_except(
+    root: &str,
+    depth: usize,
+    is_ignored: fn(&str, &str) -> bool,
+) -> Vec<String> {
     let node = |path: &str| {
         let module = IMPORTS.keys().filter(|module| is_within(path, module)).max()?;
         let segments: Vec<&str> = module.split("::").take(depth + 1).collect();
@@ -223,7 +232,8 @@ fn import_cycles(root: &str, depth: usize) -> Vec<String> {
     let mut edges = BTreeMap::new();
     for (module, paths) in IMPORTS.iter().filter(|(module, _)| is_within(module, root)) {
         for path in paths {
-            if let Some((from, to)) = node(module).zip(node(path)).filter(|(a, b)| a != b) {
+            let edge = node(module).zip(node(path));
+            if let Some((from, to)) = edge.filter(|(a, b)| a != b && !is_ignored(a, b)) {
                 edges.insert((from, to), format!("{module} -> {path}"));
             }
         }
@@ -239,6 +249,12 @@ fn import_cycles(root: &str, depth: usize) -> Vec<String> {
             return edges.into_values().collect();
         }
     }
+}
+
+/// A module may use what its ancestors define, such as `AgentContext`.
+#[test]
+fn agent_has_no_import_cycle() {
+    assert_none(&import_cycles_except("agent", 2, is_within));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 
 use super::detect::EngineDetector;
-use crate::agent::workers::operation::catch_panic;
+use crate::agent::panic::catch_panic;
 use crate::agent::{AgentContext, now};
 use crate::domain::protocol::Event;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineInfo};

@@ -9,9 +9,9 @@ use crossbeam_channel::{Receiver, bounded};
 
 use super::detect::{EngineDetector, EngineHandle};
 use crate::agent::images::journaled_pull::Puller;
+use crate::agent::panic::catch_panic;
 use crate::agent::stats::usage::is_process_alive;
-use crate::agent::workers::operation::catch_panic;
-use crate::agent::{AgentContext, AgentError, now, startup};
+use crate::agent::{AgentContext, AgentError, now};
 use crate::config::Config;
 use crate::domain::engine::migration::{MigrationDecision, switch_engine_writes};
 use crate::domain::engine::migration_planner::{EngineSwitch, MigrationPlanner};
@@ -126,9 +126,9 @@ impl PendingMigration {
 
 /// Records in the store that the workloads have moved to the new engine. Call this after the
 /// agent's threads have stopped. If the write fails, nothing changes.
-pub fn commit_migration(config: &Config, switch: EngineSwitch) -> Result<(), AgentError> {
+pub fn commit_migration(opened: OpenedStore, switch: EngineSwitch) -> Result<(), AgentError> {
     let EngineSwitch { from, to } = switch;
-    let OpenedStore { mut store, records, migration, .. } = startup::open_store(config)?;
+    let OpenedStore { mut store, records, migration, .. } = opened;
     let writes = switch_engine_writes(records, &migration, from, to);
     let commit = Commit { id: CommitId(0), changes_desired_state: false, writes };
     store.commit(&[commit], clock::boot_ms()).into_iter().try_for_each(|result| result)?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::detect::{EngineDetector, EngineHandle};
 use crate::agent::AgentContext;
-use crate::agent::workers::operation::catch_panic;
+use crate::agent::panic::catch_panic;
 use crate::config::Config;
 use crate::domain::ids::EngineKind;
 use crate::domain::protocol::{Event, MigrationProgress, Signal};

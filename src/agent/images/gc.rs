@@ -1,24 +1,14 @@
-//! Performs the I/O of image garbage collection: measures the engine's disk, and removes one unused
-//! image at a time on a short-lived thread.
+//! Performs the I/O of image garbage collection: removes one unused image at a time on a
+//! short-lived thread.
 
 use crate::agent::AgentContext;
-use crate::agent::server::inventory::{list_resource_users, remove};
-use crate::agent::workers::operation::catch_panic;
+use crate::agent::inventory::{list_resource_users, remove};
+use crate::agent::panic::catch_panic;
 use crate::domain::ids::ImageId;
 use crate::domain::protocol::{Event, ImageGcStep};
 use crate::domain::record::managed_images::prunable;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
-use crate::engine::Engine;
-use crate::os::disk;
 use crate::store::Requester;
-
-/// Tells the reconciler how full the engine's disk is, if the agent can see that disk. Makes no
-/// engine call.
-pub fn report_disk_usage(context: &AgentContext, engine: &Engine) {
-    if let Some(percent) = engine.data_root().and_then(|root| disk::used_percent(&root)) {
-        context.send(Event::ImageDiskUsage(percent));
-    }
-}
 
 /// Starts removing the first unused image among `candidates`, without blocking.
 pub fn start_step(context: &AgentContext, candidates: Vec<String>) {

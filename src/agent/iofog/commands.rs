@@ -2,7 +2,7 @@
 //! so that status reports continue in the meantime.
 
 use super::ControllerLink;
-use crate::api::backend::Inventory;
+use crate::agent::inventory::prune_images;
 use crate::domain::protocol::Request;
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::spec::ItemKind;
@@ -12,16 +12,16 @@ use crate::os::{command, thread};
 /// Removes unused images, models and knowledge bases, as the `prune` commands do. Never removes
 /// volumes.
 pub fn prune(link: &ControllerLink) {
-    let Some(backend) = link.backend.upgrade() else { return };
+    let context = link.context.clone();
     log::info!("pruning images, models and knowledge bases at the ioFog Controller's request");
     spawn("iofog-prune", move || {
-        let mut errors = match backend.prune_images(false) {
+        let mut errors = match prune_images(&context, false) {
             Ok(pruned) => pruned.failed,
             Err(error) => vec![error.to_string()],
         };
         for kind in ItemKind::ALL {
             let request = Request::Catalog(CatalogRequest::Prune { kind, dry_run: false });
-            errors.extend(backend.send_request(request).err().map(|error| error.to_string()));
+            errors.extend(context.send_request(request).err().map(|error| error.to_string()));
         }
         for error in errors {
             log::warn!("failed to prune at the ioFog Controller's request: {error}");

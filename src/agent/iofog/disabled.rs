@@ -2,10 +2,9 @@
 //! snapshot of a Controller's definitions, so it runs the Controller's workloads as stored.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use super::AgentContext;
-use super::server::backend::AgentBackend;
 use super::stats::usage::UsageSamples;
 use crate::api::backend::{BackendError, BackendResult, ProvisionRequest};
 use crate::config::Config;
@@ -24,12 +23,7 @@ pub struct ControllerLink {
 }
 
 impl ControllerLink {
-    pub fn new(
-        config: &Config,
-        context: AgentContext,
-        _: Weak<AgentBackend>,
-        _: UsageSamples,
-    ) -> Arc<Self> {
+    pub fn new(config: &Config, context: AgentContext, _: UsageSamples) -> Arc<Self> {
         Arc::new(Self { context, identity_file: config.data_dir.value.join("iofog/identity.json") })
     }
 

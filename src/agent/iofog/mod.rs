@@ -11,13 +11,12 @@ mod host;
 mod sync;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::server::backend::AgentBackend;
 use super::stats::usage::UsageSamples;
 use super::{AgentContext, now};
 use crate::api::backend::{BackendError, BackendResult, ProvisionRequest};
@@ -36,8 +35,6 @@ use crate::os::clock;
 /// provisioned with a Controller.
 pub struct ControllerLink {
     context: AgentContext,
-    /// Carries out the Controller's prune requests.
-    backend: Weak<AgentBackend>,
     usage_samples: UsageSamples,
     files: ControllerFiles,
     reboot_command: Vec<String>,
@@ -60,15 +57,9 @@ struct LinkState {
 }
 
 impl ControllerLink {
-    pub fn new(
-        config: &Config,
-        context: AgentContext,
-        backend: Weak<AgentBackend>,
-        usage_samples: UsageSamples,
-    ) -> Arc<Self> {
+    pub fn new(config: &Config, context: AgentContext, usage_samples: UsageSamples) -> Arc<Self> {
         Arc::new(Self {
             context,
-            backend,
             usage_samples,
             files: ControllerFiles::new(&config.data_dir.value),
             reboot_command: config.reboot_command.value.clone(),

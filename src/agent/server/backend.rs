@@ -5,12 +5,11 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, TrySendError, bounded};
+use crossbeam_channel::{Receiver, bounded};
 use parking_lot::Mutex;
 
 use super::tokens::Tokens;
 use crate::agent::iofog::ControllerLink;
-use crate::agent::monitor::message::Message;
 use crate::agent::sources::directory::random_uid;
 use crate::agent::stats::usage::UsageSamples;
 use crate::agent::{AgentContext, now};
@@ -51,31 +50,9 @@ pub struct AgentBackend {
     pub context: AgentContext,
     pub usage_samples: UsageSamples,
     pub controller: Arc<ControllerLink>,
-    /// Locked while an image or volume is being removed, so that only one removal runs at a time.
-    pub removal_lock: Mutex<()>,
 }
 
 impl AgentBackend {
-    /// Sends an API request to the monitor thread and waits for the response. Returns the response
-    /// together with the store's revision (its count of desired-state changes) after the request.
-    pub fn send_request(&self, request: Request) -> Result<(Response, u64), BackendError> {
-        let (response_sender, response_receiver) = bounded(1);
-        match self.context.inbox.try_send(Message::Request(Box::new(request), response_sender)) {
-            Ok(()) => {}
-            Err(TrySendError::Full(_)) => {
-                let text = "the agent is busy; retry in a few seconds".to_owned();
-                return Err(Rejection::Busy(text).into());
-            }
-            Err(TrySendError::Disconnected(_)) => return Err(stopping_error()),
-        }
-        match response_receiver.recv_timeout(Duration::from_millis(limits::REQUEST_TIMEOUT_MS)) {
-            Ok((Response::Rejected(rejection), _)) => Err(rejection.into()),
-            Ok(response) => Ok(response),
-            Err(RecvTimeoutError::Timeout) => Err(BackendError::Timeout),
-            Err(RecvTimeoutError::Disconnected) => Err(stopping_error()),
-        }
-    }
-
     /// Runs `read` on the thread that owns the database, and waits for the result.
     fn read_store<T: Send + 'static>(
         &self,
@@ -123,7 +100,7 @@ impl AgentBackend {
 
     /// Sends the reconciler a request to apply manifests, and returns the resulting changes.
     fn send_apply(&self, request: Request) -> BackendResult<Changes> {
-        match self.send_request(request)? {
+        match self.context.send_request(request)? {
             (Response::Applied(workloads, registries, items), revision) => {
                 Ok(Changes { workloads, registries, items, revision, manifests: Vec::new() })
             }
@@ -147,10 +124,6 @@ impl AgentBackend {
 
 fn unexpected(response: &Response) -> BackendError {
     BackendError::Unavailable(format!("bug: unexpected response {response:?}"))
-}
-
-fn stopping_error() -> BackendError {
-    BackendError::Unavailable("the agent is stopping".to_owned())
 }
 
 fn generate_uid() -> Result<Uid, BackendError> {
@@ -281,21 +254,24 @@ impl Commands for AgentBackend {
     }
 
     fn start_task(&self, request: Request) -> BackendResult<Accepted> {
-        match self.send_request(request)? {
+        match self.context.send_request(request)? {
             (Response::Accepted(task), revision) => Ok(Accepted { task: task.0, revision }),
             (other, _) => Err(unexpected(&other)),
         }
     }
 
     fn submit(&self, request: Request) -> BackendResult<MessageResponse> {
-        match self.send_request(request)? {
+        match self.context.send_request(request)? {
             (Response::Done(message), _) => Ok(MessageResponse { message }),
             (other, _) => Err(unexpected(&other)),
         }
     }
 
     fn prune_items(&self, kind: ItemKind, dry_run: bool) -> BackendResult<Vec<ItemStatus>> {
-        match self.send_request(Request::Catalog(CatalogRequest::Prune { kind, dry_run }))? {
+        match self
+            .context
+            .send_request(Request::Catalog(CatalogRequest::Prune { kind, dry_run }))?
+        {
             (Response::PrunedItems(items), _) => Ok(items),
             (other, _) => Err(unexpected(&other)),
         }

@@ -7,8 +7,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use super::operation::catch_panic;
 use crate::agent::AgentContext;
+use crate::agent::panic::catch_panic;
 use crate::catalog::Catalog;
 use crate::domain::ids::{PullId, Uid};
 use crate::domain::protocol::Event;

@@ -4,8 +4,8 @@
 
 use std::io::Read;
 
-use super::operation::catch_panic;
 use crate::agent::AgentContext;
+use crate::agent::panic::catch_panic;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::redact::last_lines;
 use crate::domain::runtime::{EngineResult, HealthResult, health};

@@ -1,7 +1,7 @@
 //! Removes an image to make room for another one, for the update strategy `remove-first`.
 
 use crate::agent::AgentContext;
-use crate::agent::server::inventory::{list_resource_users, remove};
+use crate::agent::inventory::{list_resource_users, remove};
 use crate::domain::protocol::ImageSwap;
 use crate::domain::runtime::inventory::users_of_image;
 use crate::domain::runtime::{EngineResult, StoredImage};

@@ -2,7 +2,6 @@
 //! monitor thread. A panic is reported as an error result.
 
 use std::collections::BTreeSet;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -10,8 +9,9 @@ use super::{catalog, failure_output, image_swap, preflight, volume_cleanup};
 use crate::agent::AgentContext;
 use crate::agent::attach::Client;
 use crate::agent::credentials::secret_files::FileValues;
-use crate::agent::images::gc;
 use crate::agent::images::journaled_pull::Puller;
+use crate::agent::inventory::report_disk_usage;
+use crate::agent::panic::catch_panic;
 use crate::domain::ids::{ListId, StoreId, Uid};
 use crate::domain::protocol::{
     Event, NewContainer, Operation, OperationKind, OperationResult, StartLimits,
@@ -113,7 +113,7 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     })?;
     context.removal_reserve.replenish();
     context.inline_configs.delete_unused(|| manifests_in_use(context, &items));
-    gc::report_disk_usage(context, engine);
+    report_disk_usage(context, engine);
     if let Some(peers) = peer_agents(&items, &context.store) {
         context.send(Event::PeerAgents(peers));
     }
@@ -151,20 +151,6 @@ fn peer_agents(items: &[ContainerSummary], own: &StoreId) -> Option<BTreeSet<Sto
 /// Returns the name of the liveness socket that shows that the agent of `store` is running.
 pub fn liveness_socket_name(store: &StoreId) -> String {
     format!("bargee/{store}")
-}
-
-/// Runs `call` and converts a panic into an `EngineError`. `description` completes the phrase
-/// "while trying to".
-pub fn catch_panic<T>(
-    description: &'static str,
-    call: impl FnOnce() -> EngineResult<T>,
-) -> EngineResult<T> {
-    catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-        log::error!("bug: panic while trying to {description}: {text}");
-        Err(EngineError::new(EngineErrorKind::Panicked, description, "", format!("bug: {text}")))
-    })
 }
 
 /// Fails with `ImageNotFound` if `op` would use an image whose pull has not been synced to disk.

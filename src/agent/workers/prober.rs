@@ -11,7 +11,7 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use parking_lot::Mutex;
 
 use super::failure_output::redact_health_output;
-use super::operation::catch_panic;
+use crate::agent::panic::catch_panic;
 use crate::agent::{AgentContext, now};
 use crate::domain::ids::Uid;
 use crate::domain::protocol::Event;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use super::operation::catch_panic;
 use crate::agent::AgentContext;
 use crate::agent::images::journaled_pull::{Puller, Report};
+use crate::agent::panic::catch_panic;
 use crate::domain::ids::{ImageId, PullId};
 use crate::domain::protocol::Event;
 use crate::domain::runtime::EngineResult;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
 
-use super::operation::catch_panic;
 use crate::agent::AgentContext;
+use crate::agent::panic::catch_panic;
 use crate::domain::protocol::{Commit, CommitError, Event};
 use crate::os::clock;
 use crate::store::{Requester, Store};

@@ -9,7 +9,7 @@ use crossbeam_channel::{Sender, unbounded};
 use reader::Reader;
 
 use crate::agent::AgentContext;
-use crate::agent::workers::operation::catch_panic;
+use crate::agent::panic::catch_panic;
 use crate::config::{Config, Origin};
 use crate::domain::ids::{Source, Uid};
 use crate::domain::protocol::{Event, FileState, ManifestDirPath, Scan, ScanResult};
