@@ -11,3 +11,4 @@ pub(crate) mod signal;
 pub(crate) mod size;
 pub mod store_url;
 pub(crate) mod text;
+pub(crate) mod untrusted;

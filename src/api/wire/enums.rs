@@ -11,6 +11,7 @@ use crate::domain::protocol::response;
 use crate::domain::record::Desired;
 use crate::domain::runtime::health;
 use crate::domain::spec;
+pub use crate::domain::status::Reason;
 use crate::domain::status::{self, task, transition, workload};
 use crate::util::text::display_as_serialized;
 
@@ -64,23 +65,6 @@ api_enum! {
     Substate {
         Initial, WaitingToStart, Starting, StartingFailed, Ok, Stopping, WaitingToStop,
         RequestedAtRuntime, DeleteFailed, ExecFailed, Lost,
-    }
-}
-
-api_enum! {
-    /// Why a workload is in its state. `docs/openapi.yaml` explains each value.
-    Reason {
-        NotInspected, Queued, WaitingForDependency, WaitingForDependents, WaitingForRemoval,
-        WaitingForHostPort, HostPathUnavailable, VolumeNotFound, ForeignContainer, EngineReplaced,
-        WaitingForCatalogItem, CatalogItemFailed, WaitingForCluster,
-        ImagePullQueued, PullingImage, ImagePullBackOff,
-        ContainerCreating, ContainerStarting, StartBackOff, SpecRejected,
-        Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
-        Restarting, CrashLoopBackOff, BackoffLimitExceeded,
-        #[serde(rename = "OOMKilled")] OomKilled,
-        Completed, Error, ContainerLost, Paused, ContainerStatusUnknown,
-        Terminating, Stopped, RemovalFailed, EngineError,
-        AgentDisconnected, NotScheduled, Unassigned, WaitingForNode, RejectedByNode,
     }
 }
 

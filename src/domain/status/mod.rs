@@ -29,7 +29,7 @@ pub use node::{
     JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
 };
 pub use reason::{Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep};
-pub use state::{RuntimeState, State};
+pub use state::{Reason, RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};
 pub use workload::{

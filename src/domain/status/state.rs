@@ -160,3 +160,102 @@ pub enum RuntimeState {
 }
 
 display_as_serialized!(RuntimeState);
+
+/// Why a workload is in its state, as the one word that is reported as `reason`.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Reason {
+    /// The agent has not inspected the container since it started.
+    NotInspected,
+    /// The container is about to start, or waits for other starts to finish.
+    Queued,
+    /// A dependency is not met; see `dependencies`.
+    WaitingForDependency,
+    /// A stop, removal or update waits for dependent workloads.
+    WaitingForDependents,
+    /// A previous workload with this name or network is still being removed.
+    WaitingForRemoval,
+    /// Another workload has not released a host port yet.
+    WaitingForHostPort,
+    /// A mount source, device or secret file is missing on the host.
+    HostPathUnavailable,
+    /// An external volume does not exist.
+    VolumeNotFound,
+    /// The workload's container was created by an agent with a different database.
+    ForeignContainer,
+    /// The engine was replaced and does not have the workload's container.
+    EngineReplaced,
+    /// A model or knowledge base is not downloaded and mounted yet.
+    WaitingForCatalogItem,
+    /// A model or knowledge base is not defined, or could not be downloaded or mounted.
+    CatalogItemFailed,
+    /// The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still
+    /// assigned.
+    WaitingForCluster,
+    /// The pull waits for other pulls to finish.
+    ImagePullQueued,
+    /// The image is being pulled.
+    PullingImage,
+    /// The pull failed and will be retried; see `pullError`.
+    ImagePullBackOff,
+    /// The engine is creating the container.
+    ContainerCreating,
+    /// The engine is starting the container.
+    ContainerStarting,
+    /// Another kind of attempt failed and will be retried.
+    StartBackOff,
+    /// The engine rejected the spec repeatedly, and the agent gave up.
+    SpecRejected,
+    /// The container is running.
+    Running,
+    /// The health check fails, or the container was stopped for that.
+    Unhealthy,
+    /// A new container is being prepared for an update or rebuild.
+    Updating,
+    /// The new container is running and can still be rolled back.
+    VerifyingRollout,
+    /// The update failed, and the previous generation is running.
+    RolledBack,
+    /// The container exited and is restarted without delay.
+    Restarting,
+    /// The container exited and is restarted at `nextAttemptAt`.
+    CrashLoopBackOff,
+    /// The container is in a crash loop, and the agent gave up.
+    BackoffLimitExceeded,
+    /// The kernel killed the container because it ran out of memory.
+    #[serde(rename = "OOMKilled")]
+    OomKilled,
+    /// The container exited with code 0 and is not restarted.
+    Completed,
+    /// The container exited with another code and is not restarted.
+    Error,
+    /// The container or its process disappeared.
+    ContainerLost,
+    /// The container was paused outside bargee.
+    Paused,
+    /// The engine reports a state that bargee does not know.
+    ContainerStatusUnknown,
+    /// The container is being stopped or removed.
+    Terminating,
+    /// The workload was stopped on request.
+    Stopped,
+    /// The engine failed to remove the container. The removal is retried.
+    RemovalFailed,
+    /// An engine call that the workload needs keeps failing. It is retried.
+    EngineError,
+    /// The instance's node is down. The container may still be running.
+    AgentDisconnected,
+    /// The cluster workload has no placement, or no node fits it.
+    NotScheduled,
+    /// The node runs the instance, but the cluster has no record of it.
+    Unassigned,
+    /// The instance's node has not applied the latest change yet.
+    WaitingForNode,
+    /// The instance's node rejected the latest generation.
+    RejectedByNode,
+    /// A reason that this version of bargee does not know.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+display_as_serialized!(Reason);

@@ -1,8 +1,8 @@
 //! Converts a coordinator's events to the lines of the event stream.
 
-use super::untrusted;
 use crate::api::wire::{Transition, TransitionReason};
 use crate::cluster::coordinator::{ClusterEvent, ClusterEventKind};
+use crate::util::untrusted;
 
 /// Converts an event to one line of the event stream. An event about a node going up or down has no
 /// workload key.

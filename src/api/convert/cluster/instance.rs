@@ -5,7 +5,6 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::result::instance_result;
-use super::untrusted;
 use crate::api::backend::role::Role;
 use crate::api::convert::message::visible_text;
 use crate::api::wire::{self, DesiredState, Reason, RolloutPhase, RuntimeState, State};
@@ -17,6 +16,7 @@ use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::ids::Source;
 use crate::domain::message::Message;
 use crate::util::text::count_of;
+use crate::util::untrusted;
 
 /// Converts an instance of a cluster workload, or a workload without instances, to its JSON form.
 pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wire::Workload {

@@ -1,6 +1,6 @@
 //! Converts the state of a cluster to the JSON types of the API.
 //!
-//! Nodes are not trusted. Text from a node passes through the `untrusted` module, and the names and
+//! Nodes are not trusted. Text from a node passes through `util::untrusted`, and the names and
 //! IDs in a response come from the desired state and from the keys of the cluster store.
 
 pub mod details;
@@ -9,4 +9,3 @@ pub mod instance;
 pub mod node;
 mod result;
 pub mod rollout;
-pub mod untrusted;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::untrusted;
 use crate::api::wire::{self, ClusterCondition, ClusterResources};
 use crate::domain::coordinator::drain::{self, DrainState};
 use crate::domain::coordinator::status;
 use crate::domain::coordinator::view::{ClusterView, NodeState, NodeView};
 use crate::domain::ids::NodeName;
+use crate::util::untrusted;
 
 /// Converts a node to its JSON form, which does not include the node's proxy token.
 pub fn node(name: &NodeName, node: &NodeView) -> wire::ClusterNode {

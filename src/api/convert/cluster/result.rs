@@ -1,11 +1,11 @@
 //! Completes the deploy result that a node has reported with what only a coordinator knows.
 
 use crate::api::backend::role::Role;
-use crate::api::convert::cluster::untrusted;
 use crate::api::convert::workload::result;
 use crate::api::wire::{self, DeployStatus, DesiredState, Reason, State};
 use crate::domain::deploy_result::{DeployReason, DeployResult};
 use crate::domain::report::UpdateState;
+use crate::util::untrusted;
 
 /// Returns the result for the instance `item`, whose other fields are final. `update` is from the
 /// node's last report.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::instance::instance;
-use super::untrusted;
 use crate::api::backend::role::Role;
 use crate::api::convert::deploy::changed_fields;
 use crate::api::convert::workload::visible_manifest;
@@ -17,6 +16,7 @@ use crate::domain::report::{InstanceStatus, UpdateState};
 use crate::domain::spec::Condition;
 use crate::domain::status::State;
 use crate::limits;
+use crate::util::untrusted;
 
 /// Returns the rollout of each workload, sorted by workload.
 pub fn rollouts(view: &ClusterView, role: Role) -> Vec<wire::ClusterRollout> {

@@ -12,7 +12,6 @@ use httparse::EMPTY_HEADER;
 use serde::de::DeserializeOwned;
 
 use crate::api::context::{BodyWriter, RequestContext};
-use crate::api::convert::cluster::untrusted;
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::body::BodyReader;
 use crate::api::http::connection::Connection;
@@ -27,6 +26,7 @@ use crate::os::clock;
 use crate::os::http::remote::{Remote, RemoteUrl};
 use crate::os::http::unix::Endpoint;
 use crate::os::tls::{self, ClientOptions};
+use crate::util::untrusted;
 
 /// An HTTP client with which a coordinator calls the APIs of nodes while it serves one request.
 #[derive(Clone, Copy)]
