@@ -14,7 +14,7 @@ use bargee::cluster::store::{self, StoreOptions};
 use bargee::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::ids::{NodeName, WorkloadKey};
-use bargee::domain::report::{InstanceReport, NodeReport};
+use bargee::domain::report::{Details, InstanceReport, NodeReport};
 use bargee::domain::status::ClusterConnection;
 use bargee::domain::time::{BootInstant, Millis, Now};
 use bargee::os::clock;
@@ -132,9 +132,7 @@ impl LocalNode for Node {
         let instances = self.snapshot.assignments.iter().filter_map(|(id, assignment)| {
             let mut report = self.templates.instances.get(&assignment.stored.workload)?.clone();
             let (status, generation) = (report.status.as_mut()?, assignment.stored.generation);
-            let mut details = status.details.parse();
-            details["generation"] = generation.into();
-            details["observedGeneration"] = generation.into();
+            let details = Details { observed_generation: generation, ..status.details.decode() };
             (status.generation, status.details) = (generation, details.into());
             Some((id.clone(), report))
         });

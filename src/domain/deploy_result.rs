@@ -5,6 +5,8 @@
 //! therefore describes the present: a workload that crashes after a successful deploy is
 //! progressing again until it has recovered.
 
+use serde::{Deserialize, Serialize};
+
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
@@ -29,7 +31,7 @@ pub enum DeployStatus {
 }
 
 /// Why a deploy has its [`DeployStatus`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeployReason {
     /// No container of the generation is known to be running.
     Pending,

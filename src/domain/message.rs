@@ -29,6 +29,28 @@ impl Message {
         Self { text, sensitive: sensitive.into_iter().collect() }
     }
 
+    /// Joins the parts that [`Self::parts`] returned.
+    pub fn from_parts(parts: &[String]) -> Self {
+        let mut message = Self::default();
+        for (index, part) in parts.iter().enumerate() {
+            let start = message.text.len();
+            message.text.push_str(part);
+            message.sensitive.extend((index % 2 == 1).then_some(start..message.text.len()));
+        }
+        message
+    }
+
+    /// Splits the message so that every second part is health probe output.
+    pub fn parts(&self) -> Vec<String> {
+        let (mut parts, mut start) = (Vec::new(), 0);
+        for end in self.sensitive.iter().flat_map(|output| [output.start, output.end]) {
+            parts.push(self.text[start..end].to_owned());
+            start = end;
+        }
+        parts.extend((start < self.text.len()).then(|| self.text[start..].to_owned()));
+        parts
+    }
+
     /// Appends the output of a health probe, unless it is empty.
     pub fn with_probe_output(mut self, output: &str) -> Self {
         if !output.is_empty() {
@@ -147,6 +169,7 @@ mod tests {
             assert!("a; b; c!".starts_with(&short.redacted()), "{short:?}");
             let loaded = Message::from_stored(short.full().to_owned());
             assert_eq!(loaded.full(), short.full());
+            assert_eq!(Message::from_parts(&short.parts()), short);
             assert!("a output".starts_with(&loaded.redacted()), "{loaded:?}");
         }
     }

@@ -155,7 +155,7 @@ pub fn visible_manifest(
     RawValue::from_string(json?).ok()
 }
 
-fn last_exit(status: &WorkloadStatus) -> Option<wire::LastExit> {
+pub(super) fn last_exit(status: &WorkloadStatus) -> Option<wire::LastExit> {
     let exit = status.container.last_exit.as_ref()?;
     let error = exit.failure_message().filter(|_| !exit.interrupted);
     Some(wire::LastExit {

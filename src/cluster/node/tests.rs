@@ -9,7 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::domain::cluster::assignment::{Head, digest};
 use crate::domain::ids::{InstanceId, Token, WorkloadKey};
-use crate::domain::report::{InstanceReport, InstanceStatus, NodeReport};
+use crate::domain::report::{Details, InstanceReport, InstanceStatus, NodeReport};
 use crate::testkit::cluster::{Call, FakePlatform, HookedStore, MemoryStore, Phase};
 
 const TIMING: ClusterTiming = ClusterTiming::DEFAULT;
@@ -325,7 +325,8 @@ fn oversized_reports_are_reduced() {
     let mut fixture = Fixture::connected();
     let long = "x".repeat(limits::CLUSTER_REPORT_BYTES);
     let report = fixture.reports().instances.values_mut().next().unwrap();
-    report.status.as_mut().unwrap().details = json!(long).into();
+    report.status.as_mut().unwrap().details =
+        Details { image: long.clone(), ..Default::default() }.into();
     let conditions = vec![json!({"type": "DiskPressure", "message": long}); 20];
     fixture.reports().node.conditions = serde_json::from_value(json!(conditions)).unwrap();
     fixture.tick();

@@ -27,6 +27,8 @@ pub use restart_history::RestartHistory;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::domain::ids::{BootId, ContainerId, Origin, Source, Uid};
 use crate::domain::message::Message;
 use crate::domain::spec::WorkloadManifest;
@@ -34,7 +36,8 @@ use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 
 /// The desired state of a workload.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
 pub enum Desired {
     /// The workload should be running, or, if it is a job, run to completion.
     Running,

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{InstanceReport, InstanceStatus, NodeApi, NodeReport, ReportedCondition};
+use super::{Details, InstanceReport, InstanceStatus, NodeApi, NodeReport, ReportedCondition};
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::ids::{InstanceId, Source, WorkloadKey};
 use crate::domain::record::Desired;
@@ -22,7 +22,7 @@ use crate::domain::status::{ConditionType, NodeStatus, State, StatusReason, Work
 pub fn instance_reports(
     node: &NodeStatus,
     workloads: &[Arc<WorkloadStatus>],
-    mut details: impl FnMut(&WorkloadStatus) -> serde_json::Value,
+    mut details: impl FnMut(&WorkloadStatus) -> Details,
 ) -> Option<BTreeMap<InstanceId, InstanceReport>> {
     let instances = || workloads.iter().filter_map(|one| Some((one, one.instance.as_deref()?)));
     let is_inspecting =

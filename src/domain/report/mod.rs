@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::cluster::desired::Controls;
@@ -13,6 +12,11 @@ use crate::domain::spec::Condition;
 pub use crate::domain::status::{AssignmentRejection, UpdateState};
 
 pub mod build;
+mod details;
+
+pub use details::{
+    DependencyStatus, Details, EncodedDetails, FailedUpdate, LastExit, MessageParts,
+};
 
 /// The leased value that shows that a node is up, and identifies the agent that holds its name.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -108,37 +112,6 @@ pub struct InstanceStatus {
     /// True if a user started the instance on its node although the leader had stopped it for a
     /// dependency's update. That update then does not wait for the instance to stop.
     pub started_locally: bool,
-    /// The workload as the node's API shows it, without the manifest and without the fields that
-    /// change continuously. Used only for display, never for the leader's decisions.
-    pub details: Details,
+    /// The rest of the status, which the API shows and the leader never reads.
+    pub details: EncodedDetails,
 }
-
-/// The JSON of [`InstanceStatus::details`]. It stays text until it is displayed, because a parsed
-/// tree takes several times as much of a coordinator's memory.
-#[derive(Serialize, Deserialize, Clone, Debug, Default)]
-pub struct Details(Option<Box<RawValue>>);
-
-impl Details {
-    /// Returns the parsed details, or null if they are missing or nested too deeply.
-    pub fn parse(&self) -> serde_json::Value {
-        serde_json::from_str(self.text()).unwrap_or_default()
-    }
-
-    fn text(&self) -> &str {
-        self.0.as_deref().map_or("null", RawValue::get)
-    }
-}
-
-impl From<serde_json::Value> for Details {
-    fn from(value: serde_json::Value) -> Self {
-        Self(serde_json::value::to_raw_value(&value).ok())
-    }
-}
-
-impl PartialEq for Details {
-    fn eq(&self, other: &Self) -> bool {
-        self.text() == other.text()
-    }
-}
-
-impl Eq for Details {}

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// A failed call to the container engine, or a failed check before such a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EngineError {
@@ -63,7 +65,8 @@ pub enum EngineErrorKind {
 }
 
 /// Why an image pull failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
 pub enum PullErrorReason {
     /// The registry's host name does not resolve.
     Dns,

@@ -1,10 +1,13 @@
 //! The health of a container and the result of its last failed probe.
 
+use serde::{Deserialize, Serialize};
+
 use crate::domain::message::Message;
 use crate::limits;
 
 /// The health status of a container since its latest start.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
 pub enum Health {
     /// The health check has no result yet.
     Starting,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::domain::ids::{ContainerId, Source, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{Desired, Exit};
@@ -259,7 +261,7 @@ impl WorkloadStatus {
 }
 
 /// How far the rollout of a workload's desired generation has come.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RolloutPhase {
     /// No container of the workload's desired generation has started yet, or a rebuild is in
     /// progress.
@@ -275,7 +277,7 @@ pub enum RolloutPhase {
 }
 
 /// A change of resource limits that the engine rejected.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RejectedResize {
     /// The workload generation whose resource limits the engine rejected.
     pub generation: u64,

@@ -89,7 +89,10 @@ fn forge_reports(cluster: &TestCluster, node: &str) {
             (report["version"], report["architecture"]) = (MARKUP.into(), MARKUP.into());
             report["conditions"] = json!([{"type": MARKUP, "message": MARKUP}]);
         } else if let Key::InstanceReport(..) = key {
-            for field in ["stateInfo", "errorMessage", "lastError", "image", "containerId"] {
+            for field in ["stateInfo", "errorMessage", "lastError"] {
+                report["status"]["details"][field] = json!([MARKUP]);
+            }
+            for field in ["image", "containerId"] {
                 report["status"]["details"][field] = MARKUP.into();
             }
             report["rejection"] = json!({"generation": 1, "message": MARKUP});

@@ -188,7 +188,7 @@ impl LocalNode for LocalAgent<'_> {
         let world = self.world.lock();
         let agent = world.agent.as_ref()?;
         let workloads: Vec<_> = agent.statuses.values().cloned().collect();
-        let instances = instance_reports(&agent.status, &workloads, |_| serde_json::Value::Null)?;
+        let instances = instance_reports(&agent.status, &workloads, |_| Default::default())?;
         Some(Reports {
             node: node_report(&agent.status, &workloads, "1", "amd64", None),
             instances,

@@ -4,9 +4,9 @@
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use super::details::reported_workload;
 use super::result::instance_result;
 use crate::api::backend::role::Role;
-use crate::api::convert::message::visible_text;
 use crate::api::wire::{self, DesiredState, Reason, RolloutPhase, RuntimeState, State};
 use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{ParsedWorkload, Placement};
@@ -14,21 +14,17 @@ use crate::domain::coordinator::scheduler;
 use crate::domain::coordinator::status::{InstanceReason, InstanceSummary};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::ids::Source;
-use crate::domain::message::Message;
 use crate::util::text::count_of;
 use crate::util::untrusted;
 
 /// Converts an instance of a cluster workload, or a workload without instances, to its JSON form.
 pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wire::Workload {
     let node = summary.node.and_then(|name| view.nodes().get(name));
-    let details = summary.status.and_then(|status| untrusted::decode(&status.details.parse()));
-    let mut item: wire::Workload = details.unwrap_or_default();
-    redact(&mut item, role);
+    let mut item = summary.status.map(|it| reported_workload(it, role)).unwrap_or_default();
     item.application = summary.workload.application.to_string();
     item.name = summary.workload.name.to_string();
     item.source = Source::Cluster.as_str().to_owned();
     item.node = summary.node.map(ToString::to_string).unwrap_or_default();
-    (item.manifest, item.labels) = Default::default();
     let mut cluster = wire::ClusterInstance {
         id: summary.id.map(|id| untrusted::text(id.as_str())).unwrap_or_default(),
         pending: item.cluster.take().is_some_and(|reported| reported.pending),
@@ -67,23 +63,6 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
     set_state(&mut item, summary);
     item.result = instance_result(&item, &cluster, summary.status.map(|it| &it.update), role);
     wire::Workload { cluster: Some(cluster), ..item }
-}
-
-/// Removes the probe and container output that a client with `role` cannot see on a node either.
-fn redact(item: &mut wire::Workload, role: Role) {
-    let failed_update = item.failed_update.as_mut().map(|update| {
-        update.output.retain(|_| role == Role::Admin);
-        &mut update.message
-    });
-    let messages = [
-        &mut item.state_info,
-        &mut item.error_message,
-        &mut item.last_error,
-        &mut item.result.message,
-    ];
-    for text in messages.into_iter().chain(failed_update) {
-        *text = visible_text(&Message::from_stored(std::mem::take(text)), role);
-    }
 }
 
 fn set_desired_state(

@@ -16,13 +16,15 @@ use bargee::domain::cluster::keys::{Key, assignments_prefix};
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::{EngineKind, InstanceId, NodeName, Token, WorkloadKey};
+use bargee::domain::record::Desired;
 use bargee::domain::report::{
-    Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport, UpdateState,
+    Details, Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport, UpdateState,
 };
+use bargee::domain::status::{Reason, RolloutPhase};
 use bargee::domain::time::{Millis, Now};
 use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::api::http::{Connection, HttpResponse};
 use crate::support::fake_backend::{FakeBackend, READ_ONLY_TOKEN, TestServer, serve_in_cluster};
@@ -223,13 +225,14 @@ impl Cluster {
 }
 
 fn running(generation: u64) -> InstanceStatus {
-    let details = json!({
-        "containerId": "c-web",
-        "desiredState": "running",
-        "reason": "Running",
-        "observedGeneration": generation,
-        "rollout": {"phase": "Complete", "generation": generation},
-    });
+    let details = Details {
+        container_id: "c-web".into(),
+        desired_state: Some(Desired::Running),
+        reason: Reason::Running,
+        observed_generation: generation,
+        rollout_phase: Some(RolloutPhase::Complete),
+        ..Default::default()
+    };
     InstanceStatus {
         generation,
         state: "Running(Ok)".into(),

@@ -1,6 +1,7 @@
 //! Tests the routes that deploy, list and act on cluster workloads.
 
-use bargee::domain::report::AssignmentRejection;
+use bargee::domain::deploy_result::DeployReason;
+use bargee::domain::report::{AssignmentRejection, Details};
 use serde_json::{Value, json};
 
 use super::{Cluster, manifest};
@@ -46,8 +47,9 @@ fn result_is_the_nodes_only_while_its_report_is_current() {
     let result = || cluster.list("/ms", &["/result/generation", "/result/reason"]);
     cluster.deploy("web", "node=n1");
     cluster.report("n1", |report| {
-        let result = json!({"generation": 1, "status": "Succeeded", "reason": "Completed"});
-        report.status.as_mut().unwrap().details = json!({"result": result}).into();
+        let details =
+            Details { result_reason: Some(DeployReason::Completed), ..Default::default() };
+        report.status.as_mut().unwrap().details = details.into();
     });
     assert_eq!(result(), json!([[1, "Completed"]]));
     cluster.change("POST", "/deploy/microservices:apply", &manifest("web", "user: app"));
@@ -168,11 +170,11 @@ fn report_cannot_pose_as_another_workload_or_carry_escape_sequences() {
     cluster.report("n1", |report| {
         let status = report.status.as_mut().unwrap();
         status.state = "\u{1b}[2J".into();
-        status.details = json!({
+        let details = json!({
             "uid": "other", "application": "bank", "name": "vault", "node": "n2", "generation": 9,
-            "manifest": {"forged": true}, "stateInfo": "\u{1b}[2Ja\nb", "ports": ["\u{9b}"],
-        })
-        .into();
+            "manifest": {"forged": true}, "stateInfo": ["\u{1b}[2Ja\nb"], "ports": ["\u{9b}"],
+        });
+        status.details = serde_json::from_value(details).unwrap();
     });
     cluster.edit_node_report("n1", |report| report.version = "\u{1b}[2J".into());
     let fields = ["/uid", "/application", "/name", "/node", "/generation", "/manifest/forged"];
@@ -209,14 +211,14 @@ fn read_only_token_sees_no_manifest_output_or_proxy_token() {
     cluster.change("POST", "/deploy/microservices:apply?node=n1", &text);
     cluster.change("POST", "/nodes/n1/set", r#"{"pool":"edge"}"#);
     cluster.advertise("n1", "127.0.0.1:1", "secret");
-    let probe = "exitCode=1 output=secret";
+    let probe = ["exitCode=1", " output=secret"];
     cluster.report("n1", |report| {
-        report.status.as_mut().unwrap().details = json!({
+        let details = json!({
             "stateInfo": probe, "errorMessage": probe, "lastError": probe,
             "failedUpdate": {"generation": 1, "message": probe, "output": ["secret"]},
-            "result": {"generation": 1, "status": "Failed", "reason": "RolledBack", "message": probe},
-        })
-        .into();
+            "resultReason": "RolledBack", "resultMessage": probe,
+        });
+        report.status.as_mut().unwrap().details = serde_json::from_value(details).unwrap();
     });
     let paths = "/ms /ms/web /events /nodes /nodes/n1 /nodes/n1/resources /pools/edge/resources";
     for path in paths.split(' ').chain([""]) {

@@ -26,7 +26,7 @@ fn terminal<'a>(
             cluster.report(node, |report| {
                 obey(report);
                 if now_ms <= limits::DEPLOY_MIN_RUNNING_MS {
-                    set_result(report, "Progressing", "WaitingForUptime", "");
+                    set_result(report, "WaitingForUptime", "");
                 }
                 edit(report);
             });
@@ -58,29 +58,28 @@ fn obey(report: &mut InstanceReport) {
 fn fail_generation_2(report: &mut InstanceReport) {
     let Some(status) = report.status.as_mut().filter(|it| it.generation == 2) else { return };
     status.update = UpdateState::Failed("exit code 1".into());
-    let failed = json!({"generation": 2, "message": "exit code 1", "output": ["boom"]});
-    let rollout = json!({"phase": "RolledBack", "generation": 2});
-    let details = json!({"failedUpdate": failed, "rollout": rollout, "observedGeneration": 1});
+    let failed = json!({"generation": 2, "message": ["exit code 1"], "output": ["boom"]});
+    let details =
+        json!({"failedUpdate": failed, "rolloutPhase": "RolledBack", "observedGeneration": 1});
     set_status(report, "Running(Ok)", details);
-    set_result(report, "Failed", "RolledBack", "exit code 1");
+    set_result(report, "RolledBack", "exit code 1");
 }
 
 /// Sets the deploy result in an instance's report, unless the instance is stopped.
-fn set_result(report: &mut InstanceReport, status: &str, reason: &str, message: &str) {
-    let Some(own) = report.status.as_ref().filter(|it| !it.controls.stopped) else { return };
-    let result = json!({
-        "generation": own.generation, "status": status, "reason": reason, "message": message,
-    });
-    set_status(report, "Running(Ok)", json!({"result": result}));
+fn set_result(report: &mut InstanceReport, reason: &str, message: &str) {
+    if report.status.as_ref().is_some_and(|status| !status.controls.stopped) {
+        let result = json!({"resultReason": reason, "resultMessage": [message]});
+        set_status(report, "Running(Ok)", result);
+    }
 }
 
 /// Sets the workload state in an instance's report, and overwrites the status fields in `details`.
 fn set_status(report: &mut InstanceReport, state: &str, details: Value) {
     let Some(status) = &mut report.status else { return };
     status.state = state.to_owned();
-    let mut merged = status.details.parse();
+    let mut merged = json!(status.details);
     merged.as_object_mut().unwrap().extend(details.as_object().unwrap().clone());
-    status.details = merged.into();
+    status.details = serde_json::from_value(merged).unwrap();
 }
 
 /// Returns a cluster in which `shop/web` runs on the nodes `n1` and `n2`.

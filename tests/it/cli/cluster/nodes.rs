@@ -84,7 +84,8 @@ fn export_can_be_deployed_to_an_empty_cluster() {
 fn control_characters_in_reports_do_not_reach_the_terminal() {
     const TEXT: &str = "evil\u{1b}[2J\u{9b}\u{7f}\r";
     let cluster = web_on_two_nodes();
-    let details = json!({"stateInfo": TEXT, "image": TEXT, "dependencies": [{"name": TEXT}]});
+    let details =
+        json!({"stateInfo": [TEXT], "image": TEXT, "dependencies": {"shop/db": {"state": TEXT}}});
     cluster.report("n1", |report| set_status(report, TEXT, details.clone()));
     cluster.edit_node_report("n1", |report| {
         report.version = TEXT.into();

@@ -163,8 +163,8 @@ fn actions_report_what_the_node_could_not_do() {
     let with = |command, state, details: serde_json::Value| {
         run(command, &|report| set_status(report, state, details.clone()))
     };
-    let failed_start = json!({"lastError": "port in use", "lastErrorAt": 1, "failureCount": 1});
-    let failed_pull = json!({"lastError": "no image", "lastErrorAt": 1, "containerId": "c0"});
+    let failed_start = json!({"lastError": ["port in use"], "lastErrorAt": 1, "failureCount": 1});
+    let failed_pull = json!({"lastError": ["no image"], "lastErrorAt": 1, "containerId": "c0"});
     let too_small = json!({"rejectedResize": {"generation": 2, "message": "too small"}});
     let transcripts = [
         with("start --cluster --node n1 web", "Pending(Starting)", failed_start),

@@ -157,7 +157,7 @@ fn dependent(name: &str, dependency: &str) -> Arc<WorkloadManifest> {
 impl World {
     fn instance_reports(&self) -> Option<BTreeMap<InstanceId, InstanceReport>> {
         let workloads: Vec<_> = self.workload_statuses.values().cloned().collect();
-        instance_reports(&self.status, &workloads, |_| serde_json::Value::Null)
+        instance_reports(&self.status, &workloads, |_| Default::default())
     }
 
     fn report(&self, instance: &str) -> InstanceReport {
