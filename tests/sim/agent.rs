@@ -131,6 +131,7 @@ impl World {
         self.trace_line(|| format!("agent {agent_id} starts"));
         self.agent = Some(Agent::new(agent_id, self.now, reconciler));
         self.mark_unknown_history(true);
+        self.track_loaded_records();
         self.apply_effects(effects);
         self.dispatch();
         self.check_agent_start();
@@ -250,6 +251,7 @@ impl World {
         }
         self.steps += 1;
         self.apply_effects(effects);
+        self.check_clean_records();
         self.dispatch();
     }
 
@@ -576,9 +578,11 @@ impl Agent {
         let active = self.workers.jobs_in_flight
             + self.workers.starts_in_flight.len()
             + self.workers.pulls_in_flight.len();
-        active == 0
-            && self.commits.in_flight.is_empty()
-            && self.commits.queued.is_empty()
-            && self.commits.waiting_operations.is_empty()
+        active == 0 && !self.is_committing() && self.commits.waiting_operations.is_empty()
+    }
+
+    /// Returns true if a commit is queued, or the reconciler has not received its result yet.
+    pub fn is_committing(&self) -> bool {
+        !self.commits.in_flight.is_empty() || !self.commits.queued.is_empty()
     }
 }

@@ -78,6 +78,8 @@ pub enum PlantedBug {
     HidesDirectoryWorkloads,
     /// Planted bug: every container list causes a store commit.
     CommitsWhenIdle,
+    /// Planted bug: the backoff of a workload changes in memory but not in the store.
+    ForgetsToSaveBackoff,
     /// Planted bug: container restarts are counted twice.
     CountsTwice,
     /// Planted bug: unhealthy containers are not stopped.
@@ -140,6 +142,12 @@ impl Mutation {
     pub fn loses_commits(&self, group: &[Commit]) -> bool {
         self.bug == PlantedBug::LosesDesiredState
             && group.iter().any(|commit| commit.changes_desired_state)
+    }
+
+    /// Returns true if the planted bug makes stored records wrong in order to test another checker
+    /// than `clean-records`, which would otherwise end the run first.
+    pub fn damages_store_for_other_checker(&self) -> bool {
+        matches!(self.bug, PlantedBug::LosesDesiredState | PlantedBug::DropsRollbackManifests)
     }
 
     /// Returns true if the bug planted by the mutation test makes the engine skip container
@@ -206,6 +214,15 @@ impl Mutation {
             (PlantedBug::DropsRollbackManifests, Effect::Persist(commit)) => {
                 let mut commit = commit.clone();
                 commit.writes.iter_mut().for_each(drop_container_manifests);
+                return mutated.push(Effect::Persist(commit));
+            }
+            (PlantedBug::ForgetsToSaveBackoff, Effect::Persist(commit)) => {
+                let mut commit = commit.clone();
+                for write in &mut commit.writes {
+                    if let Write::Update(record) = write {
+                        Arc::make_mut(record).backoff = Default::default();
+                    }
+                }
                 return mutated.push(Effect::Persist(commit));
             }
             (_, Effect::Run(operation)) => {
@@ -394,6 +411,7 @@ detection_tests! {
     detects_create_without_journal_entry: SkipsIntents, "intents", 0;
     detects_signal_to_foreign_container: SignalsForeignContainers, "foreign-container", 3;
     detects_lost_acknowledged_change: LosesDesiredState, "durability", 0;
+    detects_change_that_is_never_saved: ForgetsToSaveBackoff, "clean-records", 0;
     detects_decreasing_generation: InflatesGeneration, "published-status", 0;
     detects_response_before_status_is_published: RespondsBeforePublishing, "responses", 0;
     detects_missing_response: DropsResponses, "requests", 2;

@@ -209,6 +209,11 @@ impl Store {
         Ok(())
     }
 
+    /// Returns true if the workload's stored record is from a commit that was reported as failed.
+    pub fn is_uncertain(&self, uid: &Uid) -> bool {
+        self.uncertain.updated.contains(uid)
+    }
+
     /// Returns true if a workload record names this container as its current, next or previous one.
     pub fn is_known(&self, name: &str) -> bool {
         self.durable.records.values().any(|record| {

@@ -69,6 +69,13 @@ impl Reconciler {
         }
     }
 
+    /// Returns the workload records that have no changes waiting to be written. Once all commits
+    /// have finished, the simulator compares them with the store.
+    #[cfg(feature = "testkit")]
+    pub fn clean_records(&self) -> impl Iterator<Item = &crate::domain::record::WorkloadRecord> {
+        self.cx.workloads.iter().filter(|workload| !workload.is_dirty()).map(Workload::record)
+    }
+
     /// Returns the effects that write all unsaved workload state. Called during a graceful
     /// shutdown.
     pub fn flush_all(&mut self) -> Vec<Effect> {

@@ -45,7 +45,7 @@ impl Reconciler {
             Decision::RetireForUpdate => workload.retire_for_update(context),
             Decision::RollBack => workload.roll_back(),
             Decision::Recreate => workload.forget_current(),
-            Decision::RestartDone => workload.record_mut().requests.restart.complete(),
+            Decision::RestartDone => workload.complete_restart(),
             Decision::Pull => self.images.begin_pull(&mut self.cx, &mut self.tasks, uid),
             Decision::DeleteRecord => {
                 let commit = self.journal.commit_deletion(&mut self.cx, uid);

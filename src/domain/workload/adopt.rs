@@ -71,7 +71,6 @@ impl Workload {
     }
 
     fn adopt_untracked(&mut self, found: ContainerRecord, context: Context) {
-        self.persist.dirty = true;
         if let Some(current) = self.container(Slot::Current)
             && !self.is_absent(Slot::Current)
             && (self.rebuild_pending()
@@ -81,7 +80,7 @@ impl Workload {
             // record. The agent still rolls that update back if the container fails before it is
             // stable.
             self.retire_slot(Slot::Next);
-            self.record.next = Some(Box::new(found));
+            self.record.edit().next = Some(Box::new(found));
             self.set_observation(Slot::Next, Observation::Unknown);
             return;
         }
@@ -112,18 +111,18 @@ impl Workload {
         let revision = self.revision_to_recreate().cloned();
         self.retire_slot(Slot::Current);
         let rebuild = revision.as_ref().map_or(found.rebuild, |revision| revision.rebuild);
-        self.record.current = Some(ContainerRecord { rebuild, ..found });
+        self.record.edit().current = Some(ContainerRecord { rebuild, ..found });
         self.set_observation(Slot::Current, Observation::Unknown);
         if let Some(revision) = revision {
             self.inherit_revision(revision);
         }
-        self.record.runs.last_exit = None;
+        self.record.edit().runs.last_exit = None;
     }
 
     /// Adopts a container that the agent created while it used a different database, for a workload
     /// that has no container yet.
     pub fn adopt_foreign(&mut self, container: ContainerRecord) {
-        self.record_mut().current = Some(container);
+        self.record.edit().current = Some(container);
         self.set_observation(Slot::Current, Observation::Unknown);
         self.blocked_on = None;
     }

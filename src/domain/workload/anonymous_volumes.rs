@@ -42,7 +42,9 @@ impl Workload {
     /// Records the image `VOLUME` paths at which an inspected container has a volume.
     pub(super) fn record_anonymous_volumes(&mut self, details: &ContainerDetails) {
         for path in &details.anonymous_volumes {
-            self.persist.dirty |= self.record.anonymous_volumes.insert(path.clone());
+            if !self.record.anonymous_volumes.contains(path) {
+                self.record.edit().anonymous_volumes.insert(path.clone());
+            }
         }
     }
 

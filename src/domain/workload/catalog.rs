@@ -101,7 +101,9 @@ impl Workload {
 
     /// Ends the delay before the workload's next start, or before the retry of its failed update.
     pub fn skip_backoff(&mut self, context: Context) {
-        self.persist.dirty |= self.record.backoff.until.take().is_some();
+        if self.record.backoff.until.is_some() {
+            self.record.edit().backoff.until = None;
+        }
         self.retry_update_now(context);
     }
 }

@@ -41,7 +41,7 @@ impl Workload {
     /// observed about the workload on the previous one.
     pub fn mark_engine_lost(&mut self, context: Context) {
         let since = BootScopedInstant::after(Millis(0), context);
-        self.record_mut().engine_lost_since = Some(since);
+        self.record.edit().engine_lost_since = Some(since);
         for slot in Slot::ALL {
             self.set_observation(slot, Observation::Unknown);
         }
@@ -57,7 +57,7 @@ impl Workload {
     /// Ends the workload's wait for a replaced engine to return. A container that exited in the
     /// meantime counts as interrupted along with its engine, not as crashed.
     pub fn clear_engine_lost(&mut self) {
-        self.record_mut().engine_lost_since = None;
+        self.record.edit().engine_lost_since = None;
         self.observed.missed_events = true;
         self.pull.pulled_generation = 0;
         self.operation.retry_at = None;

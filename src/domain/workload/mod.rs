@@ -92,7 +92,7 @@ impl Slot {
 #[derive(Debug)]
 pub struct Workload {
     /// The part of the workload's state that is persisted.
-    record: WorkloadRecord,
+    record: persist::TrackedRecord,
     /// The spec hash of the workload's current manifest.
     desired_hash: SpecHash,
     /// The external condition that keeps the workload from starting, if any.
@@ -131,7 +131,7 @@ impl Workload {
         let logged = failure_log::LoggedState::new(record.runs.crash_looping);
         Self {
             desired_hash: record.drop_unrecoverable_revisions(),
-            record,
+            record: persist::TrackedRecord::new(record),
             blocked_on: None,
             catalog_gate: None,
             assigned_cpus: None,
@@ -173,14 +173,19 @@ impl Workload {
     /// spec from which a container will be recreated. `slot` says which container, such as the
     /// current one or its replacement.
     pub fn container(&self, slot: Slot) -> Option<&ContainerRecord> {
-        let is_created = |container: &&ContainerRecord| container.id.is_some();
+        let is_revision = |container: &ContainerRecord| {
+            container.id.is_none() && matches!(slot, Slot::Current | Slot::Previous)
+        };
+        self.container_or_revision(slot).filter(|container| !is_revision(container))
+    }
+
+    /// Like [`Self::container`], but also returns a saved spec that has no container.
+    fn container_or_revision(&self, slot: Slot) -> Option<&ContainerRecord> {
         match slot {
-            Slot::Current => self.record.current.as_ref().filter(is_created),
+            Slot::Current => self.record.current.as_ref(),
             Slot::Next => self.record.next.as_deref(),
             Slot::Retired => self.record.retired.first(),
-            Slot::Previous => {
-                self.record.previous.as_ref().map(|target| &target.container).filter(is_created)
-            }
+            Slot::Previous => self.record.previous.as_ref().map(|target| &target.container),
         }
     }
 
@@ -190,12 +195,16 @@ impl Workload {
         Slot::ALL.into_iter().find(|&slot| self.container_id(slot) == Some(id))
     }
 
-    fn container_mut(&mut self, slot: Slot) -> Option<&mut ContainerRecord> {
+    /// Returns the container or saved spec in `slot` for modification. If there is one, the
+    /// workload's record is marked as dirty.
+    fn edit_container(&mut self, slot: Slot) -> Option<&mut ContainerRecord> {
+        self.container_or_revision(slot)?;
+        let record = self.record.edit();
         match slot {
-            Slot::Current => self.record.current.as_mut(),
-            Slot::Next => self.record.next.as_deref_mut(),
-            Slot::Retired => self.record.retired.first_mut(),
-            Slot::Previous => self.record.previous.as_mut().map(|target| &mut target.container),
+            Slot::Current => record.current.as_mut(),
+            Slot::Next => record.next.as_deref_mut(),
+            Slot::Retired => record.retired.first_mut(),
+            Slot::Previous => record.previous.as_mut().map(|target| &mut target.container),
         }
     }
 

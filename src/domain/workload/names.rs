@@ -54,7 +54,7 @@ impl Workload {
         let absent = self.is_absent(Slot::Next) && !self.is_stale(Slot::Next);
         if absent && !may_be_created {
             self.names.resolved.push(next.name.clone());
-            self.record_mut().next = None;
+            self.record.edit().next = None;
         }
     }
 
@@ -87,9 +87,9 @@ impl Workload {
             return self.pop_retired();
         }
         let is_superseded = self.is_superseded(Slot::Next);
-        if let Some(next) = self.record.next.take() {
-            self.names.resolved.push(next.name);
-            self.persist.dirty = true;
+        if let Some(next) = &self.record.next {
+            self.names.resolved.push(next.name.clone());
+            self.record.edit().next = None;
         }
         if !is_superseded {
             let text = "the name is taken by a container that bargee does not manage; that \

@@ -2,7 +2,9 @@
 //! with the results of inspects.
 
 use crate::domain::ids::ContainerId;
-use crate::domain::record::{Backoff, BootScopedInstant, Desired, NextStart, Run, RunHealth};
+use crate::domain::record::{
+    Backoff, BootScopedInstant, ContainerRecord, Desired, NextStart, Run, RunHealth,
+};
 use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, Observation};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
@@ -219,12 +221,12 @@ impl Workload {
 
     /// Records the ID of a container that was inspected by name, which confirms its create.
     fn record_id(&mut self, slot: Slot, details: &ContainerDetails) {
-        if let Some(container) = self.container_mut(slot)
-            && container.id.as_ref() != Some(&details.id)
+        let is_new = |known: &ContainerRecord| known.id.as_ref() != Some(&details.id);
+        if self.container_or_revision(slot).is_some_and(is_new)
+            && let Some(container) = self.edit_container(slot)
         {
             container.id = Some(details.id.clone());
             let name = container.name.clone();
-            self.persist.dirty = true;
             // A partially created container, such as a pod sandbox without its container, does not
             // confirm the create. The engine may still create the missing part, even after the
             // agent has removed the rest.
@@ -243,7 +245,7 @@ impl Workload {
     /// already ended.
     fn record_run(&mut self, slot: Slot, details: &ContainerDetails, context: Context) {
         let since = BootScopedInstant::after(Millis(0), context);
-        let Some(container) = self.container_mut(slot) else { return };
+        let Some(container) = self.container_or_revision(slot) else { return };
         let known = container.run.as_ref().filter(|run| run.started_at_ns == details.started_at_ns);
         let health = known.and_then(|run| run.health.as_ref());
         let stable = context.timing.stable;
@@ -258,23 +260,24 @@ impl Workload {
             stop_signal: details.stop_signal.clone(),
             health: RunHealth::after_inspect(health, details, context.now.instant, stable),
         };
+        if known == Some(&run) {
+            return;
+        }
         let is_new = known.is_none();
+        let Some(container) = self.edit_container(slot) else { return };
         // Some engines forget resource limits that were changed in place when a container starts,
         // regardless of who started it.
         if is_new && container.resources.resized {
             container.resources.unconfirmed.get_or_insert_default();
         }
-        if container.run.as_ref() != Some(&run) {
-            container.run = Some(run);
-            self.persist.dirty = true;
-        }
+        container.run = Some(run);
         if is_new {
             if slot == Slot::Current && self.record.runs.next_start == NextStart::Restart {
                 self.count_restart(context);
             }
             self.rollout.stopped_until_pulled = false;
-            self.record.runs.next_start = NextStart::Fresh;
-            self.record.backoff =
+            self.record.edit().runs.next_start = NextStart::Fresh;
+            self.record.edit().backoff =
                 Backoff { exponent: self.record.backoff.exponent, ..Backoff::default() };
             self.blocked_on = None;
         }
@@ -307,7 +310,7 @@ impl Workload {
                     self.retire_for_restart(context);
                     self.clear_stop();
                 } else {
-                    self.record_mut().current = None;
+                    self.record.edit().current = None;
                     self.clear_stop();
                 }
                 self.set_observation(slot, Observation::Absent);

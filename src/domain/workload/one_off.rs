@@ -32,10 +32,9 @@ impl Workload {
     /// before the container is stopped.
     pub(super) fn check_timeout(&mut self, context: Context) {
         if self.timeout_at(context).is_some_and(|at| at <= context.now.instant)
-            && let Some(one_off) = &mut self.record.one_off
+            && let Some(one_off) = &mut self.record.edit().one_off
         {
             one_off.timed_out = true;
-            self.persist.dirty = true;
         }
     }
 
@@ -79,11 +78,10 @@ impl Workload {
         let container = self.container_id(slot).cloned();
         let code = if error.exit_code == 0 { EXIT_NOT_STARTED } else { error.exit_code };
         let reason = ExitReason::Exited { code, error: error.to_string() };
-        self.record.runs.last_exit = Some(Exit::new(container, None, reason));
-        self.record.backoff.failures = 0;
-        self.record.backoff.rejections = 0;
+        self.record.edit().runs.last_exit = Some(Exit::new(container, None, reason));
+        self.record.edit().backoff.failures = 0;
+        self.record.edit().backoff.rejections = 0;
         self.persist.flush_now = true;
-        self.persist.dirty = true;
         true
     }
 

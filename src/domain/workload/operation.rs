@@ -207,14 +207,14 @@ impl Workload {
     /// the operation had not been sent and is now canceled. In either case, the workload's record
     /// must be written again.
     pub fn on_write_ahead_failed(&mut self, id: OperationId, context: Context) -> bool {
-        self.persist.dirty = true;
+        self.mark_dirty();
         let is_waiting = |op: &mut InFlight| op.id == id && op.dispatch != Dispatch::Sent;
         let Some(canceled) = self.operation.in_flight.take_if(is_waiting) else { return false };
         if matches!(canceled.kind, InFlightKind::Signal(_)) && !self.stop.is_repeated {
             // The stop signal was never sent, so drop the stop request. A later exit then does not
             // count as requested, and an unhealthy container that recovers before the retry keeps
             // running.
-            self.record.requests.stop = None;
+            self.record.edit().requests.stop = None;
         }
         self.stop.deadline = None;
         self.postpone_until(context.now.instant + context.timing.retry);
@@ -243,7 +243,7 @@ impl Workload {
 
     /// Records that the commit which deletes the workload's record is in flight.
     pub fn begin_record_deletion(&mut self, id: OperationId, commit: CommitId) {
-        self.persist.dirty = false;
+        self.record.cancel_write();
         let kind = InFlightKind::DeleteRecord(commit);
         self.operation.in_flight =
             Some(InFlight { id, kind, dispatch: Dispatch::Sent, resource_update: None });

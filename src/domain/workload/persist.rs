@@ -1,16 +1,58 @@
 //! Gives access to a workload's record and tracks whether it must be written to the store.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::domain::record::WorkloadRecord;
 use crate::domain::workload::Workload;
 
-/// Whether a workload's in-memory record differs from the stored one, and how urgently it must be
-/// written.
+/// A workload's record that marks itself as dirty when it is changed.
+///
+/// There is no `DerefMut`, so that code such as `if let Some(x) = &mut record.x` cannot cause a
+/// write by accident.
+#[derive(Debug)]
+pub(super) struct TrackedRecord {
+    record: WorkloadRecord,
+    /// True if the record has changes that are not written to the store yet.
+    dirty: bool,
+}
+
+impl TrackedRecord {
+    /// Wraps a record that is already in the store.
+    pub(super) fn new(record: WorkloadRecord) -> Self {
+        Self { record, dirty: false }
+    }
+
+    /// Returns the record for modification, and marks it as dirty. Check first that there is
+    /// something to change, because an idle agent must write nothing.
+    pub(super) fn edit(&mut self) -> &mut WorkloadRecord {
+        self.dirty = true;
+        &mut self.record
+    }
+
+    /// Returns the record for modification without marking it as dirty, so that the change is only
+    /// written along with a later one. The caller must say why a restarted agent does not need it.
+    pub(super) fn edit_without_saving(&mut self) -> &mut WorkloadRecord {
+        &mut self.record
+    }
+
+    /// Cancels the write of any changes, because the record is being deleted from the store.
+    pub(super) fn cancel_write(&mut self) {
+        self.dirty = false;
+    }
+}
+
+impl Deref for TrackedRecord {
+    type Target = WorkloadRecord;
+
+    fn deref(&self) -> &WorkloadRecord {
+        &self.record
+    }
+}
+
+/// When a workload's record may or must be written.
 #[derive(Debug, Default)]
 pub(super) struct PersistState {
-    /// True if the workload's record has changes that are not written to the store yet.
-    pub(super) dirty: bool,
     /// True if the workload has finished and its record must be written to the store immediately.
     /// Otherwise the job would run again after a power cut.
     pub(super) flush_now: bool,
@@ -25,28 +67,21 @@ impl Workload {
         &self.record
     }
 
-    /// Returns the workload's persisted record for modification, and marks it as having unsaved
-    /// changes.
-    pub fn record_mut(&mut self) -> &mut WorkloadRecord {
-        self.persist.dirty = true;
-        &mut self.record
-    }
-
     /// Returns the workload's persisted record for modification without marking it as unsaved. The
     /// caller must commit the change to the store, or have done so already.
     pub fn committed_record_mut(&mut self) -> &mut WorkloadRecord {
-        &mut self.record
+        &mut self.record.record
     }
 
     /// Returns true if the workload's record has changes that are not written to the store yet.
     pub fn is_dirty(&self) -> bool {
-        self.persist.dirty
+        self.record.dirty
     }
 
     /// Makes the next flush to the store write the workload's record, for example because its last
     /// write failed.
     pub fn mark_dirty(&mut self) {
-        self.persist.dirty = true;
+        self.record.dirty = true;
     }
 
     /// Returns true if the workload's record must be written to the store without waiting for the
@@ -57,8 +92,8 @@ impl Workload {
 
     /// Returns a copy of the workload's record for the store. The record then counts as written.
     pub fn begin_write(&mut self) -> Arc<WorkloadRecord> {
-        self.persist.dirty = false;
-        Arc::new(self.record.clone())
+        self.record.dirty = false;
+        Arc::new(self.record().clone())
     }
 
     /// Returns true while a change to the desired state is being committed.

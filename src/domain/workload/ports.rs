@@ -1,6 +1,6 @@
 //! Tells which host ports a workload should have and which ones its containers have now.
 
-use crate::domain::record::{BootScopedInstant, ContainerRecord, Desired, FailedUpdate, Retry};
+use crate::domain::record::{BootScopedInstant, ContainerRecord, Desired};
 use crate::domain::spec::Port;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
@@ -76,10 +76,8 @@ impl Workload {
         } else {
             self.fail_verification(failure, context);
         }
-        if let Some(FailedUpdate { retry, .. }) = self.record.errors.failed_update.as_deref_mut()
-            && let Some(instant) = retry_at
-        {
-            *retry = Retry::At(BootScopedInstant { boot: context.boot.clone(), instant });
+        if let Some(instant) = retry_at {
+            self.schedule_retry(BootScopedInstant { boot: context.boot.clone(), instant });
         }
     }
 }

@@ -187,7 +187,7 @@ impl Workload {
     /// Adds jitter to the retry time after a failed image pull. This is the retry of the workload's
     /// start if one is scheduled, and otherwise the retry of its update.
     fn add_jitter_to_retry(&mut self, context: Context) {
-        let record = &mut self.record;
+        let record = self.record.edit();
         let update = record.errors.failed_update.as_mut().map(|failed| &mut failed.retry);
         if let (Some(at), _) | (None, Some(Retry::At(at))) = (&mut record.backoff.until, update) {
             at.instant = backoff::with_jitter(at.instant, context.now.instant, &record.uid);

@@ -58,10 +58,9 @@ impl Workload {
     /// containers. Its actual limits are unknown until the engine responds. `slot` says which
     /// container, such as the current one or its replacement.
     pub(super) fn mark_limits_unconfirmed(&mut self, slot: Slot, sent: Resources) {
-        if let Some(container) = self.container_mut(slot) {
+        if let Some(container) = self.edit_container(slot) {
             container.resources.resized = true;
             container.resources.unconfirmed = Some(Box::new(sent));
-            self.persist.dirty = true;
         }
     }
 
@@ -70,7 +69,7 @@ impl Workload {
     pub fn invalidate_limits(&mut self) {
         // Rewrite the workload's record in any case, because the resource limits in the stored row
         // may be the ones that are wrong.
-        let Some(current) = &mut self.record_mut().current else { return };
+        let Some(current) = &mut self.record.edit().current else { return };
         let any = Resources {
             cpus_milli: Some(0),
             memory_bytes: Some(0),
@@ -139,17 +138,16 @@ impl Workload {
     pub fn on_resize_applied(&mut self, slot: Slot, sent: Option<ResourceUpdate>) {
         let Some(ResourceUpdate { to: limits, .. }) = sent else { return };
         let desired_hash = self.desired_hash.clone();
-        let Some(container) = self.container_mut(slot) else { return };
+        let Some(container) = self.edit_container(slot) else { return };
         container.resources =
             AppliedResources { limits, resized: true, unconfirmed: None, retry_at: None };
         let uses_desired_spec = slot == Slot::Current && container.spec_hash == desired_hash;
         if uses_desired_spec && self.failed_update().is_some() && !self.update_in_backoff() {
             // The engine has now accepted the resource limits that it rejected earlier, so clear
             // the failed update that recorded the rejection.
-            self.record.errors.failed_update = None;
-            self.record.errors.current = Message::default();
+            self.record.edit().errors.failed_update = None;
+            self.record.edit().errors.current = Message::default();
         }
-        self.persist.dirty = true;
         self.update_observed_generation();
     }
 
@@ -192,7 +190,7 @@ impl Workload {
             // either to restore the old limits or to move the container off other workloads'
             // dedicated CPUs. Leave the container as it is and retry in an hour.
             let at = context.now.instant + backoff::update_delay(u32::MAX);
-            if let Some(container) = self.container_mut(Slot::Current) {
+            if let Some(container) = self.edit_container(Slot::Current) {
                 container.resources.unconfirmed = None;
                 container.resources.retry_at = Some(at);
             }
@@ -202,10 +200,11 @@ impl Workload {
         // Include the workload's generation in the error, because undoing the rejected change of
         // resource limits creates a newer generation.
         let generation = self.record.generation;
-        self.record.errors.last = format!("generation {generation} was rejected: {error}").into();
+        self.record.edit().errors.last =
+            format!("generation {generation} was rejected: {error}").into();
         self.rollout.rejected_resize =
             Some(RejectedResize { generation, message: error.to_string() });
-        self.record.errors.failed_update =
+        self.record.edit().errors.failed_update =
             Some(Box::new(self.next_failed_update(&error.into(), None, context)));
     }
 
@@ -214,15 +213,15 @@ impl Workload {
     pub(super) fn update_observed_generation(&mut self) {
         let resize_pending = self.needs_resize() || self.update_in_backoff();
         let is_resizing = self.record.pre_resize_manifest.is_some();
-        if is_resizing && self.pending_resize(Slot::Current).is_none() {
+        if is_resizing && !resize_pending && self.pending_resize(Slot::Current).is_none() {
             // Drop the manifest that was saved for undoing a change of resource limits, now that
             // the new limits are applied. Keep that manifest if the engine rejected the new limits.
-            self.record.pre_resize_manifest.take_if(|_| !resize_pending);
+            self.record.edit().pre_resize_manifest = None;
         }
         let has_run = self.details(Slot::Current).is_some_and(|details| details.started_at_ns != 0);
         let is_behind = self.record.observed_generation != self.record.generation;
         if has_run && self.current_has_desired_spec() && !resize_pending && is_behind {
-            self.record_mut().observed_generation = self.record.generation;
+            self.record.edit().observed_generation = self.record.generation;
         }
     }
 }

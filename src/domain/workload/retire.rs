@@ -50,7 +50,7 @@ impl Workload {
             self.cleanup.retired_deadline = None;
         }
         self.cleanup.failed_removals = 0;
-        self.record_mut().retired.push(container);
+        self.record.edit().retired.push(container);
     }
 
     /// Records that removing the first container in the workload's removal queue failed. The other
@@ -66,9 +66,8 @@ impl Workload {
         self.cleanup.failed_removals = self.cleanup.failed_removals.saturating_add(1);
         let has_others = self.record.retired.len() > 1;
         if has_others {
-            self.record.retired.rotate_left(1);
+            self.record.edit().retired.rotate_left(1);
             self.set_observation(Slot::Retired, Observation::Unknown);
-            self.persist.dirty = true;
         } else {
             self.mark_stale(Slot::Retired);
         }
@@ -117,9 +116,10 @@ impl Workload {
             self.release_reserved_name();
         }
         let taken = match slot {
-            Slot::Current => self.record.current.take(),
-            Slot::Next => self.record.next.take().map(|next| *next),
-            Slot::Previous => self.record.previous.take().map(|previous| previous.container),
+            _ if self.container_or_revision(slot).is_none() => None,
+            Slot::Current => self.record.edit().current.take(),
+            Slot::Next => self.record.edit().next.take().map(|next| *next),
+            Slot::Previous => self.record.edit().previous.take().map(|target| target.container),
             Slot::Retired => None,
         };
         let may_exist = |container: &ContainerRecord| slot == Slot::Next || container.id.is_some();
@@ -133,13 +133,12 @@ impl Workload {
     pub fn pop_retired(&mut self) {
         self.mark_retired_not_running();
         if !self.record.retired.is_empty() {
-            let gone = self.record.retired.remove(0);
+            let gone = self.record.edit().retired.remove(0);
             let may_be_created = self.names.unconfirmed_creates.contains(&gone.name);
             self.names.unconfirmed_creates.retain(|name| *name != gone.name);
             let names =
                 if may_be_created { &mut self.names.recheck } else { &mut self.names.resolved };
             names.push(gone.name);
-            self.persist.dirty = true;
         }
         self.set_observation(Slot::Retired, Observation::Unknown);
         self.cleanup.retired_deadline = None;
@@ -152,7 +151,7 @@ impl Workload {
     pub fn discard(&mut self, slot: Slot) {
         if slot == Slot::Current && self.needs_update() {
             // The old revision's restart backoff does not apply to the new revision.
-            self.record.backoff = Default::default();
+            self.record.edit().backoff = Default::default();
         }
         self.retire_slot(slot);
         self.promote_if_created();
@@ -160,7 +159,7 @@ impl Workload {
 
     /// Forgets the current container, which no longer exists, so that a new one is created.
     pub fn forget_current(&mut self) {
-        self.record_mut().current = None;
+        self.record.edit().current = None;
         self.set_observation(Slot::Current, Observation::Unknown);
     }
 
@@ -169,7 +168,7 @@ impl Workload {
     /// record, to detect when the store works again.
     pub fn postpone_removal(&mut self, until: BootInstant) {
         self.cleanup.removal_retry_at = Some(until);
-        self.persist.dirty = true;
+        self.mark_dirty();
     }
 
     /// Records that the application's network was removed, or that the agent has given up on it.

@@ -56,13 +56,18 @@ impl Workload {
         let reserved = self.record.next.as_ref().map(|next| next.name.clone());
         let name = reserved.unwrap_or_else(|| new_name(self.key()));
         let new = self.new_container_record(name);
-        if let Some(next) = &mut self.record.next {
-            self.persist.dirty |= next.generation != new.generation;
-            next.generation = new.generation;
+        if let Some(next) = &mut self.record.edit_without_saving().next {
+            // The image and limits are saved with the container's ID. An agent that crashes before
+            // then removes the container when it replays the journal.
             next.image_id.clone_from(&new.image_id);
             next.resources = new.resources.clone();
+            if next.generation != new.generation
+                && let Some(next) = self.edit_container(Slot::Next)
+            {
+                next.generation = new.generation;
+            }
         } else {
-            self.record_mut().next = Some(Box::new(new.clone()));
+            self.record.edit().next = Some(Box::new(new.clone()));
             // The container name was just generated, so no container can have it yet.
             self.set_observation(Slot::Next, Observation::Absent);
         }
@@ -83,7 +88,7 @@ impl Workload {
 
     /// Records that the engine has created the workload's new container.
     pub fn on_created(&mut self, id: ContainerId) {
-        let Some(next) = &mut self.record.next else { return };
+        let Some(next) = self.edit_container(Slot::Next) else { return };
         next.id = Some(id.clone());
         let name = next.name.clone();
         self.confirm_create(Slot::Next, name);
@@ -91,7 +96,6 @@ impl Workload {
         self.restart.may_be_damaged = false;
         self.pull.failed = false;
         self.blocked_on = None;
-        self.persist.dirty = true;
         let details = ContainerDetails::new(id.clone(), ContainerState::Created);
         self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
         self.promote_if_created();
@@ -268,7 +272,7 @@ impl Workload {
         if slot == Slot::Next && !recreates {
             self.fail_rebuild();
         }
-        let backoff = &mut self.record.backoff;
+        let backoff = &mut self.record.edit().backoff;
         let is_rejected = error.kind == EngineErrorKind::InvalidSpec;
         backoff.failures = backoff.failures.saturating_add(1);
         backoff.rejections = if is_rejected { backoff.rejections.saturating_add(1) } else { 0 };
@@ -281,10 +285,11 @@ impl Workload {
     /// Cancels the backoff after a failed container start, because the cause may be gone. Returns
     /// true if there was a backoff to cancel.
     pub fn retry_failed_start(&mut self) -> bool {
-        let backoff = &mut self.record.backoff;
-        let retries =
-            backoff.failures > 0 && backoff.rejections == 0 && backoff.until.take().is_some();
-        self.persist.dirty |= retries;
+        let backoff = &self.record.backoff;
+        let retries = backoff.failures > 0 && backoff.rejections == 0 && backoff.until.is_some();
+        if retries {
+            self.record.edit().backoff.until = None;
+        }
         retries
     }
 }

@@ -78,7 +78,7 @@ impl Workload {
                 self.record_unhealthy_stop(context);
             }
             self.stop.is_repeated = self.stop_is_recorded(slot);
-            let record = self.record_mut();
+            let record = self.record.edit();
             record.requests.stop =
                 Some(StopRequest { container: id.clone(), started_at_ns, unhealthy });
             record.removal_unblocked = record.desired == Desired::Deleted;
@@ -136,9 +136,16 @@ impl Workload {
         }
     }
 
+    /// Marks the requested restarts as completed.
+    pub fn complete_restart(&mut self) {
+        self.record.edit().requests.restart.complete();
+    }
+
     /// Forgets the stop of the current container, which has exited or was replaced.
     pub(super) fn clear_stop(&mut self) {
-        self.record.requests.stop = None;
+        if self.record.requests.stop.is_some() {
+            self.record.edit().requests.stop = None;
+        }
         self.stop.deadline = None;
     }
 
@@ -179,7 +186,7 @@ impl Workload {
         let until = *self.stop.unconfirmed_until.get_or_insert(until);
         if until <= context.now.instant {
             self.stop.unconfirmed_until = None;
-            self.record_mut().requests.stop = None;
+            self.record.edit().requests.stop = None;
         }
     }
 }

@@ -1,5 +1,5 @@
 //! The simulator's invariant checkers. They use only the engine's real state, the responses sent to
-//! clients and the published status, and never look inside the reconciler.
+//! clients and the published status. Only `clean_records` looks inside the reconciler.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,6 +10,7 @@ use bargee::domain::protocol::{Effect, OperationKind, Request, Response};
 use bargee::domain::status::WorkloadStatus;
 
 mod call_rate;
+mod clean_records;
 pub mod containers;
 pub mod convergence;
 pub mod dependency_order;
@@ -47,6 +48,7 @@ pub struct Checkers {
     pub call_rate: call_rate::CallRateChecker,
     pub durability: durability::DurabilityChecker,
     published: published_status::StatusChecker,
+    records: clean_records::RecordChecker,
     pub quiesce: quiesce::QuiesceChecker,
     pub image_gc: image_gc::ImageGcChecker,
     pub order: dependency_order::OrderChecker,

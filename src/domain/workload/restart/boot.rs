@@ -19,17 +19,19 @@ impl Workload {
         self.begin_lease_grace(context.now.instant);
         let is_same_boot = !self.has_rebooted(context);
         self.resolve_update_failed_at_shutdown(is_same_boot);
-        let record = &mut self.record;
-        let maybe_shutdown = record.runs.last_exit.as_mut().is_some_and(|exit| {
-            let maybe_shutdown = std::mem::take(&mut exit.maybe_shutdown);
-            exit.interrupted |= maybe_shutdown && !is_same_boot;
-            maybe_shutdown
-        });
-        self.persist.dirty |= maybe_shutdown;
+        let maybe_shutdown =
+            self.record.runs.last_exit.as_ref().is_some_and(|exit| exit.maybe_shutdown);
+        if maybe_shutdown && let Some(exit) = &mut self.record.edit().runs.last_exit {
+            exit.maybe_shutdown = false;
+            exit.interrupted |= !is_same_boot;
+        }
         if is_same_boot {
             return;
         }
         self.restart.may_be_damaged = true;
+        // The stored boot ID is only updated when the workload starts. If the agent restarts before
+        // then, it detects the reboot again and repeats these changes.
+        let record = self.record.edit_without_saving();
         record.backoff.rejections = 0;
         if maybe_shutdown {
             record.runs.next_start = NextStart::Fresh;
@@ -49,16 +51,13 @@ impl Workload {
         }
         match record.manifest.spec.rerun {
             Rerun::Boot => {
-                // The job's stored boot ID is only updated when the job starts. If the agent
-                // restarts before then, it detects the reboot again and still reruns the job.
                 exit.start_requested = true;
                 record.runs.next_start = NextStart::Fresh;
             }
             Rerun::Never => {
                 // Record that the job also counts as done for this boot, so that a later manifest
                 // change does not rerun it.
-                record.runs.boot = Some(context.boot.clone());
-                self.persist.dirty = true;
+                self.record.edit().runs.boot = Some(context.boot.clone());
             }
         }
     }

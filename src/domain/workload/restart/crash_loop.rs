@@ -10,9 +10,9 @@ use crate::limits;
 impl Workload {
     /// Counts an automatic restart, and flags a crash loop if there were too many recently.
     pub(in crate::domain::workload) fn count_restart(&mut self, context: Context) {
-        self.record.runs.restart_count += 1;
-        self.record.runs.crash_looping |=
-            self.record.runs.restart_history.record(context.boot, context.now.instant);
+        let runs = &mut self.record.edit().runs;
+        runs.restart_count += 1;
+        runs.crash_looping |= runs.restart_history.record(context.boot, context.now.instant);
     }
 
     /// Returns true if the workload is in a crash loop and its manifest says to stop restarting it.
@@ -38,7 +38,7 @@ impl Workload {
     /// Clears the crash-loop state once the container has run long enough.
     pub(in crate::domain::workload) fn expire_crash_loop(&mut self, context: Context) {
         if self.crash_loop_ends_at(context).is_some_and(|at| at <= context.now.instant) {
-            self.record_mut().runs.clear_crash_loop();
+            self.record.edit().runs.clear_crash_loop();
         }
     }
 }

@@ -49,7 +49,7 @@ impl Workload {
         self.observed.missed_events = false;
         if was_requested {
             self.clear_stop();
-            self.record.requests.restart.complete();
+            self.complete_restart();
         }
         self.record_exit(exit, context);
     }
@@ -64,7 +64,7 @@ impl Workload {
         let exit = self.details(Slot::Current).and_then(|details| self.exit_of(details));
         let Some(exit) = exit.filter(|exit| exit.code() == Some(SIGKILL_CODE)) else { return };
         let corrected = Exit { oom_killed: true, ..exit.clone() };
-        let record = self.record_mut();
+        let record = self.record.edit();
         let errors = &mut record.errors;
         if let Some(reported) = &mut errors.exit
             && reported.container == corrected.container
@@ -96,7 +96,7 @@ impl Workload {
     /// Records that the workload is started, or is running, in this boot.
     pub(in crate::domain::workload) fn record_boot(&mut self, context: Context) {
         if self.record.runs.boot.as_ref() != Some(context.boot) {
-            self.record_mut().runs.boot = Some(context.boot.clone());
+            self.record.edit().runs.boot = Some(context.boot.clone());
         }
     }
 
@@ -165,7 +165,7 @@ impl Workload {
             self.set_observation(Slot::Current, Observation::Absent);
             return self.fail_verification(UpdateFailure::Retryable(cause.into()), context);
         }
-        self.record.backoff.failures = self.record.backoff.failures.saturating_add(1);
+        self.record.edit().backoff.failures = self.record.backoff.failures.saturating_add(1);
         self.record_error(cause, context);
         self.back_off(context);
     }
@@ -175,9 +175,9 @@ impl Workload {
         if !exit.forces_restart() && self.roll_back_if_failed(&exit, context) {
             return;
         }
-        self.record.runs.next_start = NextStart::Fresh;
+        self.record.edit().runs.next_start = NextStart::Fresh;
         if exit.forces_restart() {
-            self.record.backoff.until = None;
+            self.record.edit().backoff.until = None;
         } else {
             // For an unhealthy container, the health check failure is already recorded, and its
             // exit code adds nothing.
@@ -185,28 +185,28 @@ impl Workload {
                 self.save_exit_undo(context);
                 if let Some(text) = exit.failure_message() {
                     self.record_error(text, context);
-                    self.record.errors.exit = Some(Box::new(exit.clone()));
+                    self.record.edit().errors.exit = Some(Box::new(exit.clone()));
                 }
             }
             if self.record.manifest.spec.restart.max_retries.is_some() {
-                let failed = &mut self.record.runs.failed_runs;
+                let failed = &mut self.record.edit().runs.failed_runs;
                 *failed = if exit.succeeded() { 0 } else { failed.saturating_add(1) };
             }
             if self.restarts_after(&exit) {
-                self.record.runs.next_start = NextStart::Restart;
+                self.record.edit().runs.next_start = NextStart::Restart;
                 self.back_off_after_run(context);
             } else {
                 self.persist.flush_now = true;
                 // The workload will not be restarted, so reset the counts of earlier failed
                 // attempts.
-                self.record.backoff.failures = 0;
-                self.record.backoff.rejections = 0;
+                self.record.edit().backoff.failures = 0;
+                self.record.edit().backoff.rejections = 0;
                 if exit.succeeded() && self.is_on_desired_revision() {
                     self.mark_stable();
                 }
             }
         }
-        self.record_mut().runs.last_exit = Some(exit);
+        self.record.edit().runs.last_exit = Some(exit);
     }
 
     /// Returns true if the current container was created from the desired revision. Exit code 0
@@ -228,11 +228,11 @@ impl Workload {
         if ran.is_some_and(|run| self.run_duration(run, context.now) >= window) {
             // The container ran long enough to end its crash loop, but the agent may have been down
             // at that moment, so clear the crash loop now.
-            self.record.runs.clear_crash_loop();
+            self.record.edit().runs.clear_crash_loop();
         }
         if stable {
-            self.record.backoff.exponent = 0;
-            self.record.backoff.until = None;
+            self.record.edit().backoff.exponent = 0;
+            self.record.edit().backoff.until = None;
         } else {
             self.undo_mark_stable();
         }
@@ -248,8 +248,8 @@ impl Workload {
             true => restart.max_delay,
             false => backoff::restart_delay(restart, self.record.backoff.exponent),
         };
-        self.record.backoff.exponent = self.record.backoff.exponent.saturating_add(1);
-        self.record_mut().backoff.until = Some(BootScopedInstant::after(delay, context));
+        self.record.edit().backoff.exponent = self.record.backoff.exponent.saturating_add(1);
+        self.record.edit().backoff.until = Some(BootScopedInstant::after(delay, context));
     }
 
     /// Records a failure in the workload's `errorMessage` and `lastError`.
@@ -260,7 +260,7 @@ impl Workload {
     ) {
         let text = error.into();
         self.restart.failures += 1;
-        let errors = &mut self.record_mut().errors;
+        let errors = &mut self.record.edit().errors;
         errors.current.clone_from(&text);
         errors.exit = None;
         errors.last = text;

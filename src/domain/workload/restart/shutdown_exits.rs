@@ -61,7 +61,7 @@ impl Workload {
             self.undo_exits(before.clone(), engine_is_up);
         }
         if rollback.is_some()
-            && let Some(failed) = &mut self.record_mut().errors.failed_update
+            && let Some(failed) = &mut self.record.edit().errors.failed_update
         {
             failed.maybe_shutdown = true;
         }
@@ -71,12 +71,12 @@ impl Workload {
     /// Decides, when the agent starts, about an update that failed just before the last shutdown.
     /// After a reboot, the attempt does not count and the update continues.
     pub(super) fn resolve_update_failed_at_shutdown(&mut self, is_same_boot: bool) {
-        let errors = &mut self.record.errors;
-        let Some(failed) = errors.failed_update.as_mut().filter(|it| it.maybe_shutdown) else {
+        if !self.record.errors.failed_update.as_ref().is_some_and(|it| it.maybe_shutdown) {
             return;
-        };
+        }
+        let errors = &mut self.record.edit().errors;
+        let Some(failed) = &mut errors.failed_update else { return };
         failed.maybe_shutdown = false;
-        self.persist.dirty = true;
         if is_same_boot {
             return;
         }
@@ -89,7 +89,7 @@ impl Workload {
     /// Restores the restart and error state from `before` the recent container exits.
     fn undo_exits(&mut self, before: ExitUndo, engine_is_up: bool) {
         let is_done = self.has_finished();
-        let record = self.record_mut();
+        let record = self.record.edit();
         if let Some(exit) = &mut record.runs.last_exit
             && exit.code() == Some(0)
             && is_done

@@ -100,11 +100,12 @@ impl Workload {
     /// stable (running long enough) and then learned that it had already exited.
     pub(super) fn undo_mark_stable(&mut self) {
         let Some(undo) = self.restart.stable_undo.take() else { return };
-        if let Some(current) = &mut self.record.current
-            && current.run.as_ref().is_some_and(|run| run.started_at_ns == undo.started_at_ns)
+        if self.record.current_run().is_some_and(|run| run.started_at_ns == undo.started_at_ns)
+            && let Some(current) = self.edit_container(Slot::Current)
         {
             current.stable = undo.was_stable;
-            self.record.backoff.exponent = self.record.backoff.exponent.max(undo.backoff_exponent);
+            self.record.edit().backoff.exponent =
+                self.record.backoff.exponent.max(undo.backoff_exponent);
         }
     }
 
@@ -132,9 +133,9 @@ impl Workload {
         }
         self.save_stable_undo();
         self.mark_stable();
-        self.record.backoff.exponent = 0;
-        self.record_mut().errors.current = self.persistent_error();
-        self.record.errors.exit = None;
+        self.record.edit().backoff.exponent = 0;
+        self.record.edit().errors.current = self.persistent_error();
+        self.record.edit().errors.exit = None;
     }
 
     /// Saves the restart backoff before a container is marked stable, so that it can be restored if

@@ -25,11 +25,11 @@ impl Workload {
     /// Stores the output of a failed update's container. A failed read is not retried, because the
     /// container's removal is waiting for it.
     pub fn store_failure_output(&mut self, text: &str) {
-        if let Some(failed) = &mut self.record.errors.failed_update
-            && matches!(failed.output, FailureOutput::Pending(_))
+        let failed = self.record.errors.failed_update.as_ref();
+        if failed.is_some_and(|failed| matches!(failed.output, FailureOutput::Pending(_)))
+            && let Some(failed) = &mut self.record.edit().errors.failed_update
         {
             failed.output = FailureOutput::Captured(text.into());
-            self.persist.dirty = true;
         }
     }
 }

@@ -54,9 +54,8 @@ impl Workload {
     /// the user who requested it.
     pub(in crate::domain::workload) fn fail_rebuild(&mut self) {
         if self.rebuild_pending() && !self.next_precedes_rebuild() {
-            self.record.requests.rebuild.complete();
+            self.record.edit().requests.rebuild.complete();
             self.rollout.rebuild_failed = self.record.requests.rebuild.requested;
-            self.persist.dirty = true;
         }
     }
 

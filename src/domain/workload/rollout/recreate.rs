@@ -179,14 +179,13 @@ impl Workload {
         let revision = self.revision_of(current).filter(|_| keep_revision);
         let is_absent = self.is_absent(Slot::Current);
         self.retire_slot(Slot::Current);
-        if is_absent && let Some(gone) = self.record.retired.last_mut() {
+        if is_absent && let Some(gone) = self.record.edit().retired.last_mut() {
             // The engine no longer knows the container's ID, so use the container's name to find
             // anything that is left to remove.
             gone.id = None;
         }
-        self.record.current = revision;
+        self.record.edit().current = revision;
         self.set_observation(Slot::Current, Observation::Absent);
-        self.persist.dirty = true;
     }
 
     /// Queues the workload's exited container for removal, so that a container with the new spec
@@ -195,25 +194,24 @@ impl Workload {
     pub fn retire_for_update(&mut self, context: Context) {
         let Some(current) = &self.record.current else { return };
         let revision = self.revision_of(current).filter(|_| self.has_rollback_candidate(context));
-        let last_exit = self.record.runs.last_exit.take();
+        let last_exit = self.record.edit().runs.last_exit.take();
         if let Some(container) = revision.filter(|_| !self.is_verifying_rollout()) {
             let observed_generation = self.record.observed_generation;
-            self.record.previous =
+            self.record.edit().previous =
                 Some(Box::new(RollbackTarget { container, last_exit, observed_generation }));
         }
         self.retire_slot(Slot::Current);
         self.clear_stop();
-        self.record.requests.restart.complete();
+        self.complete_restart();
         // The old revision's backoff does not apply to the new revision.
-        self.record.backoff = Backoff::default();
+        self.record.edit().backoff = Backoff::default();
         self.rollout.reset_checks();
-        self.persist.dirty = true;
     }
 
     /// Copies the stable flag, manifest and image from `revision`, the saved record of a removed
     /// container, to the current container if that was recreated from it.
     pub(in crate::domain::workload) fn inherit_revision(&mut self, revision: ContainerRecord) {
-        let Some(current) = &mut self.record.current else { return };
+        let Some(current) = self.edit_container(Slot::Current) else { return };
         if current.spec_hash == revision.spec_hash && current.rebuild == revision.rebuild {
             current.stable |= revision.stable;
             current.manifest = revision.manifest;

@@ -10,7 +10,7 @@
 
 use crate::domain::protocol::ImageSwap;
 use crate::domain::spec::{Image, PullPolicy, UpdateStrategy};
-use crate::domain::workload::Workload;
+use crate::domain::workload::{Slot, Workload};
 
 /// The progress of the checks that an update makes before it removes the workload's old image.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -90,10 +90,9 @@ impl Workload {
     /// could get that image back from the registry.
     pub(in crate::domain::workload) fn on_confirmation_done(&mut self, image: &Image, is_ok: bool) {
         self.rollout.remove_first = RemoveFirstStage::Declined;
-        if let Some(current) = self.record.current.as_mut().filter(|_| is_ok) {
+        if is_ok && let Some(current) = self.edit_container(Slot::Current) {
             current.repo_digest = Some(image.name.to_string());
             self.rollout.remove_first = RemoveFirstStage::Confirmed;
-            self.persist.dirty = true;
         }
     }
 

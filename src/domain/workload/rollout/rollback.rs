@@ -103,38 +103,37 @@ impl Workload {
 
     /// Forgets the rollback target because its container no longer exists.
     pub(in crate::domain::workload) fn clear_rollback_target(&mut self) {
-        self.record.previous = None;
+        self.record.edit().previous = None;
         self.take_previous_observation();
-        self.persist.dirty = true;
     }
 
     /// Rolls back: the previous container becomes the current one again with its saved state, and
     /// the current one is queued for removal.
     pub fn roll_back(&mut self) {
-        let Some(previous) = self.record.previous.take() else { return };
+        let Some(previous) = self.record.previous.clone() else { return };
+        self.record.edit().previous = None;
         // The container kept for rollback may have been started outside the agent. If it may be
         // running, discard its observed state so that the agent inspects it after the rollback.
         let may_be_running = self.may_be_running(Slot::Previous);
         let observation = self.take_previous_observation();
         let observation = if may_be_running { Observation::Unknown } else { observation };
         self.retire_slot(Slot::Current);
-        self.record.runs.last_exit = previous.last_exit;
+        self.record.edit().runs.last_exit = previous.last_exit;
         if let (Some(exit), Some(details)) =
-            (&mut self.record.runs.last_exit, observation.details())
+            (&mut self.record.edit().runs.last_exit, observation.details())
             && exit.forces_restart()
         {
             // The container kept for rollback may have been started and stopped outside the agent
             // in the meantime. Do not count that as a crash.
             exit.started_at_ns = NonZeroU64::new(details.started_at_ns);
         }
-        self.record.observed_generation = previous.observed_generation;
-        self.record.current = Some(previous.container);
+        self.record.edit().observed_generation = previous.observed_generation;
+        self.record.edit().current = Some(previous.container);
         self.set_observation(Slot::Current, observation);
         self.clear_stop();
-        self.record.runs.next_start = Default::default();
-        self.record.backoff = Backoff::default();
+        self.record.edit().runs.next_start = Default::default();
+        self.record.edit().backoff = Backoff::default();
         self.blocked_on = None;
-        self.persist.dirty = true;
     }
 
     /// Handles an update or rebuild that failed before its new container became the current one.
@@ -198,7 +197,7 @@ impl Workload {
         context: Context,
     ) {
         self.record_error(failure.message(), context);
-        self.record.backoff.until = None;
+        self.record.edit().backoff.until = None;
         self.blocked_on = None;
         self.leave_pull();
         // Pull the image again when the update is retried, because the registry may have a
@@ -207,17 +206,18 @@ impl Workload {
         self.rollout.reset_checks();
         self.rollout.failed_at = Some(context.now.instant);
         if self.is_final_run(failure)
-            && let Some(exit) = self.record.runs.last_exit.as_mut().filter(|exit| exit.succeeded())
+            && let Some(exit) =
+                self.record.edit().runs.last_exit.as_mut().filter(|exit| exit.succeeded())
         {
             // The new revision's run has answered any start request, so the old job stays done.
             exit.start_requested = false;
         }
         let failed = self.next_failed_update(failure, failed, context);
-        self.record.errors.failed_update = None;
+        self.record.edit().errors.failed_update = None;
         // Schedule no retry if the existing container already matches the manifest, as after a
         // failed rebuild.
         if self.needs_update() && !self.rebuild_pending() {
-            self.record.errors.failed_update = Some(Box::new(failed));
+            self.record.edit().errors.failed_update = Some(Box::new(failed));
         }
     }
 
@@ -260,13 +260,12 @@ impl Workload {
         if in_backoff || self.must_restore_before_retry(waited_for_port) {
             return;
         }
-        if let Some(failed) = &mut self.record.errors.failed_update {
+        if let Some(failed) = &mut self.record.edit().errors.failed_update {
             failed.retry = Retry::Now;
             // Reset the count of the engine's rejections, so that those of the old revision do not
             // count against the retried update.
-            self.record.backoff.rejections = 0;
+            self.record.edit().backoff.rejections = 0;
             self.pull.pulled_generation = 0;
-            self.persist.dirty = true;
         }
     }
 
@@ -287,26 +286,34 @@ impl Workload {
     /// Reschedules a failed update whose retry time is from an earlier boot. It gets the shortest
     /// backoff, so that a device that is never on for an hour still retries the update.
     pub fn reschedule_update_after_boot(&mut self, context: Context) {
-        if let Some(FailedUpdate { retry: Retry::At(at), .. }) =
-            self.record.errors.failed_update.as_deref_mut()
-            && at.boot != *context.boot
-        {
-            *at = BootScopedInstant::after(backoff::update_delay(1), context);
-            self.persist.dirty = true;
+        if self.scheduled_retry().is_some_and(|at| at.boot != *context.boot) {
+            self.schedule_retry(BootScopedInstant::after(backoff::update_delay(1), context));
+        }
+    }
+
+    /// Returns the retry time of the last failed update, even if that was to an older generation.
+    fn scheduled_retry(&self) -> Option<&BootScopedInstant> {
+        match &self.record.errors.failed_update.as_ref()?.retry {
+            Retry::At(at) => Some(at),
+            Retry::Never | Retry::Now => None,
+        }
+    }
+
+    /// Sets when the last failed update is retried.
+    pub(in crate::domain::workload) fn schedule_retry(&mut self, at: BootScopedInstant) {
+        if let Some(failed) = &mut self.record.edit().errors.failed_update {
+            failed.retry = Retry::At(at);
         }
     }
 
     /// Makes a failed update retry immediately, because the cause of the failure may be gone.
     /// Returns false if no retry was scheduled.
     pub fn retry_update_now(&mut self, context: Context) -> bool {
-        let Some(FailedUpdate { retry: Retry::At(at), .. }) =
-            self.record.errors.failed_update.as_deref_mut()
-        else {
-            return false;
-        };
-        *at = BootScopedInstant::after(Millis(0), context);
-        self.persist.dirty = true;
-        true
+        let is_scheduled = self.scheduled_retry().is_some();
+        if is_scheduled {
+            self.schedule_retry(BootScopedInstant::after(Millis(0), context));
+        }
+        is_scheduled
     }
 
     /// Retries an update that failed during an engine outage or shortly before the outage. An

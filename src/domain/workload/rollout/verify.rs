@@ -81,45 +81,45 @@ impl Workload {
         // An old container that never ran is not kept for rollback. It can still be the current
         // container if the store write that queued it for removal failed.
         let keep_for_rollback = !self.is_verifying_rollout() && !self.never_ran();
-        let Some(next) = self.record.next.take() else { return };
+        let Some(next) = self.record.next.clone() else { return };
+        self.record.edit().next = None;
         let observation = self.set_observation(Slot::Next, Observation::Unknown);
         let old_observation = self.set_observation(Slot::Current, observation);
-        let last_exit = self.record.runs.last_exit.take();
-        let rebuilds = &mut self.record.requests.rebuild;
+        let last_exit = self.record.edit().runs.last_exit.take();
+        let rebuilds = &mut self.record.edit().requests.rebuild;
         rebuilds.completed = rebuilds.completed.max(next.rebuild);
-        if let Some(old) = self.record.current.replace(*next) {
+        if let Some(old) = self.record.edit().current.replace(*next) {
             if old.id.is_none() {
                 self.inherit_revision(old);
             } else if keep_for_rollback {
                 let observed_generation = self.record.observed_generation;
                 let target = RollbackTarget { container: old, last_exit, observed_generation };
-                self.record.previous = Some(Box::new(target));
+                self.record.edit().previous = Some(Box::new(target));
                 self.set_observation(Slot::Previous, old_observation);
             } else {
                 self.retire(old, old_observation);
             }
         }
         self.clear_stop();
-        self.record_mut().requests.restart.complete();
+        self.complete_restart();
     }
 
     /// Marks the current container as stable and queues the container kept for rollback for
     /// removal, which completes an update.
     pub(in crate::domain::workload) fn mark_stable(&mut self) {
-        let Some(current) = &mut self.record.current else { return };
+        let is_desired = self.current_has_desired_spec();
+        let Some(current) = self.edit_container(Slot::Current) else { return };
         // Persist the container's stable flag, although that costs one write per stable start.
         // Otherwise, after an agent crash, a container that exited in the meantime would look as if
         // it had never worked and would not be kept for rollback.
         current.stable = true;
-        let is_desired = current.spec_hash == self.desired_hash;
-        if is_desired && self.record.errors.failed_update.take().is_some() {
-            self.record.errors.current = Message::default();
+        if is_desired && self.record.edit().errors.failed_update.take().is_some() {
+            self.record.edit().errors.current = Message::default();
         }
-        if let Some(previous) = self.record.previous.take() {
+        if let Some(previous) = self.record.edit().previous.take() {
             let observation = self.take_previous_observation();
             self.retire(previous.container, observation);
         }
-        self.persist.dirty = true;
     }
 
     pub(super) fn take_previous_observation(&mut self) -> Observation {
