@@ -6,11 +6,12 @@
 
 use sha2::{Digest, Sha256};
 
-use super::health_check::HealthCheck;
-use super::mount::{MountOptions, Propagation, Relabel, VolumeNaming};
-use super::network::{Attachment, Network};
-use super::security::{SecurityContext, SecurityOpt, Ulimit};
-use super::workload::{MountSource, WorkloadManifest};
+use super::catalog::CatalogMount;
+use super::health_check::{Check, HealthCheck};
+use super::mount::{InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
+use super::network::{Attachment, Network, NetworkOptions, StaticAddresses, Subnet};
+use super::security::{Device, SecurityContext, SecurityOpt, Ulimit};
+use super::workload::{EnvFile, LogSpec, Mount, MountSource, Port, Spec, WorkloadManifest};
 use crate::domain::ids::SpecHash;
 
 /// Version of the rules for computing the spec hash. Change the version whenever the rules change.
@@ -18,72 +19,82 @@ use crate::domain::ids::SpecHash;
 /// workload's manifest is next applied.
 pub const VERSION: &str = "2";
 
-/// Returns the hash of the settings that a container is created from. Labels, `registry`, `pull`,
-/// `restart`, `stop` and `onUnhealthy` are excluded because they only affect the agent's record.
-/// Resource limits are excluded because they are changed in place.
+/// Returns the hash of the settings that a container is created from.
 pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
-    let spec = &manifest.spec;
+    // Labels are excluded, because they only affect the agent's record.
+    let WorkloadManifest { spec, key: _, labels: _, json: _ } = manifest;
+    #[rustfmt::skip]
+    let Spec {
+        image, platform, entrypoint, command, working_dir, user, tty, stdin, runtime, env,
+        env_files, dotenv_files, ports, expose, mounts, configs, catalog, network, health_check,
+        security_context, log,
+        // These only affect what the agent does.
+        registry: _, pull: _, restart: _, rerun: _, update_strategy: _, stop: _, depends_on: _,
+        schedule: _,
+        // Limits are changed in place.
+        resources: _,
+    } = spec;
     let mut hasher = Hasher(Sha256::new());
-    hasher.field("image", &[&spec.image]);
-    hasher.list("entrypoint", spec.entrypoint.as_deref());
-    hasher.list("command", spec.command.as_deref());
-    hasher.option("workingDir", spec.working_dir.as_deref());
-    hasher.option("user", spec.user.as_deref());
-    hasher.flag("tty", spec.tty);
-    hasher.flag("stdin", spec.stdin);
-    hasher.option("runtime", spec.runtime.as_deref());
-    for (name, value) in &spec.env {
+    hasher.field("image", &[image]);
+    hasher.list("entrypoint", entrypoint.as_deref());
+    hasher.list("command", command.as_deref());
+    hasher.option("workingDir", working_dir.as_deref());
+    hasher.option("user", user.as_deref());
+    hasher.flag("tty", *tty);
+    hasher.flag("stdin", *stdin);
+    hasher.option("runtime", runtime.as_deref());
+    for (name, value) in env {
         hasher.field("env", &[name, value]);
     }
-    for port in &spec.ports {
-        let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
-        let host = port.host_port.map(|p| p.to_string()).unwrap_or_default();
-        let inner = port.container_port.to_string();
-        hasher.field("port", &[&ip, &host, &inner, port.protocol.as_str()]);
+    for Port { host_ip, host_port, container_port, protocol } in ports {
+        let ip = host_ip.map(|ip| ip.to_string()).unwrap_or_default();
+        let host = host_port.map(|p| p.to_string()).unwrap_or_default();
+        let inner = container_port.to_string();
+        hasher.field("port", &[&ip, &host, &inner, protocol.as_str()]);
     }
-    for mount in &spec.mounts {
-        let read_only = if mount.read_only { "ro" } else { "rw" };
-        match &mount.source {
-            MountSource::Volume(name) => hasher.field("volume", &[name, &mount.target, read_only]),
+    for Mount { source, target, read_only, options } in mounts {
+        let read_only = if *read_only { "ro" } else { "rw" };
+        match source {
+            MountSource::Volume(name) => hasher.field("volume", &[name, target, read_only]),
             // A bind mount's `mounted` flag is a precondition for starting and not a property of
             // the container, so it is left out of the spec hash.
-            MountSource::Host { path, .. } => {
-                hasher.field("bind", &[path, &mount.target, read_only])
+            MountSource::Host { path, mounted: _ } => {
+                hasher.field("bind", &[path, target, read_only])
             }
         }
-        hasher.mount_options(&mount.options);
+        hasher.mount_options(options);
     }
-    for config in &spec.configs {
-        let access = format!("{:o} {} {}", config.mode, config.uid, config.gid);
-        hasher.field("config", &[&config.target, &config.content, &access]);
+    for InlineConfig { target, content, mode, uid, gid } in configs {
+        let access = format!("{mode:o} {uid} {gid}");
+        hasher.field("config", &[target, content, &access]);
     }
-    hasher.network(&spec.network);
-    for (port, protocol) in &spec.expose {
+    hasher.network(network);
+    for (port, protocol) in expose {
         hasher.field("expose", &[&port.to_string(), protocol.as_str()]);
     }
-    let (size, files) = (spec.log.max_size_bytes.to_string(), spec.log.max_files.to_string());
-    hasher.field("log", &[&spec.log.driver, &size, &files]);
-    for (name, value) in &spec.log.options {
+    let LogSpec { driver, max_size_bytes, max_files, options } = log;
+    hasher.field("log", &[driver, &max_size_bytes.to_string(), &max_files.to_string()]);
+    for (name, value) in options {
         hasher.field("logOption", &[name, value]);
     }
-    if let Some(check) = &spec.health_check {
+    if let Some(check) = health_check {
         hasher.health_check(check);
     }
-    hasher.option("platform", spec.platform.as_deref());
-    for (name, file) in &spec.env_files {
+    hasher.option("platform", platform.as_deref());
+    for (name, EnvFile { secret_digest, path: _ }) in env_files {
         // For an environment variable read from a secret file, the spec hash covers the digest of
         // the value and not the path of the file.
-        hasher.field("envFile", &[name, file.secret_digest.as_deref().unwrap_or_default()]);
+        hasher.field("envFile", &[name, secret_digest.as_deref().unwrap_or_default()]);
     }
-    for file in &spec.dotenv_files {
-        hasher.field("dotenvFile", &[file.secret_digest.as_deref().unwrap_or_default()]);
+    for EnvFile { secret_digest, path: _ } in dotenv_files {
+        hasher.field("dotenvFile", &[secret_digest.as_deref().unwrap_or_default()]);
     }
     // The hash leaves out which models and knowledge bases are mounted, because they can change in
     // a running container.
-    for (kind, mount) in &spec.catalog {
-        hasher.field(kind.plural(), &[&mount.bind_path, if mount.read_only { "ro" } else { "rw" }]);
+    for (kind, CatalogMount { bind_path, read_only, items: _ }) in catalog {
+        hasher.field(kind.plural(), &[bind_path, if *read_only { "ro" } else { "rw" }]);
     }
-    hasher.security_context(&spec.security_context);
+    hasher.security_context(security_context);
     hasher.finish()
 }
 
@@ -133,17 +144,19 @@ impl Hasher {
     }
 
     fn mount_options(&mut self, options: &MountOptions) {
-        self.option("selinux", options.selinux.map(Relabel::as_str));
-        self.option("propagation", options.propagation.map(Propagation::as_str));
-        self.flag("create", options.create);
-        match &options.naming {
+        let MountOptions { selinux, propagation, create, naming, no_copy, driver, driver_options } =
+            options;
+        self.option("selinux", selinux.map(Relabel::as_str));
+        self.option("propagation", propagation.map(Propagation::as_str));
+        self.flag("create", *create);
+        match naming {
             VolumeNaming::Prefixed => {}
             VolumeNaming::EngineName(name) => self.field("volumeEngineName", &[name]),
             VolumeNaming::External => self.field("externalVolume", &[]),
         }
-        self.flag("noCopy", options.no_copy);
-        self.option("volumeDriver", options.driver.as_deref());
-        for (name, value) in &options.driver_options {
+        self.flag("noCopy", *no_copy);
+        self.option("volumeDriver", driver.as_deref());
+        for (name, value) in driver_options {
             self.field("volumeDriverOption", &[name, value]);
         }
     }
@@ -161,33 +174,41 @@ impl Hasher {
 
     fn attachment(&mut self, key: &str, attachment: &Attachment) {
         let Attachment { aliases, addresses, external, engine_name, options } = attachment;
+        let StaticAddresses { ipv4, ipv6, mac } = addresses;
         self.field("networks", &[key]);
         self.texts("aliases", aliases);
-        self.number("ipv4Address", addresses.ipv4);
-        self.number("ipv6Address", addresses.ipv6);
-        self.option("macAddress", addresses.mac.as_deref());
+        self.number("ipv4Address", *ipv4);
+        self.number("ipv6Address", *ipv6);
+        self.option("macAddress", mac.as_deref());
         self.flag("externalNetwork", *external);
         self.option("networkName", engine_name.as_deref());
-        self.option("networkDriver", options.driver.as_deref());
-        for (name, value) in &options.driver_options {
+        let NetworkOptions { driver, driver_options, internal, ipv6, subnets } = options;
+        self.option("networkDriver", driver.as_deref());
+        for (name, value) in driver_options {
             self.field("networkOption", &[name, value]);
         }
-        self.flag("internal", options.internal);
-        self.flag("ipv6", options.ipv6);
-        for subnet in &options.subnets {
-            self.field("subnet", &[&subnet.subnet.to_string()]);
-            self.number("gateway", subnet.gateway);
-            self.number("ipRange", subnet.ip_range);
+        self.flag("internal", *internal);
+        self.flag("ipv6", *ipv6);
+        for Subnet { subnet, gateway, ip_range } in subnets {
+            self.field("subnet", &[&subnet.to_string()]);
+            self.number("gateway", *gateway);
+            self.number("ipRange", *ip_range);
         }
     }
 
     fn security_context(&mut self, security: &SecurityContext) {
-        self.texts("groupAdd", &security.groups);
-        self.flag("privileged", security.privileged);
-        self.flag("readOnly", security.read_only);
-        self.texts("capAdd", &security.cap_add);
-        self.texts("capDrop", &security.cap_drop);
-        for opt in &security.security_opts {
+        #[rustfmt::skip]
+        let SecurityContext {
+            groups, privileged, read_only, cap_add, cap_drop, security_opts, sysctls, ulimits,
+            host_pid, host_ipc, shm_bytes, init, oom_score_adj, hostname, domainname, extra_hosts,
+            dns, dns_search, dns_options, tmpfs, devices, cdi_devices, device_cgroup_rules,
+        } = security;
+        self.texts("groupAdd", groups);
+        self.flag("privileged", *privileged);
+        self.flag("readOnly", *read_only);
+        self.texts("capAdd", cap_add);
+        self.texts("capDrop", cap_drop);
+        for opt in security_opts {
             match opt {
                 SecurityOpt::NoNewPrivileges => self.field("noNewPrivileges", &[]),
                 SecurityOpt::SeccompUnconfined => self.field("seccompUnconfined", &[]),
@@ -195,46 +216,42 @@ impl Hasher {
                 SecurityOpt::Label(label) => self.field("label", &[label]),
             }
         }
-        for (name, value) in &security.sysctls {
+        for (name, value) in sysctls {
             self.field("sysctl", &[name, value]);
         }
-        for (name, Ulimit { soft, hard }) in &security.ulimits {
+        for (name, Ulimit { soft, hard }) in ulimits {
             let [soft, hard] = [soft, hard].map(|limit| limit.map(|n| n.to_string()));
             let none = || "-1".to_owned();
             let (soft, hard) = (soft.unwrap_or_else(none), hard.unwrap_or_else(none));
             self.field("ulimit", &[name, &soft, &hard]);
         }
-        self.flag("hostPid", security.host_pid);
-        self.flag("hostIpc", security.host_ipc);
-        self.number("shmSize", security.shm_bytes);
-        self.flag("init", security.init);
-        self.number("oomScoreAdj", Some(security.oom_score_adj).filter(|score| *score != 0));
-        self.hosts_and_devices(security);
-    }
-
-    fn hosts_and_devices(&mut self, security: &SecurityContext) {
-        self.option("hostname", security.hostname.as_deref());
-        for (name, ip) in &security.extra_hosts {
+        self.flag("hostPid", *host_pid);
+        self.flag("hostIpc", *host_ipc);
+        self.number("shmSize", *shm_bytes);
+        self.flag("init", *init);
+        self.number("oomScoreAdj", Some(*oom_score_adj).filter(|score| *score != 0));
+        self.option("hostname", hostname.as_deref());
+        for (name, ip) in extra_hosts {
             self.field("extraHost", &[name, &ip.to_string()]);
         }
-        for ip in &security.dns {
+        for ip in dns {
             self.field("dns", &[&ip.to_string()]);
         }
-        self.texts("dnsSearch", &security.dns_search);
-        self.texts("dnsOptions", &security.dns_options);
-        self.option("domainname", security.domainname.as_deref());
-        for tmpfs in &security.tmpfs {
+        self.texts("dnsSearch", dns_search);
+        self.texts("dnsOptions", dns_options);
+        self.option("domainname", domainname.as_deref());
+        for tmpfs in tmpfs {
             let size = tmpfs.size_bytes.map(|n| n.to_string()).unwrap_or_default();
             let mode = tmpfs.mode.map(|n| n.to_string()).unwrap_or_default();
             let exec = if tmpfs.exec { "exec" } else { "" };
             self.field("tmpfs", &[&tmpfs.target, &size, &mode, exec]);
             self.texts("tmpfsOptions", &tmpfs.access_options());
         }
-        for device in &security.devices {
-            self.field("device", &[&device.path, &device.target, &device.permissions]);
+        for Device { path, target, permissions } in devices {
+            self.field("device", &[path, target, permissions]);
         }
-        self.texts("cdiDevices", &security.cdi_devices);
-        for rule in &security.device_cgroup_rules {
+        self.texts("cdiDevices", cdi_devices);
+        for rule in device_cgroup_rules {
             self.field("deviceCgroupRule", &[&rule.to_string()]);
         }
     }
@@ -247,13 +264,23 @@ impl Hasher {
 
     fn health_check(&mut self, check: &HealthCheck) {
         let HealthCheck::On(check) = check else { return self.field("healthCheck", &["NONE"]) };
-        let times = [check.interval, check.timeout, check.start_period];
+        // `onUnhealthy` only affects what the agent does.
+        let Check {
+            test,
+            interval,
+            timeout,
+            start_period,
+            start_interval,
+            retries,
+            on_unhealthy: _,
+        } = check;
+        let times = [interval, timeout, start_period];
         let [interval, timeout, start_period] = times.map(|duration| duration.0.to_string());
-        let retries = check.retries.to_string();
+        let retries = retries.to_string();
         let mut parts = vec![&*interval, &*timeout, &*start_period, &*retries];
-        parts.extend(check.test.to_list());
+        parts.extend(test.to_list());
         self.field("healthCheck", &parts);
-        self.number("startInterval", check.start_interval.map(|interval| interval.0));
+        self.number("startInterval", start_interval.map(|interval| interval.0));
     }
 
     fn finish(self) -> SpecHash {

@@ -120,9 +120,12 @@ impl Tmpfs {
     /// Returns those of the options `uid=`, `gid=`, `suid`, `dev` and `ro` that are set, in the
     /// syntax of mount(8).
     pub fn access_options(&self) -> Vec<String> {
-        let ids = [("uid", self.uid), ("gid", self.gid)];
+        // The callers format the other options, each in its own way.
+        let Self { uid, gid, suid, dev, read_only, target: _, size_bytes: _, mode: _, exec: _ } =
+            *self;
+        let ids = [("uid", uid), ("gid", gid)];
         let ids = ids.into_iter().filter_map(|(name, id)| Some(format!("{name}={}", id?)));
-        let flags = [("suid", self.suid), ("dev", self.dev), ("ro", self.read_only)];
+        let flags = [("suid", suid), ("dev", dev), ("ro", read_only)];
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set);
         ids.chain(flags.map(|(name, _)| name.to_owned())).collect()
     }
@@ -155,8 +158,9 @@ pub struct DeviceCgroupRule {
 impl fmt::Display for DeviceCgroupRule {
     /// Formats the rule in the syntax of manifests and the Docker API, as in `c 189:* rwm`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [major, minor] = [self.major, self.minor]
+        let Self { kind, major, minor, permissions } = self;
+        let [major, minor] = [major, minor]
             .map(|number| number.map_or_else(|| "*".to_owned(), |number| number.to_string()));
-        write!(f, "{} {major}:{minor} {}", self.kind, self.permissions)
+        write!(f, "{kind} {major}:{minor} {permissions}")
     }
 }

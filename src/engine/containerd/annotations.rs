@@ -74,7 +74,9 @@ impl Annotations {
 /// Returns the maximum log file size in bytes and the number of files to keep, or `None` if logging
 /// is disabled.
 pub(super) fn log_limits(log: &LogSpec) -> Option<(u64, u32)> {
-    (log.driver != "none").then_some((log.max_size_bytes, log.max_files))
+    // Log options are rejected on containerd.
+    let LogSpec { driver, max_size_bytes, max_files, options: _ } = log;
+    (driver != "none").then_some((*max_size_bytes, *max_files))
 }
 
 /// Formats a published port like `127.0.0.1:8080->80/tcp`.

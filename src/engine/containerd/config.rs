@@ -10,7 +10,9 @@ use super::wire::cri::{
 };
 use super::{resources, runtime_spec, security};
 use crate::domain::protocol::NewContainer;
-use crate::domain::spec::{MountSource, Network, Port, Propagation, Protocol, Spec, workload};
+use crate::domain::spec::{
+    MountOptions, MountSource, Network, Port, Propagation, Protocol, Spec, workload,
+};
 
 /// The name of the current log file in a container's log directory.
 pub(super) const LOG_FILE: &str = "log";
@@ -97,13 +99,28 @@ fn container_config(
     mut annotations: BTreeMap<String, String>,
 ) -> ContainerConfig {
     let spec = &request.manifest.spec;
-    let cdi_devices = &spec.security_context.cdi_devices;
+    #[rustfmt::skip]
+    let Spec {
+        entrypoint, command, working_dir, tty, stdin, mounts, resources, security_context, log,
+        // The pod sandbox, the annotations and the security context take these.
+        user: _, ports: _, network: _, stop: _,
+        // The caller resolves these.
+        image: _, runtime: _,
+        // The agent has resolved these into `request.env` and the mounts.
+        env: _, env_files: _, dotenv_files: _, configs: _, catalog: _,
+        // The agent implements these itself.
+        registry: _, pull: _, platform: _, restart: _, rerun: _, update_strategy: _, depends_on: _,
+        schedule: _, health_check: _,
+        // The CRI has no list of exposed ports.
+        expose: _,
+    } = spec;
+    let cdi_devices = &security_context.cdi_devices;
     if !cdi_devices.is_empty() {
         annotations.insert(CDI_ANNOTATION.to_owned(), cdi_devices.join(","));
     }
-    let mut resources = resources::for_create(&spec.resources);
-    resources.oom_score_adj = spec.security_context.oom_score_adj.into();
-    let (command, args) = command_and_args(spec, inputs.image);
+    let mut resources = resources::for_create(resources);
+    resources.oom_score_adj = security_context.oom_score_adj.into();
+    let (command, args) = command_and_args(entrypoint.as_deref(), command.as_deref(), inputs.image);
     let env = request.env.iter();
     ContainerConfig {
         metadata: Some(ContainerMetadata { name: request.name.to_string() }),
@@ -112,16 +129,16 @@ fn container_config(
         image: Some(ImageSpec { image: inputs.image.id.clone() }),
         command,
         args,
-        stdin: spec.stdin,
-        tty: spec.tty,
-        working_dir: spec.working_dir.clone().unwrap_or_default(),
+        stdin: *stdin,
+        tty: *tty,
+        working_dir: working_dir.clone().unwrap_or_default(),
         envs: env.map(|(key, value)| KeyValue { key: key.clone(), value: value.clone() }).collect(),
-        mounts: mounts(spec, inputs),
-        devices: security::devices(&spec.security_context),
+        mounts: mounts.iter().map(|mount| cri_mount(mount, inputs)).collect(),
+        devices: security::devices(security_context),
         cdi_devices: cdi_devices.iter().map(|name| CdiDevice { name: name.clone() }).collect(),
         labels: request.labels.clone(),
         annotations,
-        log_path: if spec.log.driver == "none" { String::new() } else { LOG_FILE.into() },
+        log_path: if log.driver == "none" { String::new() } else { LOG_FILE.into() },
         linux: Some(LinuxContainerConfig {
             resources: Some(resources),
             security_context: Some(security::container_security_context(spec, inputs.has_seccomp)),
@@ -130,47 +147,54 @@ fn container_config(
 }
 
 /// Returns the CRI's `command` and `args`, which replace the image's entrypoint and command.
-fn command_and_args(spec: &Spec, image: &Image) -> (Vec<String>, Vec<String>) {
+fn command_and_args(
+    entrypoint: Option<&[String]>,
+    command: Option<&[String]>,
+    image: &Image,
+) -> (Vec<String>, Vec<String>) {
     // The CRI cannot tell an empty entrypoint from an unset one, so clear the entrypoint by passing
     // the container's command as the entrypoint.
-    if spec.entrypoint.as_ref().is_some_and(Vec::is_empty) {
-        return (spec.command.as_ref().unwrap_or(&image.command).clone(), Vec::new());
+    if entrypoint.is_some_and(<[String]>::is_empty) {
+        return (command.unwrap_or(&image.command).to_vec(), Vec::new());
     }
-    (spec.entrypoint.clone().unwrap_or_default(), spec.command.clone().unwrap_or_default())
+    (entrypoint.unwrap_or_default().to_vec(), command.unwrap_or_default().to_vec())
 }
 
-fn mounts(spec: &Spec, inputs: &CreateInputs<'_>) -> Vec<Mount> {
-    let mount = |mount: &workload::Mount| {
-        let host_path = match &mount.source {
-            MountSource::Host { path, .. } => path.clone(),
-            MountSource::Volume(_) => {
-                inputs.volumes.get(&mount.target).cloned().unwrap_or_default()
-            }
-        };
-        Mount {
-            container_path: mount.target.clone(),
-            host_path,
-            readonly: mount.read_only,
-            selinux_relabel: mount.options.selinux.is_some(),
-            propagation: match mount.options.propagation {
-                None | Some(Propagation::Private | Propagation::Rprivate) => 0,
-                Some(Propagation::Slave | Propagation::Rslave) => 1,
-                Some(Propagation::Shared | Propagation::Rshared) => 2,
-            },
-        }
-    };
-    spec.mounts.iter().map(mount).collect()
+fn cri_mount(mount: &workload::Mount, inputs: &CreateInputs<'_>) -> Mount {
+    let workload::Mount { source, target, read_only, options } = mount;
+    #[rustfmt::skip]
+    let MountOptions {
+        selinux, propagation,
+        // The agent prepares host paths and volumes itself.
+        create: _, naming: _, no_copy: _,
+        // Rejected on containerd.
+        driver: _, driver_options: _,
+    } = options;
+    Mount {
+        container_path: target.clone(),
+        host_path: match source {
+            MountSource::Host { path, mounted: _ } => path.clone(),
+            MountSource::Volume(_) => inputs.volumes.get(target).cloned().unwrap_or_default(),
+        },
+        readonly: *read_only,
+        selinux_relabel: selinux.is_some(),
+        propagation: match propagation {
+            None | Some(Propagation::Private | Propagation::Rprivate) => 0,
+            Some(Propagation::Slave | Propagation::Rslave) => 1,
+            Some(Propagation::Shared | Propagation::Rshared) => 2,
+        },
+    }
 }
 
-fn port_mapping(port: &Port) -> PortMapping {
+fn port_mapping(&Port { host_ip, host_port, container_port, protocol }: &Port) -> PortMapping {
     PortMapping {
-        protocol: match port.protocol {
+        protocol: match protocol {
             Protocol::Tcp => 0,
             Protocol::Udp => 1,
         },
-        container_port: port.container_port.into(),
-        host_port: port.host_port.unwrap_or_default().into(),
-        host_ip: port.host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+        container_port: container_port.into(),
+        host_port: host_port.unwrap_or_default().into(),
+        host_ip: host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
     }
 }
 

@@ -24,16 +24,24 @@ const NO_LIMIT: [i64; 2] = [1 << 62, i64::MAX & !0xfff];
 /// Returns the CRI resources for creating a container. In a create request, 0 and the empty string
 /// mean unlimited.
 pub(super) fn for_create(resources: &Resources) -> LinuxContainerResources {
+    #[rustfmt::skip]
+    let Resources {
+        cpus_milli, cpu_shares, memory_bytes, memory_swap_bytes, cpuset,
+        // The CRI has no field for these. See `runtime_spec::build_patch`.
+        memory_reservation_bytes: _, pids: _,
+        // The agent has turned dedicated CPUs into a `cpuset`.
+        cpu_bind: _,
+    } = resources;
     let bytes = |bytes: Option<u64>| bytes.map_or(0, |n| i64::try_from(n).unwrap_or(i64::MAX));
-    let quota = resources.cpus_milli.map(|milli| i64::from(milli) * PERIOD_US / 1_000);
+    let quota = cpus_milli.map(|milli| i64::from(milli) * PERIOD_US / 1_000);
     LinuxContainerResources {
         cpu_period: if quota.is_some() { PERIOD_US } else { 0 },
         cpu_quota: quota.unwrap_or_default(),
-        cpu_shares: resources.cpu_shares.unwrap_or_default().into(),
+        cpu_shares: cpu_shares.unwrap_or_default().into(),
         oom_score_adj: 0,
-        memory_limit_in_bytes: bytes(resources.memory_bytes),
-        cpuset_cpus: resources.cpuset.clone().unwrap_or_default(),
-        memory_swap_limit_in_bytes: bytes(resources.memory_swap_bytes),
+        memory_limit_in_bytes: bytes(*memory_bytes),
+        cpuset_cpus: cpuset.clone().unwrap_or_default(),
+        memory_swap_limit_in_bytes: bytes(*memory_swap_bytes),
     }
 }
 

@@ -5,7 +5,7 @@ use super::wire::cri::{
     Capability, Device, DnsConfig, LinuxContainerSecurityContext, LinuxSandboxSecurityContext,
     NamespaceOption, SecurityProfile, namespace, profile,
 };
-use crate::domain::spec::{Network, SecurityContext, SecurityOpt, Spec};
+use crate::domain::spec::{self, Network, SecurityContext, SecurityOpt, Spec};
 
 /// Kernel paths that are hidden from containers because they expose information about the host or
 /// can damage it. The CRI requires the client to list them; these are Docker's defaults.
@@ -45,32 +45,42 @@ pub(super) fn container_security_context(
     spec: &Spec,
     has_seccomp: bool,
 ) -> LinuxContainerSecurityContext {
-    let security = &spec.security_context;
-    let has = |option: &SecurityOpt| security.security_opts.contains(option);
+    #[rustfmt::skip]
+    let SecurityContext {
+        groups, privileged, read_only, cap_add, cap_drop, security_opts,
+        // Other parts of the CRI configuration take these.
+        host_pid: _, host_ipc: _, oom_score_adj: _, hostname: _, dns: _, dns_search: _,
+        dns_options: _, devices: _, cdi_devices: _,
+        // The CRI has no field for these. See `runtime_spec::build_patch`.
+        sysctls: _, ulimits: _, shm_bytes: _, tmpfs: _, device_cgroup_rules: _,
+        // Rejected on containerd.
+        init: _, domainname: _, extra_hosts: _,
+    } = &*spec.security_context;
+    let has = |option: &SecurityOpt| security_opts.contains(option);
     let is_unconfined = has(&SecurityOpt::SeccompUnconfined);
     let seccomp = if is_unconfined { profile::UNCONFINED } else { profile::RUNTIME_DEFAULT };
     let to_strings = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
     LinuxContainerSecurityContext {
         capabilities: Some(Capability {
-            add_capabilities: security.cap_add.clone(),
-            drop_capabilities: security.cap_drop.clone(),
+            add_capabilities: cap_add.clone(),
+            drop_capabilities: cap_drop.clone(),
         }),
-        privileged: security.privileged,
+        privileged: *privileged,
         namespace_options: Some(namespaces(spec)),
         // containerd parses `run_as_username` as `user:group` and also accepts numeric IDs
         // (containerd/pkg/cri/server/container_create.go, generateUserString).
         run_as_username: spec.user.clone().unwrap_or_default(),
-        readonly_rootfs: security.read_only,
+        readonly_rootfs: *read_only,
         // The CRI only takes numeric group IDs. Manifests with group names are rejected earlier on
         // containerd.
-        supplemental_groups: security.groups.iter().filter_map(|id| id.parse().ok()).collect(),
+        supplemental_groups: groups.iter().filter_map(|id| id.parse().ok()).collect(),
         no_new_privs: has(&SecurityOpt::NoNewPrivileges),
         masked_paths: to_strings(MASKED_PATHS),
         readonly_paths: to_strings(READ_ONLY_PATHS),
         // Request the default seccomp profile explicitly. Without one, containerd allows every
         // system call, unlike Docker.
         seccomp: has_seccomp.then(|| builtin_profile(seccomp)),
-        apparmor: security.security_opts.iter().find_map(apparmor),
+        apparmor: security_opts.iter().find_map(apparmor),
     }
 }
 
@@ -108,10 +118,10 @@ pub(super) fn dns(security: &SecurityContext) -> Option<DnsConfig> {
 
 /// Returns the host devices to expose in the container, in CRI form.
 pub(super) fn devices(security: &SecurityContext) -> Vec<Device> {
-    let device = |device: &crate::domain::spec::security::Device| Device {
-        container_path: device.target.clone(),
-        host_path: device.path.clone(),
-        permissions: device.permissions.clone(),
+    let device = |spec::Device { path, target, permissions }: &spec::Device| Device {
+        container_path: target.clone(),
+        host_path: path.clone(),
+        permissions: permissions.clone(),
     };
     security.devices.iter().map(device).collect()
 }

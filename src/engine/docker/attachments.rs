@@ -22,6 +22,7 @@ use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidSpec, Tr
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::network::HOST_GATEWAY;
+use crate::domain::spec::network::Subnet;
 use crate::domain::spec::{HostAddress, Network, NetworkOptions};
 
 /// The oldest version of Podman's native API for which current Podman releases still serve the
@@ -278,17 +279,18 @@ fn is_outdated(found: &wire::Network, wanted: &AppNetwork) -> bool {
 fn create_body(network: &AppNetwork, labels: &BTreeMap<String, String>) -> Value {
     let mut body = networks::create_body(&network.name, labels);
     let Some(options) = &network.options else { return body };
-    let subnets = options.subnets.iter().map(|one| {
-        let range = one.ip_range.map(|range| range.to_string());
-        json!({"Subnet": one.subnet.to_string(), "Gateway": one.gateway, "IPRange": range})
+    let NetworkOptions { driver, driver_options, internal, ipv6, subnets } = options;
+    let ipam_config = subnets.iter().map(|Subnet { subnet, gateway, ip_range }| {
+        let range = ip_range.map(|range| range.to_string());
+        json!({"Subnet": subnet.to_string(), "Gateway": gateway, "IPRange": range})
     });
     body["Labels"][label::NETWORK_OPTIONS] = json!(options).to_string().into();
-    body["Driver"] = json!(options.driver);
-    body["Options"] = json!(options.driver_options);
-    body["Internal"] = options.internal.into();
-    body["EnableIPv6"] = options.ipv6.into();
-    if !options.subnets.is_empty() {
-        body["IPAM"] = json!({"Driver": "default", "Config": subnets.collect::<Vec<_>>()});
+    body["Driver"] = json!(driver);
+    body["Options"] = json!(driver_options);
+    body["Internal"] = json!(internal);
+    body["EnableIPv6"] = json!(ipv6);
+    if !subnets.is_empty() {
+        body["IPAM"] = json!({"Driver": "default", "Config": ipam_config.collect::<Vec<_>>()});
     }
     body
 }

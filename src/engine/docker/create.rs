@@ -9,63 +9,72 @@ use super::wire::HostPort;
 use super::{health, mounts, security};
 use crate::domain::protocol::{AppNetwork, NewContainer};
 use crate::domain::runtime::container::{NetworkOwner, label};
-use crate::domain::spec::{HealthCheck, LogSpec, Network, Port, Protocol, Spec, StaticAddresses};
+use crate::domain::spec::{
+    HealthCheck, LogSpec, Network, Port, Protocol, Spec, StaticAddresses, StopSpec,
+};
 
 /// Returns the body of `POST /containers/create`. Null fields are omitted when it is sent.
 pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck>) -> Value {
-    let spec = &new.manifest.spec;
+    #[rustfmt::skip]
+    let Spec {
+        image, entrypoint, command, working_dir, user, tty, stdin, runtime, ports, expose, mounts,
+        network, stop: StopSpec { signal, grace }, resources, security_context, log,
+        // The caller chooses the health check, which differs by engine.
+        health_check: _,
+        // The agent has resolved these into `new.env` and the mounts.
+        env: _, env_files: _, dotenv_files: _, configs: _, catalog: _,
+        // The agent implements these itself.
+        registry: _, pull: _, platform: _, restart: _, rerun: _, update_strategy: _, depends_on: _,
+        schedule: _,
+    } = &new.manifest.spec;
     let env: Vec<_> = new.env.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let exposed = spec.ports.iter().map(|port| (port.container_port, port.protocol));
-    let exposed = exposed.chain(spec.expose.iter().copied());
+    let exposed = ports.iter().map(|port| (port.container_port, port.protocol));
+    let exposed = exposed.chain(expose.iter().copied());
     let exposed_ports: Value = exposed.map(|port| (port_key(port), json!({}))).collect();
     let mut labels = new.labels.clone();
-    if spec.network.is_customized() {
+    if network.is_customized() {
         labels.insert(label::NETWORKS.to_owned(), json!(new.networks).to_string());
+    }
+    let mut host_config = json!(Limits::new(resources));
+    host_config["PortBindings"] = json!(port_bindings(ports));
+    mounts::add_to_host_config(&mut host_config, mounts, new);
+    host_config["NetworkMode"] = network_mode(new, network).into();
+    // Disable the engine's restart policy, because bargee restarts containers itself.
+    host_config["RestartPolicy"] = json!({"Name": "no"});
+    host_config["LogConfig"] = log_config(log);
+    host_config["Runtime"] = json!(runtime);
+    for (name, value) in security::host_config_fields(security_context) {
+        host_config[name] = value;
     }
     // Before API 1.44, Docker accepts only one network, and its MAC address in a separate field.
     let first_network = new.networks.first();
     json!({
-        "Image": spec.image,
-        "Entrypoint": spec.entrypoint,
-        "Cmd": spec.command,
+        "Image": image,
+        "Entrypoint": entrypoint,
+        "Cmd": command,
         "Env": env,
-        "WorkingDir": spec.working_dir,
-        "User": spec.user,
-        "Tty": spec.tty.then_some(true),
-        "OpenStdin": spec.stdin.then_some(true),
-        "Hostname": spec.security_context.hostname,
-        "Domainname": spec.security_context.domainname,
+        "WorkingDir": working_dir,
+        "User": user,
+        "Tty": tty.then_some(true),
+        "OpenStdin": stdin.then_some(true),
+        "Hostname": security_context.hostname,
+        "Domainname": security_context.domainname,
         "MacAddress": first_network.and_then(|network| network.addresses.mac.as_ref()),
         "Labels": labels,
         "ExposedPorts": exposed_ports,
-        "StopSignal": spec.stop.signal,
+        "StopSignal": signal,
         // `StopTimeout` is the container's grace period in seconds, which applies when the engine
         // itself shuts down.
-        "StopTimeout": spec.stop.grace.0.div_ceil(1_000),
+        "StopTimeout": grace.0.div_ceil(1_000),
         "Healthcheck": health_check.map(health::request_field),
-        "HostConfig": host_config(new, spec),
+        "HostConfig": host_config,
         "NetworkingConfig": {"EndpointsConfig": endpoints(first_network)},
     })
 }
 
-fn host_config(new: &NewContainer, spec: &Spec) -> Value {
-    let mut config = json!(Limits::new(&spec.resources));
-    config["PortBindings"] = json!(port_bindings(&spec.ports));
-    mounts::add_to_host_config(&mut config, new);
-    config["NetworkMode"] = network_mode(new, spec).into();
-    // Disable the engine's restart policy, because bargee restarts containers itself.
-    config["RestartPolicy"] = json!({"Name": "no"});
-    config["LogConfig"] = log_config(&spec.log);
-    config["Runtime"] = json!(spec.runtime);
-    for (name, value) in security::host_config_fields(&spec.security_context) {
-        config[name] = value;
-    }
-    config
-}
-
-fn network_mode(new: &NewContainer, spec: &Spec) -> String {
+fn network_mode(new: &NewContainer, network: &Network) -> String {
     let owner = new.labels.get(label::NETWORK_OWNER).and_then(|it| NetworkOwner::from_label(it));
-    match (new.networks.first(), owner, &spec.network) {
+    match (new.networks.first(), owner, network) {
         (Some(network), ..) => network.name.clone(),
         (None, Some(owner), _) => format!("container:{}", owner.container.as_str()),
         (None, None, Network::None | Network::Workload(_)) => "none".to_owned(),
@@ -93,12 +102,12 @@ fn port_key((number, protocol): (u16, Protocol)) -> String {
 /// Returns Docker's `HostConfig.PortBindings`.
 pub(super) fn port_bindings(ports: &[Port]) -> BTreeMap<String, Vec<HostPort>> {
     let mut bindings: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for port in ports {
+    for &Port { host_ip, host_port, container_port, protocol } in ports {
         let host = HostPort {
-            host_ip: port.host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
-            host_port: port.host_port.map(|number| number.to_string()).unwrap_or_default(),
+            host_ip: host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+            host_port: host_port.map(|number| number.to_string()).unwrap_or_default(),
         };
-        bindings.entry(port_key((port.container_port, port.protocol))).or_default().push(host);
+        bindings.entry(port_key((container_port, protocol))).or_default().push(host);
     }
     bindings
 }
@@ -110,20 +119,20 @@ pub(super) fn shared_resource_labels(labels: &BTreeMap<String, String>) -> BTree
     shared.into_iter().filter_map(|name| Some((name, labels.get(name)?.as_str()))).collect()
 }
 
-fn log_config(log: &LogSpec) -> Value {
-    let driver = if log.driver.is_empty() { "json-file" } else { &log.driver };
+fn log_config(LogSpec { driver, max_size_bytes, max_files, options }: &LogSpec) -> Value {
+    let driver = if driver.is_empty() { "json-file" } else { driver.as_str() };
     let mut config = BTreeMap::new();
     // Log drivers other than `json-file` and `local` store nothing on the device and reject
     // `max-size` and `max-file`.
     if matches!(driver, "json-file" | "local") {
-        config.insert("max-size", log.max_size_bytes.to_string());
-        config.insert("max-file", log.max_files.to_string());
+        config.insert("max-size", max_size_bytes.to_string());
+        config.insert("max-file", max_files.to_string());
     }
-    if driver == "local" && log.max_files == 1 {
+    if driver == "local" && *max_files == 1 {
         // Docker's `local` log driver compresses rotated files by default, and fails to start if
         // `max-file` allows none.
         config.insert("compress", "false".to_owned());
     }
-    config.extend(log.options.iter().map(|(name, value)| (name.as_str(), value.clone())));
+    config.extend(options.iter().map(|(name, value)| (name.as_str(), value.clone())));
     json!({"Type": driver, "Config": config})
 }

@@ -6,19 +6,22 @@ use serde_json::{Value, json};
 use super::wire;
 use crate::domain::message::Message;
 use crate::domain::runtime::{Health, HealthResult, health};
-use crate::domain::spec::HealthCheck;
+use crate::domain::spec::{Check, HealthCheck};
 use crate::domain::time::Millis;
 
 /// Returns the `Healthcheck` field of Docker's container create request.
 pub(super) fn request_field(check: &HealthCheck) -> Value {
     let HealthCheck::On(check) = check else { return json!({"Test": ["NONE"]}) };
+    // The agent, not the engine, acts on an unhealthy container.
+    let Check { test, interval, timeout, start_period, start_interval, retries, on_unhealthy: _ } =
+        check;
     json!({
-        "Test": check.test.to_list(),
-        "Interval": nanoseconds(check.interval),
-        "Timeout": nanoseconds(check.timeout),
-        "StartPeriod": nanoseconds(check.start_period),
-        "StartInterval": check.start_interval.map(nanoseconds),
-        "Retries": check.retries,
+        "Test": test.to_list(),
+        "Interval": nanoseconds(*interval),
+        "Timeout": nanoseconds(*timeout),
+        "StartPeriod": nanoseconds(*start_period),
+        "StartInterval": start_interval.map(nanoseconds),
+        "Retries": retries,
     })
 }
 
@@ -56,7 +59,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::domain::spec::{Check, Test};
+    use crate::domain::spec::Test;
     use crate::engine::docker::tests::request_body;
     use crate::limits::MAX_HEALTH_MESSAGE_BYTES;
 

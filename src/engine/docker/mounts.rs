@@ -14,12 +14,12 @@ use super::transport::ApiRequest;
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::InvalidSpec;
 use crate::domain::runtime::EngineResult;
-use crate::domain::spec::{Mount, MountSource, Propagation, Relabel};
+use crate::domain::spec::{Mount, MountOptions, MountSource, Propagation, Relabel};
 
 /// Sets `Mounts`, and `Binds` if a mount needs it, in the `HostConfig` of a create request.
-pub(super) fn add_to_host_config(config: &mut Value, new: &NewContainer) {
+pub(super) fn add_to_host_config(config: &mut Value, all: &[Mount], new: &NewContainer) {
     let (mut mounts, mut binds) = (Vec::new(), Vec::new());
-    for mount in &new.manifest.spec.mounts {
+    for mount in all {
         let source = match &mount.source {
             MountSource::Host { path, .. } => path.clone(),
             MountSource::Volume(_) => mount.volume_name(&new.volume_prefix).unwrap_or_default(),
@@ -40,14 +40,23 @@ pub(super) fn add_to_host_config(config: &mut Value, new: &NewContainer) {
 }
 
 fn binds_entry(source: &str, mount: &Mount) -> String {
+    let Mount { target, read_only, options, source: _ } = mount;
+    #[rustfmt::skip]
+    let MountOptions {
+        selinux, propagation, no_copy,
+        // `Binds` always creates a missing host path, and the name is part of `source`.
+        create: _, naming: _,
+        // See `create_driver_volumes`.
+        driver: _, driver_options: _,
+    } = options;
     let options = [
-        Some(if mount.read_only { "ro" } else { "rw" }),
-        mount.options.selinux.map(Relabel::as_str),
-        mount.options.propagation.map(Propagation::as_str),
-        mount.options.no_copy.then_some("nocopy"),
+        Some(if *read_only { "ro" } else { "rw" }),
+        selinux.map(Relabel::as_str),
+        propagation.map(Propagation::as_str),
+        no_copy.then_some("nocopy"),
     ];
     let options: Vec<&str> = options.into_iter().flatten().collect();
-    format!("{source}:{}:{}", mount.target, options.join(","))
+    format!("{source}:{target}:{}", options.join(","))
 }
 
 fn mounts_entry(source: &str, mount: &Mount, new: &NewContainer) -> Value {

@@ -41,16 +41,23 @@ pub(super) struct Limits<'a> {
 impl<'a> Limits<'a> {
     /// Returns a workload's resource limits in the format of Docker's container create request.
     pub fn new(resources: &'a Resources) -> Self {
-        let quota = resources.cpus_milli.map(quota);
+        #[rustfmt::skip]
+        let Resources {
+            cpus_milli, cpu_shares, memory_bytes, memory_reservation_bytes, memory_swap_bytes,
+            cpuset, pids,
+            // The agent has turned dedicated CPUs into a `cpuset`.
+            cpu_bind: _,
+        } = resources;
+        let quota = cpus_milli.map(quota);
         Self {
             cpu_period: quota.map(|_| PERIOD_US),
             cpu_quota: quota,
-            cpu_shares: resources.cpu_shares,
-            memory: resources.memory_bytes,
-            memory_reservation: resources.memory_reservation_bytes.map(u64::cast_signed),
-            memory_swap: resources.memory_swap_bytes,
-            cpuset_cpus: resources.cpuset.as_deref(),
-            pids_limit: resources.pids.map(i64::from),
+            cpu_shares: *cpu_shares,
+            memory: *memory_bytes,
+            memory_reservation: memory_reservation_bytes.map(u64::cast_signed),
+            memory_swap: *memory_swap_bytes,
+            cpuset_cpus: cpuset.as_deref(),
+            pids_limit: pids.map(i64::from),
         }
     }
 

@@ -3,44 +3,49 @@
 
 use serde_json::{Value, json};
 
-use crate::domain::spec::{Device, SecurityContext, Tmpfs};
+use crate::domain::spec::{Device, SecurityContext, Tmpfs, Ulimit};
 
 /// Returns the security, namespace and device fields of Docker's `HostConfig` that are set.
 pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static str, Value)> {
+    #[rustfmt::skip]
+    let SecurityContext {
+        groups, privileged, read_only, cap_add, cap_drop, security_opts, sysctls, ulimits, host_pid,
+        host_ipc, shm_bytes, init, oom_score_adj, extra_hosts, dns, dns_search, dns_options, tmpfs,
+        devices, cdi_devices, device_cgroup_rules,
+        // These are not part of `HostConfig`.
+        hostname: _, domainname: _,
+    } = security;
     // An unlimited ulimit is sent as -1.
     let limit = |limit: Option<u64>| limit.map_or(-1, |n| i64::try_from(n).unwrap_or(i64::MAX));
-    let ulimits = security.ulimits.iter().map(|(name, ulimit)| {
-        let (soft, hard) = (limit(ulimit.soft), limit(ulimit.hard));
+    let ulimits = ulimits.iter().map(|(name, &Ulimit { soft, hard })| {
+        let (soft, hard) = (limit(soft), limit(hard));
         json!({"Name": name, "Soft": soft, "Hard": hard})
     });
-    let extra_hosts = security.extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
-    let tmpfs = security.tmpfs.iter().map(|mount| (mount.target.as_str(), tmpfs_options(mount)));
-    let cdi_request = json!([{"Driver": "cdi", "DeviceIDs": security.cdi_devices}]);
+    let extra_hosts = extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
+    let tmpfs = tmpfs.iter().map(|mount| (mount.target.as_str(), tmpfs_options(mount)));
+    let cdi_request = json!([{"Driver": "cdi", "DeviceIDs": cdi_devices}]);
     let mut fields = vec![
-        ("GroupAdd", json!(security.groups)),
-        ("Privileged", json!(security.privileged)),
-        ("ReadonlyRootfs", json!(security.read_only)),
-        ("CapAdd", json!(security.cap_add)),
-        ("CapDrop", json!(security.cap_drop)),
-        ("SecurityOpt", security.security_opts.iter().map(ToString::to_string).collect()),
-        ("Sysctls", json!(security.sysctls)),
+        ("GroupAdd", json!(groups)),
+        ("Privileged", json!(privileged)),
+        ("ReadonlyRootfs", json!(read_only)),
+        ("CapAdd", json!(cap_add)),
+        ("CapDrop", json!(cap_drop)),
+        ("SecurityOpt", security_opts.iter().map(ToString::to_string).collect()),
+        ("Sysctls", json!(sysctls)),
         ("Ulimits", ulimits.collect()),
-        ("PidMode", json!(security.host_pid.then_some("host"))),
-        ("IpcMode", json!(security.host_ipc.then_some("host"))),
-        ("ShmSize", json!(security.shm_bytes)),
-        ("Init", json!(security.init)),
-        ("OomScoreAdj", json!(security.oom_score_adj)),
+        ("PidMode", json!(host_pid.then_some("host"))),
+        ("IpcMode", json!(host_ipc.then_some("host"))),
+        ("ShmSize", json!(shm_bytes)),
+        ("Init", json!(init)),
+        ("OomScoreAdj", json!(oom_score_adj)),
         ("ExtraHosts", extra_hosts.collect()),
-        ("Dns", security.dns.iter().map(ToString::to_string).collect()),
-        ("DnsSearch", json!(security.dns_search)),
-        ("DnsOptions", json!(security.dns_options)),
+        ("Dns", dns.iter().map(ToString::to_string).collect()),
+        ("DnsSearch", json!(dns_search)),
+        ("DnsOptions", json!(dns_options)),
         ("Tmpfs", tmpfs.collect()),
-        ("Devices", security.devices.iter().map(wire_device).collect()),
-        ("DeviceRequests", json!((!security.cdi_devices.is_empty()).then_some(cdi_request))),
-        (
-            "DeviceCgroupRules",
-            security.device_cgroup_rules.iter().map(ToString::to_string).collect(),
-        ),
+        ("Devices", devices.iter().map(wire_device).collect()),
+        ("DeviceRequests", json!((!cdi_devices.is_empty()).then_some(cdi_request))),
+        ("DeviceCgroupRules", device_cgroup_rules.iter().map(ToString::to_string).collect()),
     ];
     let unset = [json!(null), json!(false), json!(0), json!([]), json!({})];
     fields.retain(|(_, value)| !unset.contains(value));

@@ -106,10 +106,10 @@ pub fn check_overlaps(members: &Members, spec: &Spec) -> Option<()> {
 }
 
 /// Renders `spec.models` or `spec.knowledge`.
-pub fn render(mount: &CatalogMount) -> Object {
-    let items: Vec<Value> = mount.items.iter().map(|name| json!({"name": name})).collect();
+pub fn render(CatalogMount { bind_path, read_only, items }: &CatalogMount) -> Object {
+    let items: Vec<Value> = items.iter().map(|name| json!({"name": name})).collect();
     Object::default()
-        .with("bindPath", &mount.bind_path)
-        .with("permissions", name_of(PERMISSIONS, &mount.read_only))
+        .with("bindPath", bind_path)
+        .with("permissions", name_of(PERMISSIONS, read_only))
         .with("items", items)
 }

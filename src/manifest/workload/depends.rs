@@ -86,8 +86,11 @@ fn dependency(field: &Field) -> Option<Dependency> {
 
 /// Renders `spec.dependsOn` in its shortest form, omitting a default `onUpdate` and the application
 /// of dependencies in `own_application`.
-pub fn render(spec: &Spec, own_application: &DnsLabel) -> BTreeMap<String, Value> {
-    let all = spec.depends_on.iter().map(|(key, Dependency { condition, on_update })| {
+pub fn render(
+    depends_on: &BTreeMap<WorkloadKey, Dependency>,
+    own_application: &DnsLabel,
+) -> BTreeMap<String, Value> {
+    let all = depends_on.iter().map(|(key, Dependency { condition, on_update })| {
         let is_own = key.application == *own_application;
         let name = if is_own { key.name.to_string() } else { key.to_string() };
         if *on_update == condition.default_on_update() {

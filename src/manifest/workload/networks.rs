@@ -268,7 +268,9 @@ pub fn render_attachments(network: &Network) -> BTreeMap<&str, Object> {
 
 fn render_attachment(attachment: &Attachment) -> Object {
     let Attachment { aliases, addresses, external, engine_name, options } = attachment;
-    let subnets = options.subnets.iter().map(|Subnet { subnet, gateway, ip_range }| {
+    let StaticAddresses { ipv4: ipv4_address, ipv6: ipv6_address, mac } = addresses;
+    let NetworkOptions { driver, driver_options, internal, ipv6, subnets } = options;
+    let subnets = subnets.iter().map(|Subnet { subnet, gateway, ip_range }| {
         Object::default()
             .with("subnet", subnet.to_string())
             .with("gateway", gateway)
@@ -276,14 +278,14 @@ fn render_attachment(attachment: &Attachment) -> Object {
     });
     Object::default()
         .with("aliases", aliases)
-        .with("ipv4Address", addresses.ipv4)
-        .with("ipv6Address", addresses.ipv6)
-        .with("macAddress", &addresses.mac)
+        .with("ipv4Address", ipv4_address)
+        .with("ipv6Address", ipv6_address)
+        .with("macAddress", mac)
         .with("external", external)
         .with("engineName", engine_name)
-        .with("driver", &options.driver)
-        .with("driverOptions", &options.driver_options)
-        .with("internal", options.internal)
-        .with("ipv6", options.ipv6)
+        .with("driver", driver)
+        .with("driverOptions", driver_options)
+        .with("internal", internal)
+        .with("ipv6", ipv6)
         .with("subnets", subnets.collect::<Vec<_>>())
 }

@@ -91,19 +91,19 @@ pub fn format_exposed(&(container_port, protocol): &(u16, Protocol)) -> String {
 }
 
 /// Formats a published port in manifest syntax, as in `127.0.0.1:5353:53/udp`.
-pub fn format_port(port: &Port) -> String {
-    let host_port = port.host_port.map(|port| port.to_string()).unwrap_or_default();
-    let host = match port.host_ip {
+pub fn format_port(Port { host_ip, host_port, container_port, protocol }: &Port) -> String {
+    let host_port = host_port.map(|port| port.to_string()).unwrap_or_default();
+    let host = match host_ip {
         Some(IpAddr::V4(ip)) => format!("{ip}:{host_port}:"),
         Some(IpAddr::V6(ip)) => format!("[{ip}]:{host_port}:"),
         None if host_port.is_empty() => String::new(),
         None => format!("{host_port}:"),
     };
-    let protocol = match port.protocol {
+    let protocol = match protocol {
         Protocol::Tcp => "",
         Protocol::Udp => "/udp",
     };
-    format!("{host}{}{protocol}", port.container_port)
+    format!("{host}{container_port}{protocol}")
 }
 
 fn port(text: &str) -> Result<PortRange, String> {

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
-    HealthCheck, ItemKind, Resources, SecurityContext, Spec, StringMap, UpdateStrategy,
+    Check, EnvFile, HealthCheck, ItemKind, LogSpec, Resources, RestartSpec, SecurityContext, Spec,
+    StopSpec, StringMap, Ulimit, UpdateStrategy,
 };
 use crate::manifest::enums;
 use crate::util::size::format_size;
@@ -89,115 +90,140 @@ pub fn document(kind: &str, metadata: Object, spec: Object) -> String {
 }
 
 fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
-    let Spec { restart, stop, log, .. } = spec;
+    #[rustfmt::skip]
+    let Spec {
+        image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
+        runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
+        restart, rerun, update_strategy, stop, health_check, resources, security_context,
+        depends_on, schedule, log,
+    } = spec;
+    let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy } = restart;
     let restart = Object::default()
-        .with("policy", enums::name_of(enums::RESTART_POLICY, &restart.policy))
-        .with("maxRetries", restart.max_retries)
-        .with("delay", restart.delay.to_string())
-        .with("maxDelay", restart.max_delay.to_string())
-        .with("stuck", enums::name_of(enums::STUCK, &restart.crash_loop_policy));
-    let stop = Object::default().with("signal", &stop.signal).with("grace", stop.grace.to_string());
+        .with("policy", enums::name_of(enums::RESTART_POLICY, policy))
+        .with("maxRetries", max_retries)
+        .with("delay", delay.to_string())
+        .with("maxDelay", max_delay.to_string())
+        .with("stuck", enums::name_of(enums::STUCK, crash_loop_policy));
+    let StopSpec { signal, grace } = stop;
+    let stop = Object::default().with("signal", signal).with("grace", grace.to_string());
     // Omit the default update strategy, so that an older agent can still read the stored manifest.
-    let strategy = Some(&spec.update_strategy).filter(|one| **one != UpdateStrategy::default());
+    let strategy = Some(update_strategy).filter(|one| **one != UpdateStrategy::default());
     let update = Object::default()
         .with("strategy", strategy.map(|one| enums::name_of(enums::UPDATE_STRATEGY, one)));
+    let LogSpec { driver, max_size_bytes, max_files, options } = log;
     let log = Object::default()
-        .with("driver", &log.driver)
-        .with("maxSize", format_size(log.max_size_bytes))
-        .with("maxFiles", log.max_files)
-        .with("options", &log.options);
+        .with("driver", driver)
+        .with("maxSize", format_size(*max_size_bytes))
+        .with("maxFiles", max_files)
+        .with("options", options);
     let json = Object::default()
-        .with("image", &spec.image)
-        .with("registry", &spec.registry)
-        .with("pull", enums::name_of(enums::PULL, &spec.pull))
-        .with("platform", &spec.platform)
-        .with_unless("entrypoint", &spec.entrypoint, &["null"])
-        .with("command", &spec.command)
-        .with("workingDir", &spec.working_dir)
-        .with("user", &spec.user)
-        .with("tty", spec.tty)
-        .with("stdin", spec.stdin)
-        .with("runtime", &spec.runtime)
-        .with("env", env_json(spec))
-        .with_list("envFile", &spec.dotenv_files, |file| file.path.clone())
-        .with_list("ports", &spec.ports, ports::format_port)
-        .with("expose", spec.expose.iter().map(ports::format_exposed).collect::<Vec<_>>())
-        .with_list("volumes", &spec.mounts, volumes::render_mount)
-        .with_list("configs", &spec.configs, configs::render)
-        .with("models", spec.catalog.get(&ItemKind::Model).map(catalog::render))
-        .with("knowledge", spec.catalog.get(&ItemKind::Knowledge).map(catalog::render))
-        .with("network", networks::render_network(&spec.network))
-        .with("networks", networks::render_attachments(&spec.network));
-    with_security(json, &spec.security_context)
-        .with("resources", resources_json(&spec.resources))
+        .with("image", image)
+        .with("registry", registry)
+        .with("pull", enums::name_of(enums::PULL, pull))
+        .with("platform", platform)
+        .with_unless("entrypoint", entrypoint, &["null"])
+        .with("command", command)
+        .with("workingDir", working_dir)
+        .with("user", user)
+        .with("tty", tty)
+        .with("stdin", stdin)
+        .with("runtime", runtime)
+        .with("env", env_json(env, env_files))
+        .with_list("envFile", dotenv_files, |file| file.path.clone())
+        .with_list("ports", ports, ports::format_port)
+        .with("expose", expose.iter().map(ports::format_exposed).collect::<Vec<_>>())
+        .with_list("volumes", mounts, volumes::render_mount)
+        .with_list("configs", configs, configs::render)
+        .with("models", catalog.get(&ItemKind::Model).map(catalog::render))
+        .with("knowledge", catalog.get(&ItemKind::Knowledge).map(catalog::render))
+        .with("network", networks::render_network(network))
+        .with("networks", networks::render_attachments(network));
+    with_security(json, security_context)
+        .with("resources", resources_json(resources))
         .with("restart", restart)
-        .with("rerun", enums::name_of(enums::RERUN, &spec.rerun))
+        .with("rerun", enums::name_of(enums::RERUN, rerun))
         .with("update", update)
         .with("stop", stop)
-        .with("healthCheck", spec.health_check.as_ref().map(health_check_json))
-        .with("dependsOn", depends::render(spec, &key.application))
-        .with("schedule", spec.schedule)
+        .with("healthCheck", health_check.as_ref().map(health_check_json))
+        .with("dependsOn", depends::render(depends_on, &key.application))
+        .with("schedule", schedule)
         .with("log", log)
 }
 
-fn env_json(spec: &Spec) -> BTreeMap<&String, Value> {
-    let values = spec.env.iter().map(|(name, value)| (name, json!(value)));
-    let files = spec.env_files.iter().map(|(name, file)| (name, json!({"file": file.path})));
+fn env_json<'a>(
+    env: &'a StringMap,
+    env_files: &'a BTreeMap<String, EnvFile>,
+) -> BTreeMap<&'a String, Value> {
+    let values = env.iter().map(|(name, value)| (name, json!(value)));
+    let files = env_files.iter().map(|(name, file)| (name, json!({"file": file.path})));
     values.chain(files).collect()
 }
 
 fn with_security(json: Object, security: &SecurityContext) -> Object {
-    let ulimits = security.ulimits.iter().map(|(name, limit)| {
-        let (soft, hard) = (kernel::limit_value(limit.soft), kernel::limit_value(limit.hard));
+    #[rustfmt::skip]
+    let SecurityContext {
+        groups, privileged, read_only, cap_add, cap_drop, security_opts, sysctls, ulimits, host_pid,
+        host_ipc, shm_bytes, init, oom_score_adj, hostname, domainname, extra_hosts, dns,
+        dns_search, dns_options, tmpfs, devices, cdi_devices, device_cgroup_rules,
+    } = security;
+    let ulimits = ulimits.iter().map(|(name, &Ulimit { soft, hard })| {
+        let (soft, hard) = (kernel::limit_value(soft), kernel::limit_value(hard));
         (name, Object::default().with("soft", soft).with("hard", hard))
     });
-    json.with("groupAdd", &security.groups)
-        .with_list("tmpfs", &security.tmpfs, devices::format_tmpfs)
-        .with_list("devices", &security.devices, devices::render_device)
-        .with("cdiDevices", &security.cdi_devices)
-        .with_list("deviceCgroupRules", &security.device_cgroup_rules, ToString::to_string)
-        .with("hostname", &security.hostname)
-        .with("domainname", &security.domainname)
-        .with("extraHosts", &security.extra_hosts)
-        .with("dns", &security.dns)
-        .with("dnsSearch", &security.dns_search)
-        .with("dnsOptions", &security.dns_options)
-        .with("privileged", security.privileged)
-        .with("readOnly", security.read_only)
-        .with("capAdd", &security.cap_add)
-        .with("capDrop", &security.cap_drop)
-        .with_list("securityOpt", &security.security_opts, ToString::to_string)
-        .with("sysctls", &security.sysctls)
+    json.with("groupAdd", groups)
+        .with_list("tmpfs", tmpfs, devices::format_tmpfs)
+        .with_list("devices", devices, devices::render_device)
+        .with("cdiDevices", cdi_devices)
+        .with_list("deviceCgroupRules", device_cgroup_rules, ToString::to_string)
+        .with("hostname", hostname)
+        .with("domainname", domainname)
+        .with("extraHosts", extra_hosts)
+        .with("dns", dns)
+        .with("dnsSearch", dns_search)
+        .with("dnsOptions", dns_options)
+        .with("privileged", privileged)
+        .with("readOnly", read_only)
+        .with("capAdd", cap_add)
+        .with("capDrop", cap_drop)
+        .with_list("securityOpt", security_opts, ToString::to_string)
+        .with("sysctls", sysctls)
         .with("ulimits", ulimits.collect::<BTreeMap<_, _>>())
-        .with("pid", security.host_pid.then_some("host"))
-        .with("ipc", security.host_ipc.then_some("host"))
-        .with("shmSize", security.shm_bytes.map(format_size))
-        .with("init", security.init)
-        .with_unless("oomScoreAdj", security.oom_score_adj, &["0"])
+        .with("pid", host_pid.then_some("host"))
+        .with("ipc", host_ipc.then_some("host"))
+        .with("shmSize", shm_bytes.map(format_size))
+        .with("init", init)
+        .with_unless("oomScoreAdj", oom_score_adj, &["0"])
 }
 
 fn resources_json(resources: &Resources) -> Object {
+    #[rustfmt::skip]
+    let Resources {
+        cpus_milli, cpu_shares, memory_bytes, memory_reservation_bytes, memory_swap_bytes, cpuset,
+        cpu_bind, pids,
+    } = resources;
     Object::default()
         // Converting the CPU limit from thousandths of a CPU to an `f64` loses no digits, because
         // an `f64` has 15 significant digits and a `u32` has at most 10.
-        .with("cpus", resources.cpus_milli.map(|milli| f64::from(milli) / 1_000.0))
-        .with("cpuShares", resources.cpu_shares)
-        .with("memory", resources.memory_bytes.map(format_size))
-        .with("memoryReservation", resources.memory_reservation_bytes.map(format_size))
-        .with("memorySwap", resources.memory_swap_bytes.map(format_size))
-        .with("cpuset", &resources.cpuset)
-        .with("cpuBind", resources.cpu_bind)
-        .with("pids", resources.pids)
+        .with("cpus", cpus_milli.map(|milli| f64::from(milli) / 1_000.0))
+        .with("cpuShares", cpu_shares)
+        .with("memory", memory_bytes.map(format_size))
+        .with("memoryReservation", memory_reservation_bytes.map(format_size))
+        .with("memorySwap", memory_swap_bytes.map(format_size))
+        .with("cpuset", cpuset)
+        .with("cpuBind", cpu_bind)
+        .with("pids", pids)
 }
 
 fn health_check_json(check: &HealthCheck) -> Object {
     let HealthCheck::On(check) = check else { return Object::default().with("test", ["NONE"]) };
+    let Check { test, interval, timeout, start_period, start_interval, retries, on_unhealthy } =
+        check;
     Object::default()
-        .with("test", check.test.to_list())
-        .with("interval", check.interval.to_string())
-        .with("timeout", check.timeout.to_string())
-        .with("startPeriod", check.start_period.to_string())
-        .with("startInterval", check.start_interval.map(|interval| interval.to_string()))
-        .with("retries", check.retries)
-        .with("onUnhealthy", enums::name_of(health::ON_UNHEALTHY, &check.on_unhealthy))
+        .with("test", test.to_list())
+        .with("interval", interval.to_string())
+        .with("timeout", timeout.to_string())
+        .with("startPeriod", start_period.to_string())
+        .with("startInterval", start_interval.map(|interval| interval.to_string()))
+        .with("retries", retries)
+        .with("onUnhealthy", enums::name_of(health::ON_UNHEALTHY, on_unhealthy))
 }

@@ -32,11 +32,11 @@ pub fn mounts(field: &Field) -> Option<Vec<Mount>> {
 /// Renders a volume or bind mount in the short form, as in `data:/var/lib/app:ro`. Uses the long
 /// form if a path contains a colon, or if the mount has options other than `ro` and `mounted`.
 pub fn render_mount(mount: &Mount) -> Value {
-    let (source, mounted) = match &mount.source {
+    let Mount { source, target, read_only, options } = mount;
+    let (source, mounted) = match source {
         MountSource::Volume(name) => (name, false),
         MountSource::Host { path, mounted } => (path, *mounted),
     };
-    let Mount { target, read_only, options, .. } = mount;
     if source.contains(':') || target.contains(':') || *options != MountOptions::default() {
         let mut long = json!({
             "source": source, "target": target, "readOnly": read_only, "mounted": mounted,
@@ -58,17 +58,19 @@ pub fn render_mount(mount: &Mount) -> Value {
 /// Returns the mount options that differ from their defaults, as keys and values for the mount's
 /// long form, `{source, target, ...}`.
 fn set_options(options: &MountOptions) -> Vec<(&'static str, Value)> {
+    let MountOptions { selinux, propagation, create, naming, no_copy, driver, driver_options } =
+        options;
     let mut entries = vec![
-        ("create", json!(options.create)),
-        ("selinux", json!(options.selinux.map(Relabel::as_str))),
-        ("propagation", json!(options.propagation.map(Propagation::as_str))),
-        match &options.naming {
+        ("create", json!(create)),
+        ("selinux", json!(selinux.map(Relabel::as_str))),
+        ("propagation", json!(propagation.map(Propagation::as_str))),
+        match naming {
             VolumeNaming::EngineName(name) => ("engineName", json!(name)),
             other => ("external", json!(*other == VolumeNaming::External)),
         },
-        ("noCopy", json!(options.no_copy)),
-        ("driver", json!(options.driver)),
-        ("driverOptions", json!(options.driver_options)),
+        ("noCopy", json!(no_copy)),
+        ("driver", json!(driver)),
+        ("driverOptions", json!(driver_options)),
     ];
     let unset = [json!(null), json!(false), json!({})];
     entries.retain(|(_, value)| !unset.contains(value));
