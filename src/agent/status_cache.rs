@@ -73,6 +73,7 @@ impl StatusCache {
 
     /// Applies the reconciler's `effect` to the status cache if it is a status update. Returns any
     /// other effect unchanged.
+    #[deny(clippy::wildcard_enum_match_arm)]
     pub fn apply_effect(&self, effect: Effect) -> Option<Effect> {
         let is_status = matches!(
             effect,
@@ -87,7 +88,22 @@ impl StatusCache {
             Effect::PublishEntry(seq, Some(entry)) => self.set_entry(seq, entry),
             Effect::PublishEntry(seq, None) => self.remove_entry(seq),
             Effect::Transition(transition) => self.add_transition(transition),
-            other => return Some(other),
+            Effect::Persist(_)
+            | Effect::Run(_)
+            | Effect::Release(_)
+            | Effect::Pull(..)
+            | Effect::CancelPull(_)
+            | Effect::RemoveUnusedImage(_)
+            | Effect::List(_)
+            | Effect::Probe(..)
+            | Effect::Identify
+            | Effect::ReopenStream
+            | Effect::RecoverEngine
+            | Effect::UseRegistries(_)
+            | Effect::Catalog(_)
+            | Effect::Respond(..)
+            | Effect::Log(..)
+            | Effect::Drained(_) => return Some(effect),
         }
         if is_status {
             self.notify_subscribers();

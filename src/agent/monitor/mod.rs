@@ -200,6 +200,7 @@ impl Monitor {
         }
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn apply(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             let Some(effect) = self.context.status_cache.apply_effect(effect) else { continue };
@@ -231,7 +232,13 @@ impl Monitor {
                 Effect::Drained(outcome) => drop(self.senders.drained.try_send(outcome)),
                 Effect::Log(Level::Warn, text) => log::warn!("{text}"),
                 Effect::Log(Level::Info, text) => log::info!("{text}"),
-                other => log::error!("bug: unhandled effect {other:?}"),
+                // The status cache has taken these.
+                Effect::Publish(..)
+                | Effect::PublishStatus(_)
+                | Effect::PublishTask(_)
+                | Effect::PublishEntry(..)
+                | Effect::DropTask(_)
+                | Effect::Transition(_) => {}
             }
         }
     }
