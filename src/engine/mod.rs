@@ -20,7 +20,7 @@ use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerSummary, EngineError, EngineInfo, EngineResult, Environment,
     ExecCommand, ResourceUser, StoredImage, StoredVolume,
 };
-use crate::domain::spec::{Image, Port, Secret};
+use crate::domain::spec::{Image, Port, Protocol, Secret};
 use crate::domain::status::PullProgress;
 use crate::domain::time::BootInstant;
 use crate::limits::SOCKET_PATH_BYTES;
@@ -273,9 +273,8 @@ impl Engine {
     /// Docker and CNI do this themselves, but Podman leaves stale conntrack entries behind. A
     /// failure is only logged, because the container runs and new flows reach it.
     pub fn redirect_udp_flows(&self, started: &ContainerDetails) {
-        let udp = started.ports.iter().filter(|port| port.ends_with("/udp"));
-        let host_port = |port: &String| port.split_once("->")?.0.rsplit(':').next()?.parse().ok();
-        let ports: Vec<u16> = udp.filter_map(host_port).collect();
+        let udp = started.ports.iter().filter(|port| port.protocol == Protocol::Udp);
+        let ports: Vec<u16> = udp.map(|port| port.host_port).collect();
         if self.kind() != EngineKind::Podman || ports.is_empty() {
             return;
         }

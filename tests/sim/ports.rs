@@ -2,7 +2,7 @@
 //! start with one of them.
 
 use bargee::domain::ids::ContainerId;
-use bargee::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind};
+use bargee::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind, PublishedPort};
 use bargee::domain::spec::Port;
 use bargee::testkit::FakeContainer;
 
@@ -31,7 +31,10 @@ impl Engine {
     /// Returns the result of inspecting the container, including its published ports.
     pub fn details(&self, container: &FakeContainer) -> ContainerDetails {
         let published = self.ports_of(&container.id).iter().filter(|_| container.state.is_live());
-        let ports = published.filter_map(|port| Some(format!(":{}->80/tcp", port.host_port?)));
+        let ports =
+            published.filter_map(|&Port { host_ip, host_port, container_port, protocol }| {
+                Some(PublishedPort { container_port, protocol, host_ip, host_port: host_port? })
+            });
         ContainerDetails { ports: ports.collect(), ..container.details() }
     }
 }

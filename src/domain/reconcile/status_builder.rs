@@ -119,7 +119,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         started_at_ms: run.map_or(0, |run| run.started_at_ns / 1_000_000),
         run_observed_at: live_run.and_then(first_observed_at),
         ip: live.and_then(|details| details.ip.clone()),
-        ports: live.map(|details| details.ports.clone()).unwrap_or_default(),
+        ports: live.iter().flat_map(|details| &details.ports).map(ToString::to_string).collect(),
         image: record.current.as_ref().and_then(|current| current.image.clone()),
         image_id: run.map(|run| run.image_id.clone()).unwrap_or_default(),
         anonymous_volumes: record.anonymous_volumes.iter().cloned().collect(),

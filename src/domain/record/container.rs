@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::record::BootScopedInstant;
 use crate::domain::record::resources::AppliedResources;
-use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, Health};
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, Health, PublishedPort,
+};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::{BootInstant, Millis};
 
@@ -121,8 +123,8 @@ pub struct Run {
     pub pid: u32,
     /// The container's IP address, if it has one.
     pub ip: Option<String>,
-    /// The container's published ports, in the form `0.0.0.0:8080->80/tcp`.
-    pub ports: Vec<String>,
+    /// The container's published ports.
+    pub ports: Vec<PublishedPort>,
     /// The engine's ID of the image that the container runs, as opposed to its tag.
     pub image_id: String,
     /// The stop signal that the image defines, if any.

@@ -4,6 +4,7 @@
 use crate::domain::ids::{
     ContainerId, ContainerName, DnsLabel, SpecHash, StoreId, Uid, WorkloadKey,
 };
+use crate::domain::runtime::PublishedPort;
 use crate::domain::runtime::health::{Health, HealthResult};
 use crate::domain::time::Millis;
 
@@ -267,8 +268,8 @@ pub struct ContainerDetails {
     pub pid: u32,
     /// The container's IP address, if it has one.
     pub ip: Option<String>,
-    /// The container's published ports, in the form `0.0.0.0:8080->80/tcp`.
-    pub ports: Vec<String>,
+    /// The container's published ports.
+    pub ports: Vec<PublishedPort>,
     /// The engine's ID of the image that the container was created from, as opposed to its tag.
     pub image_id: String,
     /// The stop signal that the image defines, if any.

@@ -8,6 +8,7 @@ pub mod error;
 pub mod health;
 pub mod inventory;
 mod probe;
+mod published_port;
 pub mod redact;
 mod streams;
 
@@ -18,5 +19,6 @@ pub use error::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
 pub use health::{Health, HealthResult};
 pub use inventory::{ImageGcThresholds, ResourceUser, StoredImage, StoredVolume};
 pub use probe::{Probe, ProbeOutcome, ProbeResult, ProbeTarget};
+pub use published_port::PublishedPort;
 pub use redact::Environment;
 pub use streams::{Attach, ExecCommand, Input, LogItem, Output, Size};

@@ -224,6 +224,11 @@ pub enum Protocol {
 }
 
 impl Protocol {
+    /// Parses the name that [`Self::as_str`] returns.
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::Tcp, Self::Udp].into_iter().find(|protocol| protocol.as_str() == text)
+    }
+
     /// Returns the protocol name used by engines and manifests.
     pub fn as_str(self) -> &'static str {
         match self {

@@ -2,9 +2,10 @@
 //! hold values that the CRI does not report back. Performs no I/O.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 
-use crate::domain::spec::{LogSpec, Port, Protocol};
+use crate::domain::runtime::PublishedPort;
+use crate::domain::spec::{LogSpec, Port};
 
 /// The annotation that lists the published ports, separated by spaces, each like
 /// `127.0.0.1:8080->80/tcp`.
@@ -40,7 +41,8 @@ impl Annotations {
     /// Encodes the container's ports, image ID, stop signal, log limits and OCI patch as a CRI
     /// annotation map.
     pub fn encode(&self) -> BTreeMap<String, String> {
-        let ports: Vec<String> = self.ports.iter().map(format_port).collect();
+        let ports: Vec<String> =
+            self.ports.iter().map(|port| published_port(port).to_string()).collect();
         let ports = (!ports.is_empty()).then(|| ports.join(" "));
         let log = self.log_limits.map(|(bytes, files)| format!("{bytes} {files}"));
         let texts = [
@@ -79,32 +81,30 @@ pub(super) fn log_limits(log: &LogSpec) -> Option<(u64, u32)> {
     (driver != "none").then_some((*max_size_bytes, *max_files))
 }
 
-/// Formats a published port like `127.0.0.1:8080->80/tcp`.
-pub(super) fn format_port(port: &Port) -> String {
-    let number = port.host_port.unwrap_or_default();
-    let host = SocketAddr::new(port.host_ip.unwrap_or(ALL_ADDRESSES), number);
-    format!("{host}->{}/{}", port.container_port, port.protocol.as_str())
+/// Converts a port that has been assigned a host port.
+pub(super) fn published_port(port: &Port) -> PublishedPort {
+    PublishedPort {
+        container_port: port.container_port,
+        protocol: port.protocol,
+        host_ip: port.host_ip.or(Some(ALL_ADDRESSES)),
+        host_port: port.host_port.unwrap_or_default(),
+    }
 }
 
 fn parse_port(text: &str) -> Option<Port> {
-    let (host, container_side) = text.split_once("->")?;
-    let host: SocketAddr = host.parse().ok()?;
-    let (container_port, protocol) = container_side.split_once('/')?;
+    let port = PublishedPort::from_stored(text)?;
     Some(Port {
-        host_ip: Some(host.ip()).filter(|ip| *ip != ALL_ADDRESSES),
-        host_port: Some(host.port()),
-        container_port: container_port.parse().ok()?,
-        protocol: match protocol {
-            "tcp" => Protocol::Tcp,
-            "udp" => Protocol::Udp,
-            _ => return None,
-        },
+        host_ip: port.host_ip.filter(|ip| *ip != ALL_ADDRESSES),
+        host_port: Some(port.host_port),
+        container_port: port.container_port,
+        protocol: port.protocol,
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::spec::Protocol;
 
     fn published(host_ip: Option<&str>, protocol: Protocol) -> Port {
         let host_ip = host_ip.map(|ip| ip.parse().unwrap());

@@ -143,7 +143,7 @@ pub(super) fn container_details(
         error: truncate(error, MAX_ENGINE_MESSAGE_BYTES).to_owned(),
         pid: if is_running { info.pid } else { 0 },
         ip: ip.filter(|ip| is_running && !ip.is_empty()),
-        ports: ports.iter().map(annotations::format_port).collect(),
+        ports: ports.iter().map(annotations::published_port).collect(),
         image_id: annotations.image_id.unwrap_or(status.image_ref),
         stop_signal: annotations.stop_signal,
         health: None,

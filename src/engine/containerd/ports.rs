@@ -147,7 +147,8 @@ impl PortHolder {
 }
 
 fn port_in_use(rpc: &Rpc, port: &Port, owner: &str) -> EngineError {
-    let message = format!("port {} is already in use by {owner}", annotations::format_port(port));
+    let message =
+        format!("port {} is already in use by {owner}", annotations::published_port(port));
     rpc.error(EngineErrorKind::Transient, message)
 }
 

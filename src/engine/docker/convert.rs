@@ -6,7 +6,10 @@ use serde_json::value::RawValue;
 
 use super::{anonymous_volumes, health, podman, wire};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels, PublishedPort,
+};
+use crate::domain::spec::Protocol;
 use crate::domain::time::Millis;
 use crate::util::rfc3339;
 
@@ -105,25 +108,24 @@ fn address(settings: &wire::NetworkSettings) -> Option<String> {
     addresses.find(|address| !address.is_empty()).cloned()
 }
 
-/// Returns the published ports formatted like `0.0.0.0:8080->80/tcp`, sorted by container port and
-/// then by host address.
-fn ports(settings: &wire::NetworkSettings) -> Vec<String> {
+/// Returns the published ports, sorted by container port and then by host address.
+fn ports(settings: &wire::NetworkSettings) -> Vec<PublishedPort> {
     let mut ports = BTreeSet::new();
     for (port, hosts) in &settings.ports {
-        let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
-        let number = number.parse::<u16>().unwrap_or_default();
-        ports.extend(hosts.iter().flatten().map(|host| (number, protocol, port, host)));
+        ports.extend(hosts.iter().flatten().filter_map(|host| published_port(port, host)));
     }
-    ports.into_iter().map(|(_, _, port, host)| format_port(port, host)).collect()
+    ports.into_iter().collect()
 }
 
-fn format_port(container_port: &str, host: &wire::HostPort) -> String {
-    let wire::HostPort { host_ip, host_port } = host;
-    if host_ip.contains(':') {
-        format!("[{host_ip}]:{host_port}->{container_port}")
-    } else {
-        format!("{host_ip}:{host_port}->{container_port}")
-    }
+/// Converts one binding of a container port such as `80/tcp`.
+fn published_port(port: &str, host: &wire::HostPort) -> Option<PublishedPort> {
+    let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
+    Some(PublishedPort {
+        container_port: number.parse().ok()?,
+        protocol: Protocol::parse(protocol)?,
+        host_ip: host.host_ip.parse().ok(),
+        host_port: host.host_port.parse().ok()?,
+    })
 }
 
 #[cfg(test)]

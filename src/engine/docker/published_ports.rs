@@ -32,8 +32,7 @@ struct ListedPort {
 impl ListedPort {
     /// Returns the host's side of the port, or `None` if bargee does not support its protocol.
     fn host_side(&self) -> Option<Port> {
-        let mut protocols = [Protocol::Tcp, Protocol::Udp].into_iter();
-        let protocol = protocols.find(|protocol| protocol.as_str() == self.protocol)?;
+        let protocol = Protocol::parse(&self.protocol)?;
         let (host_ip, host_port) = (self.host_ip.parse().ok(), self.host_port);
         Some(Port { host_ip, host_port, container_port: 0, protocol })
     }

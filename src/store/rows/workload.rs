@@ -20,7 +20,7 @@ use crate::domain::record::{
     FailureOutput, NextStart, RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run,
     RunHealth, RunHistory, StopRequest, WorkloadRecord,
 };
-use crate::domain::runtime::Health;
+use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::time::BootInstant;
 use crate::store::StoredManifestParser;
 use crate::store::checksum::Checksum;
@@ -484,7 +484,7 @@ impl RunRow {
             since_ms: run.since_ms,
             pid: run.pid,
             ip: run.ip.clone(),
-            ports: run.ports.clone(),
+            ports: run.ports.iter().map(ToString::to_string).collect(),
             image_id: run.image_id.clone(),
             stop_signal: run.stop_signal.clone(),
             health: run.health.as_ref().map(HealthRow::from_domain),
@@ -498,7 +498,7 @@ impl RunRow {
             since_ms: self.since_ms,
             pid: self.pid,
             ip: self.ip,
-            ports: self.ports,
+            ports: self.ports.iter().filter_map(|text| PublishedPort::from_stored(text)).collect(),
             image_id: self.image_id,
             stop_signal: self.stop_signal,
             health: self.health.and_then(HealthRow::into_domain),

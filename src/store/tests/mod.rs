@@ -22,6 +22,7 @@ use crate::domain::record::{
     StopRequest, WorkloadRecord,
 };
 use crate::domain::runtime::Health;
+use crate::domain::runtime::PublishedPort;
 use crate::domain::spec::{EnvFile, Resources, Spec, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
@@ -307,7 +308,9 @@ fn container_record(number: u64) -> ContainerRecord {
             since_ms: 1_700_000_000_124,
             pid: 4_321,
             ip: Some("172.18.0.2".into()),
-            ports: vec!["0.0.0.0:8080->80/tcp".into(), "[::]:8080->80/tcp".into()],
+            ports: ["0.0.0.0:8080->80/tcp", "[::]:8080->80/tcp"]
+                .map(|text| PublishedPort::from_stored(text).unwrap())
+                .into(),
             image_id: "sha256:0123".into(),
             stop_signal: Some("SIGQUIT".into()),
             health: Some(RunHealth {

@@ -143,7 +143,7 @@ fn container_and_restart_state_is_loaded() {
     let exit_code = |key| record(&opened, key).runs.last_exit.as_ref().unwrap().code();
 
     assert_eq!(run("shop/web").pid, 27_516);
-    assert_eq!(run("shop/web").ports, ["127.0.0.1:18081->8080/tcp"]);
+    assert_eq!(crate::support::port_texts(&run("shop/web").ports), ["127.0.0.1:18081->8080/tcp"]);
     assert_eq!(run("shop/db").health.unwrap().health, Health::Healthy);
     assert_eq!(run("shop/unhealthy").health.unwrap().health, Health::Unhealthy);
     assert_eq!((exit_code("shop/migrate"), exit_code("shop/failed-job")), (Some(0), Some(3)));

@@ -205,3 +205,8 @@ pub fn run_each_in_parallel<T: Debug + Sync>(cases: &[T], run: impl Fn(&T) + Syn
     let cases: Vec<_> = named.iter().map(|(name, case)| (name.as_str(), *case)).collect();
     run_in_parallel(&cases, |case| run(case));
 }
+
+/// Formats published ports, for comparing them with their text.
+pub fn port_texts(ports: &[bargee::domain::runtime::PublishedPort]) -> Vec<String> {
+    ports.iter().map(ToString::to_string).collect()
+}

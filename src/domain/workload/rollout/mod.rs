@@ -125,11 +125,11 @@ impl Workload {
         let in_use: Vec<_> = details
             .iter()
             .flat_map(|seen| &seen.ports)
-            .filter_map(|port| host_port(port))
+            .map(|port| (port.host_port, port.protocol))
             .collect();
         let desired = self.record.manifest.spec.ports.iter();
         let is_new = |port: &&Port| {
-            port.host_port.is_some_and(|number| !in_use.contains(&(number, port.protocol.as_str())))
+            port.host_port.is_some_and(|number| !in_use.contains(&(number, port.protocol)))
         };
         desired.filter(is_new).cloned().collect()
     }
@@ -149,12 +149,4 @@ impl Workload {
     pub fn on_preflight_passed(&mut self, generation: u64) {
         self.rollout.preflight_generation = Some(generation);
     }
-}
-
-/// Returns the host port and protocol of a published port in the form `0.0.0.0:8080->80/tcp`.
-fn host_port(published: &str) -> Option<(u16, &str)> {
-    let (host, inner) = published.split_once("->")?;
-    let (_, number) = host.rsplit_once(':')?;
-    let (_, protocol) = inner.rsplit_once('/')?;
-    Some((number.parse().ok()?, protocol))
 }

@@ -13,6 +13,7 @@ use crate::conformance::helpers::{
     EventWatcher, container, inspect_existing, on_network, read_log, run, run_to_exit, shell,
     with_spec,
 };
+use crate::support::port_texts;
 use crate::support::{close_listener, until};
 
 fn server(name: &str) -> bargee::domain::protocol::operation::NewContainer {
@@ -86,7 +87,7 @@ fn publish(engine: &EngineUnderTest, name: &str, line: &str) -> String {
     .unwrap();
     let ports = inspect_existing(engine, &id).ports;
     let [published] = &ports[..] else { panic!("{ports:?}") };
-    published.strip_suffix("->8080/tcp").unwrap().to_owned()
+    published.to_string().strip_suffix("->8080/tcp").unwrap().to_owned()
 }
 
 pub fn inspect_reports_published_port(engine: &EngineUnderTest) {
@@ -116,7 +117,10 @@ pub fn port_conflict_is_a_transient_error(engine: &EngineUnderTest) {
     assert_eq!(inspect_existing(engine, &id).pid, 0);
     close_listener(listener);
     engine.start(&id).unwrap();
-    assert_eq!(inspect_existing(engine, &id).ports, [format!("127.0.0.1:{number}->8080/tcp")]);
+    assert_eq!(
+        port_texts(&inspect_existing(engine, &id).ports),
+        [format!("127.0.0.1:{number}->8080/tcp")]
+    );
 }
 
 pub fn host_network_container_has_no_ip_or_ports(engine: &EngineUnderTest) {

@@ -68,7 +68,7 @@ fn parses_container_in_each_state() {
     let running = inspect_recording("inspect-running");
     assert_eq!((&running.state, running.pid), (&ContainerState::Running, 4_711));
     assert_eq!(running.ip.as_deref(), Some("10.239.0.2"));
-    assert_eq!(running.ports, ["127.0.0.1:49153->8080/tcp"]);
+    assert_eq!(crate::support::port_texts(&running.ports), ["127.0.0.1:49153->8080/tcp"]);
     assert!(running.started_at_ns > 0 && running.image_id.starts_with("sha256:"));
     let tags = running.labels.unwrap();
     assert_eq!((tags.uid.as_str(), tags.node.as_str()), ("recorded-web", "node"));

@@ -174,7 +174,8 @@ fn port_conflict_fails_update_without_stopping_old_container() {
     let mut world = World::new();
     world.apply(&[&published(&[80], 1)]);
     world.advance(MINUTE);
-    world.engine.host.published_ports = vec!["0.0.0.0:80->80/tcp".to_owned()];
+    world.engine.host.published_ports =
+        vec![crate::domain::runtime::PublishedPort::from_stored("0.0.0.0:80->80/tcp").unwrap()];
     let id = world.container_id("web");
     let uid = world.status_of("web").uid.clone();
     world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Changed }));

@@ -12,6 +12,7 @@ use crate::domain::protocol::{
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::{
     ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineErrorKind, OwnerLabels,
+    PublishedPort,
 };
 use crate::domain::spec::{Port, WorkloadManifest};
 use crate::domain::time::Millis;
@@ -69,7 +70,7 @@ pub struct Engine {
 #[derive(Debug, Default)]
 pub struct Host {
     /// Published ports that inspect reports for every running container.
-    pub published_ports: Vec<String>,
+    pub published_ports: Vec<PublishedPort>,
     /// Host ports that are already in use, so the fake engine reports a conflict if a container
     /// publishes them.
     pub taken_ports: Vec<u16>,
