@@ -4340,6 +4340,10 @@ components:
           type: array
           items: {type: string}
           description: Workloads as `application/name`, and other containers as `container NAME`.
+        unmanagedContainers:
+          type: array
+          items: {type: string}
+          description: The names of the containers that use the volume and belong to no workload.
     ClusterMembership:
       description: An agent's roles in its cluster, and its connection to the cluster store.
       type: object

@@ -28,7 +28,7 @@ pub(crate) fn reject_volumes_in_use(cx: &mut Context, project: &Project) -> Resu
     for name in volumes::owned_by(&new) {
         let path = format!("/v1/volumes?engineName={}", encode(&name));
         let Ok(found) = cx.get::<List<Volume>>(&path) else { break };
-        if let Some(container) = found.items.iter().find_map(Volume::unmanaged_container) {
+        if let Some(container) = found.items.iter().find_map(|it| it.unmanaged_containers.first()) {
             let message = format!(
                 "failed to deploy {}: volume {name} is in use by container {container}, which \
                  bargee does not manage",

@@ -7,7 +7,7 @@ use bargee::domain::ids::ImageId;
 use bargee::domain::protocol::{Event, ImageGcStep, ImageSwap};
 use bargee::domain::record::managed_images::prunable;
 use bargee::domain::runtime::inventory::users_of_image;
-use bargee::domain::runtime::{EngineError, EngineErrorKind, ResourceUser, StoredImage};
+use bargee::domain::runtime::{EngineError, EngineErrorKind, ResourceUser, StoredImage, UserName};
 use bargee::domain::status::inventory::workload_usage;
 
 use super::world::World;
@@ -66,7 +66,7 @@ impl World {
     pub fn find_removable(&self, swap: &ImageSwap) -> Option<String> {
         let is_present = |image| self.engine.model.images.contains(tag_of(image));
         let users = users_of_image(&image_id(&swap.unneeded), &self.image_users());
-        let is_shared = users.iter().any(|user| *user != swap.workload.to_string());
+        let is_shared = users.iter().any(|user| *user != UserName::Workload(swap.workload.clone()));
         (is_present(&swap.unneeded) && !is_present(&swap.needed) && !is_shared)
             .then(|| format!("{}{DIGEST_SUFFIX}", tag_of(&swap.unneeded)))
     }
@@ -90,7 +90,10 @@ impl World {
     /// Returns the containers and workloads that use an image, as the agent determines them.
     fn image_users(&self) -> Vec<ResourceUser> {
         let containers = self.engine.model.all().map(|container| ResourceUser {
-            name: container.labels.as_ref().map(|tags| tags.key.to_string()).unwrap_or_default(),
+            name: match &container.labels {
+                Some(labels) => UserName::Workload(labels.key.clone()),
+                None => UserName::Container(container.name.to_string()),
+            },
             image: image_id(&container.image),
             volumes: Vec::new(),
         });

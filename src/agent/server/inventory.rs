@@ -14,7 +14,7 @@ use crate::api::backend::{BackendResult, Inventory, PruneResult, WithUsers};
 use crate::domain::ids::ImageId;
 use crate::domain::protocol::{Event, Rejection};
 use crate::domain::runtime::inventory::{users_of_image, users_of_volume, volume_name};
-use crate::domain::runtime::{EngineResult, StoredImage, StoredVolume};
+use crate::domain::runtime::{EngineResult, StoredImage, StoredVolume, UserName};
 use crate::limits;
 use crate::os::disk;
 use crate::store::Requester;
@@ -100,11 +100,11 @@ impl Inventory for AgentBackend {
     }
 }
 
-fn reject_if_in_use(kind: &str, name: &str, users: &BTreeSet<String>) -> Result<(), Rejection> {
+fn reject_if_in_use(kind: &str, name: &str, users: &BTreeSet<UserName>) -> Result<(), Rejection> {
     if users.is_empty() {
         return Ok(());
     }
-    let users: Vec<&str> = users.iter().map(String::as_str).collect();
+    let users: Vec<String> = users.iter().map(ToString::to_string).collect();
     let text = format!("{kind} {name} is in use by {}", users.join(", "));
     Err(Rejection::Conflict(text))
 }

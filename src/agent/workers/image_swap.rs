@@ -4,7 +4,7 @@ use crate::agent::AgentContext;
 use crate::agent::inventory::{list_resource_users, remove};
 use crate::domain::protocol::ImageSwap;
 use crate::domain::runtime::inventory::users_of_image;
-use crate::domain::runtime::{EngineResult, StoredImage};
+use crate::domain::runtime::{EngineResult, StoredImage, UserName};
 use crate::domain::spec::image_ref::{host_of, path_of};
 use crate::store::Requester;
 
@@ -20,7 +20,7 @@ pub fn find_removable(
     }
     let Some(id) = engine.image_id(&swap.unneeded)? else { return Ok(None) };
     let users = users_of_image(&id, &list_resource_users(context)?);
-    if users.iter().any(|user| *user != swap.workload.to_string()) {
+    if users.iter().any(|user| *user != UserName::Workload(swap.workload.clone())) {
         return Ok(None);
     }
     let repository = |image: &str| (host_of(image).to_owned(), path_of(image));

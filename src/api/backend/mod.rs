@@ -23,7 +23,7 @@ use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::resources::Capacity;
 use crate::domain::runtime::{
     Attach, EngineError, EngineResult, ExecCommand, Input, LogItem, Output, Size, StoredImage,
-    StoredVolume,
+    StoredVolume, UserName,
 };
 use crate::domain::spec::{ItemKind, ValidationError, WorkloadManifest};
 use crate::domain::status::{
@@ -263,7 +263,7 @@ pub struct WithUsers<T> {
     /// long.
     pub size_bytes: Option<u64>,
     /// Names of the workloads and containers that use this image or volume.
-    pub users: BTreeSet<String>,
+    pub users: BTreeSet<UserName>,
 }
 
 /// The result of pruning unused images.

@@ -6,7 +6,7 @@ use crate::api::backend::WithUsers;
 use crate::api::wire;
 use crate::domain::runtime::anonymous_volume::VolumeOrigin;
 use crate::domain::runtime::inventory::volume_parts;
-use crate::domain::runtime::{StoredImage, StoredVolume};
+use crate::domain::runtime::{StoredImage, StoredVolume, UserName};
 
 /// Converts an image to its JSON form without looking up which workloads use it.
 pub fn image_without_users(item: StoredImage) -> wire::Image {
@@ -16,7 +16,7 @@ pub fn image_without_users(item: StoredImage) -> wire::Image {
 /// Converts an image to its JSON form.
 pub fn image(entry: WithUsers<StoredImage>) -> wire::Image {
     let StoredImage { id, tags, size_bytes: size, created_ms: created_at } = entry.item;
-    wire::Image { id, tags, size, created_at, used_by: entry.users.into_iter().collect() }
+    wire::Image { id, tags, size, created_at, used_by: used_by(&entry.users) }
 }
 
 /// Converts a volume to its JSON form.
@@ -24,6 +24,10 @@ pub fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
     let (application, name) = volume_parts(&entry.item.name).unwrap_or(("", &entry.item.name));
     let origin = VolumeOrigin::parse(&entry.item.name);
     let (workload, path) = origin.map(|origin| (origin.workload, origin.path)).unzip();
+    let unmanaged = entry.users.iter().filter_map(|user| match user {
+        UserName::Container(name) => Some(name.clone()),
+        UserName::Containerd | UserName::Workload(_) => None,
+    });
     wire::Volume {
         application: application.to_owned(),
         name: name.to_owned(),
@@ -31,6 +35,13 @@ pub fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
         workload,
         path,
         size: entry.size_bytes,
-        used_by: entry.users.into_iter().collect(),
+        used_by: used_by(&entry.users),
+        unmanaged_containers: unmanaged.collect(),
     }
+}
+
+fn used_by(users: &BTreeSet<UserName>) -> Vec<String> {
+    let mut names: Vec<String> = users.iter().map(ToString::to_string).collect();
+    names.sort();
+    names
 }

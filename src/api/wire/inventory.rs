@@ -55,11 +55,7 @@ pub struct Volume {
     /// The users of the volume: workloads as `application/name`, and other containers as `container
     /// NAME`.
     pub used_by: Vec<String>,
-}
-
-impl Volume {
-    /// Returns the name of a container that uses the volume and belongs to no workload.
-    pub fn unmanaged_container(&self) -> Option<&str> {
-        self.used_by.iter().find_map(|user| user.strip_prefix("container "))
-    }
+    /// The names of the containers that use the volume and belong to no workload.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmanaged_containers: Vec<String>,
 }

@@ -132,6 +132,7 @@ pub fn prunable(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::runtime::UserName;
 
     fn id(digit: char) -> String {
         format!("sha256:{}", String::from(digit).repeat(64))
@@ -181,7 +182,7 @@ mod tests {
             image('4', &[]),
             image('5', &["by:hand"]),
         ];
-        let user = ResourceUser { name: "shop/web".into(), image: id('2'), volumes: Vec::new() };
+        let user = ResourceUser { name: UserName::Containerd, image: id('2'), volumes: Vec::new() };
         let pruned = prunable(images, &managed.candidates(BootInstant(0)), &[user]);
         let pruned: Vec<String> = pruned.into_iter().map(|image| image.id).collect();
         assert_eq!(pruned, [id('4'), id('1')]);

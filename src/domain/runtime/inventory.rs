@@ -3,8 +3,9 @@
 //! it may still create a container.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
-use crate::domain::ids::DnsLabel;
+use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::limits::{IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT};
 
 /// An image on the device.
@@ -53,12 +54,32 @@ pub struct StoredVolume {
     pub path: String,
 }
 
+/// Identifies a user of an image or a volume.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum UserName {
+    /// A container that belongs to no workload, by its name.
+    Container(String),
+    /// containerd, which needs the image of its pod sandboxes.
+    Containerd,
+    /// A workload, or one of its containers.
+    Workload(WorkloadKey),
+}
+
+impl fmt::Display for UserName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Container(name) => write!(f, "container {name}"),
+            Self::Containerd => f.write_str("containerd itself"),
+            Self::Workload(key) => key.fmt(f),
+        }
+    }
+}
+
 /// A container or workload that uses an image and volumes.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResourceUser {
-    /// Display name of whatever uses the image and volumes: `application/name` for a workload, or
-    /// `container NAME` for a container.
-    pub name: String,
+    /// The container or workload.
+    pub name: UserName,
     /// ID of the image that the container or workload uses. Empty if the image is not on the
     /// device.
     pub image: String,
@@ -90,13 +111,13 @@ pub fn volume_name(text: &str) -> String {
 }
 
 /// Returns the names of the containers and workloads that use the image with this ID.
-pub fn users_of_image(id: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
+pub fn users_of_image(id: &str, all_users: &[ResourceUser]) -> BTreeSet<UserName> {
     let users = all_users.iter().filter(|user| user.image == id);
     users.map(|user| user.name.clone()).collect()
 }
 
 /// Returns the names of the containers and workloads that use this volume.
-pub fn users_of_volume(name: &str, all_users: &[ResourceUser]) -> BTreeSet<String> {
+pub fn users_of_volume(name: &str, all_users: &[ResourceUser]) -> BTreeSet<UserName> {
     let users = all_users.iter().filter(|user| user.volumes.iter().any(|volume| volume == name));
     users.map(|user| user.name.clone()).collect()
 }
@@ -119,14 +140,15 @@ mod tests {
     #[test]
     fn each_user_is_listed_once() {
         let user = |name: &str, image: &str, volume: &str| ResourceUser {
-            name: name.into(),
+            name: UserName::Container(name.into()),
             image: image.into(),
             volumes: vec![volume.into()],
         };
         let all = [user("b", "1", "v"), user("a", "1", "w"), user("b", "1", "x")];
-        let users = |users: BTreeSet<String>| users.into_iter().collect::<Vec<_>>();
-        assert_eq!(users(users_of_image("1", &all)), ["a", "b"]);
+        let users =
+            |users: BTreeSet<UserName>| users.iter().map(ToString::to_string).collect::<Vec<_>>();
+        assert_eq!(users(users_of_image("1", &all)), ["container a", "container b"]);
         assert_eq!(users(users_of_image("2", &all)), [""; 0]);
-        assert_eq!(users(users_of_volume("w", &all)), ["a"]);
+        assert_eq!(users(users_of_volume("w", &all)), ["container a"]);
     }
 }

@@ -17,7 +17,7 @@ pub use container::{ContainerDetails, ContainerState, ContainerSummary, Observat
 pub use detect::{Candidate, Detection, DetectionContext, Ownership};
 pub use error::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
 pub use health::{Health, HealthResult};
-pub use inventory::{ImageGcThresholds, ResourceUser, StoredImage, StoredVolume};
+pub use inventory::{ImageGcThresholds, ResourceUser, StoredImage, StoredVolume, UserName};
 pub use probe::{Probe, ProbeOutcome, ProbeResult, ProbeTarget};
 pub use published_port::PublishedPort;
 pub use redact::Environment;

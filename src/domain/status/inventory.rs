@@ -2,7 +2,7 @@
 
 use crate::domain::runtime::anonymous_volume::VolumeOwner;
 use crate::domain::runtime::inventory::volume_prefix;
-use crate::domain::runtime::{ResourceUser, StoredVolume};
+use crate::domain::runtime::{ResourceUser, StoredVolume, UserName};
 use crate::domain::status::workload::WorkloadStatus;
 
 /// Returns the images and volumes that a workload needs, for its desired manifest and for any older
@@ -12,7 +12,7 @@ pub fn workload_usage<E>(
     status: &WorkloadStatus,
     mut image_id: impl FnMut(&str) -> Result<String, E>,
 ) -> Result<Vec<ResourceUser>, E> {
-    let name = status.manifest.key.to_string();
+    let name = UserName::Workload(status.manifest.key.clone());
     let prefix = volume_prefix(&status.manifest.key.application);
     let mut all_users = Vec::new();
     for manifest in status.rollout.rollback_manifests.iter().chain([&status.manifest]) {
@@ -38,7 +38,7 @@ pub fn anonymous_volume_usage(
     volumes: &[StoredVolume],
 ) -> ResourceUser {
     let key = &status.manifest.key;
-    let name = key.to_string();
+    let name = UserName::Workload(key.clone());
     let has_container = containers.iter().any(|container| container.name == name);
     let will_create = !has_container || !status.rollout.kept_images.is_empty();
     let owners = [VolumeOwner::new(key, None), VolumeOwner::new(key, Some(&status.uid))];

@@ -9,7 +9,9 @@ use super::annotations::{self, Annotations};
 use super::anonymous_volumes::OciMounts;
 use super::wire::{containerd, cri};
 use crate::domain::ids::ContainerId;
-use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, OwnerLabels};
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, OwnerLabels, UserName,
+};
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 use crate::util::rfc3339;
 use crate::util::text::truncate;
@@ -293,13 +295,14 @@ pub(super) fn settings(info: &BTreeMap<String, String>) -> Settings {
     config.unwrap_or_default()
 }
 
-/// Returns a display name for any container: `application/name` if it is bargee's, and otherwise
-/// its pod name or ID.
-pub(super) fn display_name(container: &containerd::Container) -> String {
+/// Identifies a container by its workload if it is bargee's, and otherwise by its pod name or ID.
+pub(super) fn user_name(container: &containerd::Container) -> UserName {
     let label = |name: &str| container.labels.get(name).map(String::as_str);
     match OwnerLabels::read(label) {
-        Some(owner_labels) => owner_labels.key.to_string(),
-        None => format!("container {}", label("io.kubernetes.pod.name").unwrap_or(&container.id)),
+        Some(owner_labels) => UserName::Workload(owner_labels.key),
+        None => {
+            UserName::Container(label("io.kubernetes.pod.name").unwrap_or(&container.id).to_owned())
+        }
     }
 }
 

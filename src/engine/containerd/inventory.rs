@@ -8,7 +8,7 @@ use super::client::{Client, Rpc};
 use super::wire::{containerd, cri};
 use super::{Containerd, convert};
 use crate::domain::runtime::{
-    EngineError, EngineErrorKind, EngineResult, ResourceUser, StoredImage,
+    EngineError, EngineErrorKind, EngineResult, ResourceUser, StoredImage, UserName,
 };
 
 impl Containerd {
@@ -86,16 +86,19 @@ impl Containerd {
                 rpc.error(EngineErrorKind::InvalidResponse, message)
             })?;
             let volumes = sources.iter().filter_map(volume_at).collect();
-            users.push(ResourceUser { name: convert::display_name(&container), image, volumes });
+            users.push(ResourceUser { name: convert::user_name(&container), image, volumes });
         }
         let sandbox_image_id = match self.client.settings()?.sandbox_image {
             unset if unset.is_empty() => None,
             image => self.client.image_status(&image)?.map(|image| image.id),
         };
-        users.extend(system_images(&images, sandbox_image_id).into_iter().map(|image| {
-            let name = "containerd itself".to_owned();
-            ResourceUser { name, image, volumes: Vec::new() }
-        }));
+        users.extend(
+            system_images(&images, sandbox_image_id).into_iter().map(|image| ResourceUser {
+                name: UserName::Containerd,
+                image,
+                volumes: Vec::new(),
+            }),
+        );
         Ok(users)
     }
 }

@@ -14,7 +14,7 @@ use super::wire::{MountPoint, PullLine};
 use super::{Docker, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::{
-    EngineResult, OwnerLabels, ResourceUser, StoredImage, StoredVolume, inventory,
+    EngineResult, OwnerLabels, ResourceUser, StoredImage, StoredVolume, UserName, inventory,
 };
 
 /// One entry in the response of `GET /images/json`.
@@ -209,11 +209,11 @@ fn loaded_images(line: &str) -> impl Iterator<Item = String> {
 fn to_resource_user(container: Container) -> ResourceUser {
     let labels = container.labels.unwrap_or_default();
     let name = match OwnerLabels::read(|name| labels.get(name).map(String::as_str)) {
-        Some(owner) => owner.key.to_string(),
+        Some(owner) => UserName::Workload(owner.key),
         None => {
             let names = container.names.unwrap_or_default();
             let name = names.first().map_or(&*container.id, |name| name.trim_start_matches('/'));
-            format!("container {name}")
+            UserName::Container(name.to_owned())
         }
     };
     let mounts = container.mounts.unwrap_or_default();
@@ -262,7 +262,7 @@ mod tests {
         let complete = r#"{"Id":"c1","Names":["/pg"],"ImageID":"i","Labels":null,
             "Mounts":[{"Type":"bind"},{"Type":"volume","Name":"v"}]}"#;
         let user = parsed(complete).unwrap();
-        assert_eq!((&*user.name, &*user.image), ("container pg", "i"));
+        assert_eq!((user.name, &*user.image), (UserName::Container("pg".into()), "i"));
         assert_eq!(user.volumes, ["v"]);
         assert!(parsed(r#"{"Id":"c1","Names":["/pg"]}"#).is_err());
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::domain::ids::{DnsLabel, WorkloadKey};
-use crate::domain::spec::{Condition, Dependency, OnUpdate, Spec};
+use crate::domain::spec::{Condition, Dependency, OnUpdate};
 use crate::limits::MAX_DEPENDENCIES;
 use crate::manifest::enums::{self, choice};
 use crate::manifest::schema;

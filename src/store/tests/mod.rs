@@ -21,8 +21,7 @@ use crate::domain::record::{
     RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, Seq,
     StopRequest, WorkloadRecord,
 };
-use crate::domain::runtime::Health;
-use crate::domain::runtime::PublishedPort;
+use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::spec::{EnvFile, Resources, Spec, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 

@@ -9,6 +9,7 @@ use bargee::manifest;
 
 use crate::cli::terminal::{CommandOutput, Terminal};
 use crate::support::fake_backend::{DB, FakeBackend, TestServer, WEB, serve, view};
+use crate::support::user_name;
 
 /// A Compose file with the same service names as the workloads of [`agent`]. It cannot be deployed,
 /// but `bargee delete` only needs the names.
@@ -32,7 +33,7 @@ fn agent() -> TestServer {
     let volume = |name: &str| WithUsers {
         item: StoredVolume { name: name.into(), path: "/v".into() },
         size_bytes: None,
-        users: name.ends_with("shared").then(|| "shop/backup".to_owned()).into_iter().collect(),
+        users: name.ends_with("shared").then(|| user_name("shop/backup")).into_iter().collect(),
     };
     let names =
         ["shop_data", "foreign", "bargee-shop.shared", "bargee-shop._web_tmp", "bargee-shop.other"];

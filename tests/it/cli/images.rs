@@ -7,7 +7,7 @@ use bargee::domain::ids::Uid;
 use bargee::domain::protocol::{Rejection, Request};
 use bargee::domain::runtime::inventory::{users_of_image, users_of_volume};
 use bargee::domain::runtime::{
-    EngineError, EngineErrorKind, PullErrorReason, StoredImage, StoredVolume,
+    EngineError, EngineErrorKind, PullErrorReason, StoredImage, StoredVolume, UserName,
 };
 use bargee::domain::spec::{Mount, MountSource};
 use bargee::domain::status::inventory::{anonymous_volume_usage, workload_usage};
@@ -18,9 +18,10 @@ use serde_json::json;
 use crate::api::http::{call, get, post};
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{FakeBackend, NOW, PULL, TestServer, WEB, serve, view};
+use crate::support::user_name;
 
-fn users(names: &[&str]) -> BTreeSet<String> {
-    names.iter().map(|name| (*name).to_owned()).collect()
+fn users(names: &[&str]) -> BTreeSet<UserName> {
+    names.iter().copied().map(user_name).collect()
 }
 
 fn agent() -> TestServer {
@@ -45,7 +46,7 @@ fn agent() -> TestServer {
             vec![image("0a", &[], 1 << 20, &[]), image("0b", &["a:1", "b:2"], 3 << 20, &["s/w"])];
         state.inventory.volumes = vec![
             volume("bargee-shop.many", None, &[]),
-            volume("bargee-shop.data", Some(2048), &["container pg", "shop/web"]),
+            volume("bargee-shop.data", Some(2048), &["pg", "shop/web"]),
             volume("bargee-shop._db_var_lib_db", Some(1024), &[]),
         ];
     });
@@ -60,7 +61,7 @@ fn ls_sorts_by_size_and_shows_users() {
         get(&server.socket, "/v1/volumes").json()["items"][1],
         json!({
             "application": "shop", "name": "data", "engineName": "bargee-shop.data", "size": 2048,
-            "usedBy": ["container pg", "shop/web"]
+            "usedBy": ["container pg", "shop/web"], "unmanagedContainers": ["pg"]
         })
     );
     let images = Terminal::of(&server).run("image ls -o json").json();

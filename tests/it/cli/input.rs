@@ -13,6 +13,7 @@ use tempfile::TempDir;
 
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{ADMIN_TOKEN, DB, FakeBackend, JOB, WEB, modified, serve, view};
+use crate::support::user_name;
 
 const REGISTRY: &str = "{apiVersion: bargee/v1, kind: Registry, metadata: {name: hub}, \
                         spec: {url: hub.example}}";
@@ -145,14 +146,14 @@ fn host_port_of_two_services_fails_validate_but_not_convert() {
 #[test]
 fn new_workload_is_refused_while_another_container_uses_its_volume() {
     for (deployed, user, volume, exit) in [
-        ("web", "container compose-db-1", "{}", 5),
-        ("db", "container compose-db-1", "{}", 0),
+        ("web", "compose-db-1", "{}", 5),
+        ("db", "compose-db-1", "{}", 0),
         ("web", "compose/web", "{}", 0),
-        ("web", "container compose-db-1", "{name: compose_data, external: true}", 0),
+        ("web", "compose-db-1", "{name: compose_data, external: true}", 0),
     ] {
         let server = serve(FakeBackend::new().with([view("compose", deployed, DB)]));
         let item = StoredVolume { name: "compose_data".into(), path: "/v".into() };
-        let used = WithUsers { item, size_bytes: None, users: [user.to_owned()].into() };
+        let used = WithUsers { item, size_bytes: None, users: [user_name(user)].into() };
         server.fake.set(|state| state.inventory.volumes.push(used));
         let services = "{db: {image: a, volumes: ['data:/d']}}";
         let stdin = format!("name: compose\nservices: {services}\nvolumes: {{data: {volume}}}");

@@ -14,6 +14,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
+use bargee::domain::ids::WorkloadKey;
+use bargee::domain::runtime::{PublishedPort, UserName};
 use bargee::os::clock;
 use nix::sys::socket::{Shutdown, shutdown};
 use serde::de::DeserializeOwned;
@@ -207,6 +209,11 @@ pub fn run_each_in_parallel<T: Debug + Sync>(cases: &[T], run: impl Fn(&T) + Syn
 }
 
 /// Formats published ports, for comparing them with their text.
-pub fn port_texts(ports: &[bargee::domain::runtime::PublishedPort]) -> Vec<String> {
+pub fn port_texts(ports: &[PublishedPort]) -> Vec<String> {
     ports.iter().map(ToString::to_string).collect()
+}
+
+/// Returns the user of an image or volume: a workload for `application/name`, or else a container.
+pub fn user_name(name: &str) -> UserName {
+    WorkloadKey::parse(name).map_or_else(|_| UserName::Container(name.into()), UserName::Workload)
 }

@@ -80,7 +80,8 @@ pub fn reports_container_as_user_of_image_and_volumes(engine: &EngineUnderTest) 
     });
     let our_users = || {
         let all = engine.resource_users().unwrap().into_iter();
-        all.filter(|user| user.name == "conformance/holder").collect::<Vec<_>>()
+        all.filter(|user| user.name == crate::support::user_name("conformance/holder"))
+            .collect::<Vec<_>>()
     };
     let volume = "bargee-conformance.held";
     let volume_exists = || engine.volumes().unwrap().iter().any(|item| item.name == volume);
