@@ -77,7 +77,8 @@ fn check_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {
 fn describe_config(config: Config, warnings: Vec<String>) -> LoadedConfig {
     let setting = |(key, value, source): (&str, _, _)| Setting { key: key.into(), value, source };
     let settings = config.entries().into_iter().map(setting).collect();
-    LoadedConfig { socket: config.api_socket.value, settings, warnings }
+    let (socket, engine_sockets) = (config.api_socket.value, config.engine_sockets.value);
+    LoadedConfig { socket, engine_sockets, settings, warnings }
 }
 
 fn run_agent(flags: &AgentFlags, service_manager: &ServiceManager) -> Exit {

@@ -117,6 +117,8 @@ impl Io<'_> {
 pub struct LoadedConfig {
     /// The path of the Unix socket on which the agent serves its API.
     pub socket: PathBuf,
+    /// The sockets at which the agent looks for the container engine.
+    pub engine_sockets: Vec<PathBuf>,
     /// All configuration settings, in the order in which the documentation lists them.
     pub settings: Vec<Setting>,
     /// Configuration problems that do not prevent the agent from starting.

@@ -161,8 +161,7 @@ impl Client {
         let (Request::Get(path) | Request::Delete(path) | Request::Post(path, _)) = request;
         let mut response = self.with_failover(|Target { endpoint, agent, .. }| {
             let mut builder = http::Request::builder().uri(format!("http://local{path}"));
-            for (name, value) in endpoint.headers().lines().filter_map(|line| line.split_once(": "))
-            {
+            for (name, value) in endpoint.headers() {
                 builder = builder.header(name, value);
             }
             match request {

@@ -159,10 +159,9 @@ impl Endpoint for Remote {
         Ok(stream)
     }
 
-    fn headers(&self) -> String {
-        let authorization =
-            self.token.as_ref().map(|token| format!("Authorization: Bearer {token}\r\n"));
-        format!("Host: {}\r\n{}", self.url.authority(), authorization.unwrap_or_default())
+    fn headers(&self) -> Vec<(&'static str, String)> {
+        let bearer = self.token.iter().map(|token| ("Authorization", format!("Bearer {token}")));
+        [("Host", self.url.authority())].into_iter().chain(bearer).collect()
     }
 }
 

@@ -32,8 +32,13 @@ pub trait Endpoint: Debug + Send + Sync {
     /// Opens a connection, waiting at most `wait`, which stays set as its write timeout.
     fn connect(&self, wait: Option<Duration>) -> Result<UnixStream, Error>;
 
-    /// Returns the header lines that every request to this server needs, each ending in CRLF.
-    fn headers(&self) -> String;
+    /// Returns the names and values of the headers that every request to this server needs.
+    fn headers(&self) -> Vec<(&'static str, String)>;
+
+    /// Formats [`Self::headers`] as lines that end in CRLF.
+    fn header_lines(&self) -> String {
+        self.headers().iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect()
+    }
 }
 
 impl Endpoint for PathBuf {
@@ -41,8 +46,8 @@ impl Endpoint for PathBuf {
         connect(self, wait)
     }
 
-    fn headers(&self) -> String {
-        "Host: local\r\n".to_owned()
+    fn headers(&self) -> Vec<(&'static str, String)> {
+        vec![("Host", "local".to_owned())]
     }
 }
 
@@ -143,7 +148,7 @@ pub fn upgrade(
     let head = format!(
         "POST {target} HTTP/1.1\r\n{}Connection: Upgrade\r\nUpgrade: tcp\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-        endpoint.headers(),
+        endpoint.header_lines(),
         body.len()
     );
     send_all(&stream, &[head.as_bytes(), body].concat()).map_err(io::Error::from)?;

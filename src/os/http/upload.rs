@@ -62,7 +62,7 @@ pub fn upload(
     let head = format!(
         "POST {target} HTTP/1.1\r\n{}Connection: close\r\n\
          Content-Type: application/x-tar\r\nTransfer-Encoding: chunked\r\n\r\n",
-        endpoint.headers()
+        endpoint.header_lines()
     );
     let send = |bytes: &[u8]| match send_all(&stream, bytes) {
         Ok(()) => Ok(true),

@@ -128,7 +128,7 @@ impl<'a> NodeClient<'a> {
         let NodeRequest { method, target, json, upgrade } = request;
         let head = format!(
             "{method} {target} HTTP/1.1\r\n{}Connection: {}\r\nContent-Length: {}\r\n\r\n",
-            remote.headers(),
+            remote.header_lines(),
             if upgrade { "Upgrade\r\nUpgrade: tcp" } else { "close" },
             json.len()
         );

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::check::Check;
@@ -27,12 +27,13 @@ const CONTROLLERS: [(&str, &str); 4] = [
     ("pids", "resources.pids"),
 ];
 
-/// Checks that a container engine listens on one of `urls`, the value of the `engineUrl` setting.
-pub(super) fn engine_sockets(urls: &str) -> Check {
+/// Checks that a container engine listens on one of `sockets`.
+pub(super) fn engine_sockets(sockets: &[PathBuf]) -> Check {
     let mut denied = None;
-    for socket in urls.split(", ").map(|url| url.trim_start_matches("unix://")) {
+    for path in sockets {
+        let socket = path.display();
         let timeout = Duration::from_millis(DOCTOR_TIMEOUT_MS);
-        match unix_socket::connect(Path::new(socket), Some(timeout)) {
+        match unix_socket::connect(path, Some(timeout)) {
             Ok(_) => return Check::ok("engine", format!("{socket} accepts connections")),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => denied = Some(socket),
             Err(_) => {}
@@ -45,6 +46,8 @@ pub(super) fn engine_sockets(urls: &str) -> Check {
             "run `bargee doctor` and the agent as root, or in the group that owns the socket",
         ),
         None => {
+            let urls = sockets.iter().map(|socket| format!("unix://{}", socket.display()));
+            let urls = urls.collect::<Vec<_>>().join(", ");
             Check::error("engine", format!("no container engine listens on {urls}"), ENGINE_REMEDY)
         }
     }
@@ -138,12 +141,12 @@ mod tests {
     fn one_listening_engine_socket_is_enough() {
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("engine.sock");
-        let urls = format!("unix:///nonexistent.sock, unix://{}", socket.display());
+        let sockets = ["/nonexistent.sock".into(), socket.clone()];
         let listener = UnixListener::bind(&socket).unwrap();
-        assert_eq!(engine_sockets(&urls).result, Ok);
+        assert_eq!(engine_sockets(&sockets).result, Ok);
         drop(listener);
         fs::remove_file(socket).unwrap();
-        assert_eq!(engine_sockets(&urls).result, Error);
+        assert_eq!(engine_sockets(&sockets).result, Error);
     }
 
     #[test]

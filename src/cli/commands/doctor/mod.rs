@@ -87,6 +87,9 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
             if config.warnings.is_empty() {
                 checks.push(Check::ok("config", "valid"));
             }
+            if !is_agent_up && !config.engine_sockets.is_empty() {
+                checks.push(host::engine_sockets(&config.engine_sockets));
+            }
             settings.extend(config.settings.into_iter().map(|one| (one.key, one.value)));
         }
         Err(errors) => {
@@ -100,9 +103,6 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
         settings = active;
     }
     let setting = |key: &str| settings.iter().find(|(name, _)| name == key).map(|(_, value)| value);
-    if !is_agent_up {
-        checks.extend(setting("engineUrl").map(|urls| host::engine_sockets(urls)));
-    }
     checks.push(host::cgroups(cgroup::Version::of_host(), &cgroup::controllers()));
     if let Some(directory) = setting("dataDir") {
         // The data directory does not exist before the agent's first start, so fall back to its
