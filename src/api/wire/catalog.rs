@@ -36,7 +36,7 @@ pub struct CatalogItem {
     /// declared revision are on disk, and workloads use them in the meantime.
     #[serde(skip_serializing_if = "is_zero")]
     pub refreshing: bool,
-    /// The class of the download's failure, such as `auth`. `docs/openapi.yaml` lists the values.
+    /// The class of the download's failure, such as `auth`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
     /// The explanation of why the download failed.

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::enums::{ControllerErrorReason, ControllerState};
 
-/// The body of a request to provision the node with an ioFog Controller. Has no `Debug`
-/// implementation, so that the provisioning key cannot be logged by accident.
+/// The body of a request to provision the node with an ioFog Controller.
+// Has no `Debug` implementation, so that the provisioning key cannot be logged by accident.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ProvisionBody {
@@ -59,6 +59,7 @@ pub struct RejectedMicroservice {
 /// The details of an API error that was caused by a failed request to the ioFog Controller.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ControllerFailure {
-    /// Why the request to the Controller failed.
+    /// Why the request to the Controller failed, as in `ControllerErrorReason`. `Unauthorized`
+    /// means that the provisioning key is invalid.
     pub reason: ControllerErrorReason,
 }

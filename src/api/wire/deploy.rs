@@ -19,7 +19,7 @@ pub struct ApplyBody {
 pub struct ApplyFile {
     /// The manifest file's name, for use in error messages.
     pub name: String,
-    /// The manifest file's contents, not yet parsed.
+    /// The manifest file's contents, in YAML or JSON.
     pub text: String,
 }
 
@@ -53,9 +53,9 @@ pub struct Applied {
 /// or node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct AppliedRegistry {
-    /// The name in the registry's manifest, which may differ from its host.
+    /// The name of the registry, model, knowledge base or node.
     pub name: String,
-    /// How applying the manifest changed the image registry: `created`, `updated` or `unchanged`.
+    /// The kind of change. `started` means that a failed download is retried.
     pub change: Change,
 }
 
@@ -69,8 +69,7 @@ pub struct AppliedWorkload {
     pub uid: String,
     /// The workload's generation after its manifest was applied.
     pub generation: u64,
-    /// How applying the manifests changed the workload: `created`, `replaced`, `updated`,
-    /// `unchanged`, `started` or `removed`.
+    /// The kind of change. `replaced` needs a new container, and `updated` keeps the existing one.
     pub change: Change,
     /// The manifest fields that would change. Only set in a dry run, for an existing workload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -84,7 +83,8 @@ pub struct AppliedWorkload {
     pub restored_generation: Option<u64>,
 }
 
-/// One field that differs between two manifests of a workload. Values that may be secret are `***`.
+/// One field that differs between two manifests of a workload. Environment values, the content of
+/// config files, and the options of log, volume and network drivers are `***`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct FieldChange {

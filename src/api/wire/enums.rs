@@ -21,12 +21,9 @@ macro_rules! api_enum {
     ($(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $variant:ident,)* }) => {
         #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
         $(#[$meta])*
+        #[allow(missing_docs, reason = "a value is documented only if its name is not enough")]
         pub enum $name {
-            $(
-                /// An enum value that the HTTP API defines. See `docs/openapi.yaml` for its
-                /// meaning.
-                $(#[$attribute])* $variant,
-            )*
+            $($(#[$attribute])* $variant,)*
             /// An enum value in an API response that this version of bargee does not know.
             #[default]
             #[serde(other)]
@@ -52,7 +49,7 @@ macro_rules! api_enum {
 
 api_enum! {
     /// A workload's top-level state, such as `Running` in `Running(Ok)`. The last three occur only
-    /// in a cluster, and have no substate.
+    /// in a cluster, and their substate is `Unknown`.
     State {
         Pending, Running, Stopping, Stopped, Succeeded, Failed,
         AgentDisconnected, NotScheduled, Unassigned,
@@ -96,7 +93,18 @@ api_enum! {
 
 api_enum! {
     /// The phase of rolling out a new generation of a workload's spec.
-    RolloutPhase from workload::RolloutPhase { Progressing, Verifying, Complete, RolledBack, }
+    RolloutPhase from workload::RolloutPhase {
+        /// No container of this generation has started yet, or a rebuild is in progress. A stopped
+        /// workload stays in this phase until it is started.
+        Progressing,
+        /// The new container has started, and is rolled back if it fails within 30 seconds.
+        Verifying,
+        /// The generation has started and can no longer be rolled back. A first deploy is complete
+        /// as soon as its container starts.
+        Complete,
+        /// The update failed; see `failedUpdate`. A retry begins again at `Progressing`.
+        RolledBack,
+    }
 }
 
 api_enum! {
@@ -159,7 +167,18 @@ api_enum! {
 api_enum! {
     /// Why a request to the ioFog Controller failed.
     ControllerErrorReason from status::ControllerErrorReason {
-        Unreachable, Tls, ClockSkew, Unauthorized, BadResponse, NotCompiledIn,
+        /// The Controller cannot be reached.
+        Unreachable,
+        /// The Controller's certificate is not trusted.
+        Tls,
+        /// By the device's clock, the Controller's certificate is not valid yet.
+        ClockSkew,
+        /// The node's credential is rejected or damaged.
+        Unauthorized,
+        /// The Controller's response cannot be used.
+        BadResponse,
+        /// The agent was built without the `iofog` feature.
+        NotCompiledIn,
     }
 }
 

@@ -23,7 +23,7 @@ pub struct ManifestError {
     /// If a name, port or network is defined twice, the file of the earlier definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict_file: Option<String>,
-    /// The line of the earlier definition in `conflict_file`.
+    /// The line of the earlier definition in `conflictFile`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict_line: Option<usize>,
 }
@@ -42,8 +42,8 @@ pub struct ErrorDetail {
     pub code: String,
     /// Human-readable error message.
     pub message: String,
-    /// Structured details, such as all validation errors of a manifest or all workloads that match
-    /// an ambiguous name.
+    /// All validation errors of the manifests, all workloads that match an ambiguous name, the
+    /// progress of the recovery, or why a request to the ioFog Controller failed.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub details: serde_json::Value,
 }

@@ -19,9 +19,9 @@ pub struct Transition {
     pub boot_id: String,
     /// The kind of event that caused the workload's state transition.
     pub reason: TransitionReason,
-    /// The unique ID of the workload that changed state.
+    /// The workload's UID or, in a cluster, the instance's ID.
     pub uid: String,
-    /// The workload's `application/name`.
+    /// The workload's `application/name`. Empty if a node went `Up` or `Down`.
     pub key: String,
     /// The workload's desired generation at the time of the state transition.
     pub generation: u64,
@@ -30,7 +30,7 @@ pub struct Transition {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub from: String,
     /// The workload's state after the transition, such as `Running(Ok)`, or `Removed` once the
-    /// workload is gone.
+    /// workload is gone. For a rollout, its new phase.
     pub to: String,
     /// The workload's health after the state transition. Omitted if the workload has no health
     /// check or is not running.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::common::is_zero;
 
 /// A request to run a command in a container. The response is the command's output in Docker's
-/// framing, and the last frame is an [`ExecResult`]. A client that upgraded the connection also
-/// sends frames: stdin data and [`ExecControl`] messages.
+/// framing, and the last frame is an `ExecResult`. A client that upgraded the connection also sends
+/// frames: stdin data and `ExecControl` messages.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ExecBody {

@@ -25,10 +25,12 @@ pub struct HistoryEntry {
     /// Whether the update to this generation was rolled back, or the engine rejected its resource
     /// limits.
     pub failed: bool,
-    /// The manifest fields that differ from the previous entry in the history.
+    /// The manifest fields that differ from the previous entry in the history. Omitted for
+    /// read-only tokens.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldChange>,
-    /// The manifest as JSON, with defaults filled in.
+    /// The manifest, with defaults filled in. Omitted for read-only tokens. If the source is
+    /// `managed` or `controlplane`, each environment value is `***`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Box<RawValue>>,
 }

@@ -33,7 +33,7 @@ pub struct PrunedImages {
     pub failed: Vec<String>,
 }
 
-/// A named volume or an anonymous volume.
+/// A named volume, or an anonymous volume that an image declares with `VOLUME`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {

@@ -15,8 +15,8 @@ pub struct JournalEntry {
     /// exactly as stored.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Whether the operation recorded in the journal entry was to `create` or `remove` a container.
-    /// Omitted if that does not apply to the entry's type.
+    /// Whether the operation of a `create-workload` entry was to `create` or `remove` a container.
+    /// Omitted for other types.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub direction: String,
     /// The UID of the workload that the journal entry concerns. Omitted if the entry cannot be

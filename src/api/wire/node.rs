@@ -32,7 +32,7 @@ pub struct NodeUsage {
     pub memory: u64,
     /// Sum of the CPU limits, excluding workloads without a limit.
     pub cpus: f64,
-    /// Number of CPUs reserved exclusively by workloads.
+    /// Number of CPUs that workloads with `cpuBind` use exclusively.
     pub bound_cpus: f64,
 }
 
@@ -54,6 +54,6 @@ pub struct NodeWorkload {
     /// The CPUs on which the workload may run, such as `0-1,3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpuset: Option<String>,
-    /// Whether the workload has exclusive use of its CPUs.
+    /// Whether the workload has exclusive use of its CPUs (`cpuBind`).
     pub bound: bool,
 }

@@ -24,9 +24,11 @@ pub struct ClusterRollout {
     /// manifest.
     #[serde(skip_serializing_if = "is_zero")]
     pub failed_generation: u64,
-    /// The phase of the rollout.
+    /// The phase of the rollout. `RollingBack` and `RolledBack` occur only with `onFailure:
+    /// rollback`.
     pub phase: ClusterRolloutPhase,
-    /// Why the rollout is paused, rolled back or stuck. Also set if a replica cannot be scheduled.
+    /// Why the rollout was paused or rolled back, or cannot advance. Otherwise `NotScheduled`, in
+    /// any phase, if no node fits the workload or one of its replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<RolloutReason>,
     /// Human-readable description of the phase and the reason.

@@ -46,7 +46,8 @@ pub struct Status {
     pub version: String,
     /// Whether `/health/ready` reports the agent as ready.
     pub ready: bool,
-    /// Whether anything on the device needs the operator's attention.
+    /// The agent's health: `degraded` if there are `problems`, otherwise `starting` until the agent
+    /// is ready.
     #[serde(default)]
     pub health: AgentHealth,
     /// Why the agent's health is `degraded`.
@@ -60,7 +61,8 @@ pub struct Status {
     pub event_stream: String,
     /// Number of workloads in each state, ignoring substates.
     pub counts: BTreeMap<String, usize>,
-    /// Number of rollouts in progress and unfinished `bargee run` workloads, per application.
+    /// Number of workloads per application whose desired generation has not started yet, plus
+    /// unfinished one-off runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub deploying: BTreeMap<String, usize>,
     /// How full the queue of unfinished background tasks is.
@@ -102,10 +104,10 @@ impl Status {
 /// One reason why the agent's health is `degraded`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Problem {
-    /// The kind of problem.
+    /// The kind of problem; see `docs/states.md`.
     #[serde(rename = "type")]
     pub kind: ProblemType,
-    /// The `application/name` of the workload, or the type of the node condition. Empty for other
+    /// The `application/name` of the workload, or the type of the node condition. Omitted for other
     /// kinds of problems.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub subject: String,
@@ -126,16 +128,18 @@ pub struct QuiescePeriod {
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Engine {
-    /// The engine's name, such as `docker`.
+    /// The engine's name: `docker`, `podman` or `containerd`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The engine's release version. Empty if unknown.
+    /// The engine's release version. Omitted if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
     /// The API version negotiated with the engine.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub api_version: String,
-    /// The ways in which the engine behaves differently from Docker.
+    /// How the engine differs from a default Docker. `liveRestore`: containers survive a restart of
+    /// the engine. `recreateOnRestart`: an exited container cannot be started again, so the agent
+    /// recreates it. `agentProbes`: the agent runs the health checks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub capabilities: Vec<String>,
     /// Whether the engine is reachable.
@@ -195,7 +199,7 @@ pub struct JournalCounts {
 }
 
 /// Progress of replaying the journal of unfinished container operations at startup. Until the
-/// replay finishes, the API includes this progress in the error with which it rejects requests.
+/// replay finishes, the API sends it as the details of its 503 responses.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryProgress {
     /// Number of journal entries replayed so far.
@@ -216,7 +220,7 @@ pub struct Condition {
     /// Machine-readable name of the node condition, such as `EngineReplaced`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Human-readable description of the node condition.
+    /// Describes the node condition and what to do about it.
     pub message: String,
     /// When the node condition began, in Unix milliseconds.
     pub since: u64,

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A one-time code that logs a browser in to the dashboard through `bargee ui`.
+/// A one-time code that logs one browser in to the dashboard, within five minutes.
 #[derive(Serialize, Deserialize)]
 pub struct LoginCode {
-    /// The secret that the browser exchanges for a session.
+    /// The secret that the browser exchanges for a session, in the URL `/ui/#code=...`.
     pub code: String,
 }
 

@@ -16,30 +16,44 @@ use crate::domain::status::RuntimeState;
 /// The status of one workload. Timestamps are in Unix milliseconds.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
-#[expect(missing_docs, reason = "most fields mirror WorkloadStatus and are documented there")]
 pub struct Workload {
+    /// The workload's unique ID. A workload that is removed and applied again gets a new one.
     pub uid: String,
+    /// The application that the workload belongs to.
     pub application: String,
+    /// The workload's name within its application.
     pub name: String,
+    /// Where the manifest came from, such as `local` or `directory`.
     pub source: String,
     /// Whether the workload was created by `bargee run`.
     #[serde(skip_serializing_if = "is_zero")]
     pub one_off: bool,
+    /// Name of the device.
     pub node: String,
+    /// Name of the container engine.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub engine: String,
+    /// The image of the current container. During an update and after a rollback, this is not the
+    /// image in the manifest.
     pub image: String,
+    /// ID of the image that the container last ran.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_id: String,
+    /// The state that the user requested.
     pub desired_state: DesiredState,
+    /// The desired generation, which increases with every change of the manifest.
     pub generation: u64,
+    /// The latest generation whose container has started.
     #[serde(skip_serializing_if = "is_zero")]
     pub observed_generation: u64,
+    /// The workload's state; see `docs/states.md`.
     pub state: State,
+    /// Refines `state`; see `docs/states.md`.
     pub substate: Substate,
     /// Why the workload is in its current state, as one word such as `CrashLoopBackOff`. The
-    /// `state_info` field explains it in a sentence.
+    /// `stateInfo` field explains it in a sentence.
     pub reason: Reason,
+    /// Explains the state in a sentence. The wording may change; use `reason` in scripts.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub state_info: String,
     /// Whether the workload has pending work that is delayed because reconciliation is paused.
@@ -48,10 +62,15 @@ pub struct Workload {
     /// Whether the container engine is unreachable, so that the state is only the last known one.
     #[serde(skip_serializing_if = "is_zero")]
     pub engine_unreachable: bool,
+    /// The state of the container; see `docs/states.md`.
     pub runtime_state: RuntimeState,
-    /// When the engine last confirmed the workload's state. Omitted if it has not done so yet.
+    /// When the engine last confirmed the state, by reporting a change of the container or by
+    /// listing its containers, which it does at least once a minute. While the engine is
+    /// unreachable, the state is the last known one and this time does not advance. Omitted until
+    /// the container has been inspected.
     #[serde(skip_serializing_if = "is_zero")]
     pub observed_at: u64,
+    /// The progress of rolling out the desired generation.
     pub rollout: Rollout,
     /// Whether the deploy of the workload's latest generation has succeeded.
     pub result: DeployResult,
@@ -62,22 +81,29 @@ pub struct Workload {
     /// not running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<Health>,
+    /// The progress of the image pull that the workload is waiting for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pull_progress: Option<PullProgress>,
     /// Why the last image pull failed, such as `auth`. Omitted if it did not fail or the reason is
     /// unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub pull_error: String,
+    /// ID of the current container.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub container_id: String,
+    /// Host PID of the container's main process.
     #[serde(skip_serializing_if = "is_zero")]
     pub pid: u32,
+    /// The container's IP address.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ip_address: String,
+    /// Published ports, such as `0.0.0.0:8080->80/tcp`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<String>,
+    /// When the workload was first applied.
     #[serde(skip_serializing_if = "is_zero")]
     pub created_at: u64,
+    /// When the container last started.
     #[serde(skip_serializing_if = "is_zero")]
     pub started_at: u64,
     /// The workload's CPU usage in percent of one core.
@@ -92,35 +118,47 @@ pub struct Workload {
     /// The container's memory limit in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_limit: Option<u64>,
+    /// Exit code of the last run. Omitted while the container is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
+    /// How the container last exited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_exit: Option<LastExit>,
     /// The workload's current error. Always present in the JSON, and empty if there is no error.
     pub error_message: String,
+    /// The most recent error, kept after the workload has recovered.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub last_error: String,
+    /// When `lastError` occurred.
     #[serde(skip_serializing_if = "is_zero")]
     pub last_error_at: u64,
+    /// Number of automatic restarts after an exit.
     #[serde(skip_serializing_if = "is_zero")]
     pub restart_count: u64,
+    /// Number of consecutive attempts that did not result in a running container.
     #[serde(skip_serializing_if = "is_zero")]
     pub failure_count: u32,
+    /// When the next retry, restart or SIGKILL is due.
     #[serde(skip_serializing_if = "is_zero")]
     pub next_attempt_at: u64,
+    /// The failed update to the current generation. Kept until a retry succeeds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_update: Option<FailedUpdate>,
+    /// The last change of resource limits that the engine rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejected_resize: Option<RejectedResize>,
+    /// The workload's dependencies and their current states.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dependencies: Vec<Dependency>,
+    /// The labels from the manifest.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     /// Set in the responses of a coordinator, where the item is one instance of a cluster workload,
     /// and the UID and the generations are those of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterInstance>,
-    /// The applied manifest as JSON, with defaults filled in.
+    /// The applied manifest, with defaults filled in. Omitted for read-only tokens. If the source
+    /// is `managed` or `controlplane`, each environment value is `***`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Box<RawValue>>,
 }
@@ -167,7 +205,7 @@ pub struct LastExit {
     /// Whether the container was stopped on request, or by a reboot or an engine restart.
     #[serde(skip_serializing_if = "is_zero")]
     pub interrupted: bool,
-    /// Whether the workload's `last_error` and `last_error_at` refer to this exit.
+    /// Whether the workload's `lastError` and `lastErrorAt` refer to this exit.
     #[serde(skip_serializing_if = "is_zero")]
     pub is_last_error: bool,
     /// The exit in words, such as `exited with code 1`.
@@ -177,7 +215,7 @@ pub struct LastExit {
 /// The progress of rolling out a workload's desired generation.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Rollout {
-    /// The phase of the workload's rollout: progressing, verifying, complete or rolled back.
+    /// The phase of the workload's rollout.
     pub phase: RolloutPhase,
     /// The workload generation that is being, or was, rolled out.
     pub generation: u64,
@@ -229,7 +267,7 @@ pub struct Dependency {
     #[serde(skip_serializing_if = "is_zero")]
     pub since: u64,
     /// Explains why the workload will keep waiting for this dependency until a user intervenes, and
-    /// what the user can do. Empty if no intervention is needed.
+    /// what the user can do. Omitted if no intervention is needed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub blocked_reason: String,
     /// Whether only a manifest change can end the wait for this dependency.
@@ -262,11 +300,11 @@ pub struct FailedUpdate {
     pub generation: u64,
     /// Why the workload's update failed.
     pub message: String,
-    /// Whether the agent retries the failed update automatically. If not, only a request such as
-    /// `bargee rebuild`, or a newer generation of the workload, triggers another attempt.
+    /// Whether the agent retries the failed update automatically. If not, only a rebuild, a deploy
+    /// with `start` or a newer generation causes another attempt.
     #[serde(default)]
     pub will_retry: bool,
-    /// The last lines of output from the failed container.
+    /// The last lines of output from the failed container. Omitted for read-only tokens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub output: Vec<String>,
     /// Whether the failed container's output has yet to be read from the engine.
