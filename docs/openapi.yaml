@@ -3141,1541 +3141,2947 @@ components:
     "504":
       description: The agent did not respond in time. The request may still take effect.
       content: {application/json: {schema: {$ref: "#/components/schemas/ErrorBody"}}}
+  # The rest of this file is generated from src/api/wire; see docs/testing.md.
   schemas:
-    Workload:
-      description: The status of a workload.
-      type: object
-      additionalProperties: false
-      required: [uid, application, name, source, node, image, desiredState, generation, state,
-        substate, runtimeState, errorMessage, reason, rollout, result]
-      properties:
-        uid:
-          type: string
-          description: Unique ID. A workload that is removed and applied again gets a new one.
-        application: {type: string, description: "The application that the workload belongs to."}
-        name: {type: string, description: "The workload's name within its application."}
-        source:
-          type: string
-          description: Where the manifest came from, such as `local` or `directory`.
-        node: {type: string, description: "Name of the device."}
-        engine: {type: string, description: "Name of the container engine."}
-        image:
-          type: string
-          description: >-
-            The image of the current container. During an update and after a rollback, this is not
-            the image in the manifest.
-        imageId: {type: string, description: "ID of the image that the container last ran."}
-        desiredState:
-          type: string
-          enum: [running, stopped, deleted]
-          description: The state that the user requested.
-        generation: {type: integer, description: "Increases with every change of the manifest."}
-        observedGeneration:
-          type: integer
-          description: The latest generation whose container has started.
-        state:
-          type: string
-          enum: [Pending, Running, Stopping, Stopped, Succeeded, Failed, AgentDisconnected,
-            NotScheduled, Unassigned]
-          description: >-
-            The workload's state; see docs/states.md. The last three occur only in a cluster, and
-            their `substate` is `Unknown`.
-        substate:
-          type: string
-          enum: [Initial, WaitingToStart, Starting, StartingFailed, Ok, Stopping, WaitingToStop,
-            RequestedAtRuntime, DeleteFailed, ExecFailed, Lost, Unknown]
-          description: Refines `state`; see docs/states.md.
-        reason:
-          type: string
-          enum: [NotInspected, Queued, WaitingForDependency, WaitingForDependents,
-            WaitingForRemoval, WaitingForHostPort, HostPathUnavailable, VolumeNotFound,
-            ForeignContainer, EngineReplaced, WaitingForCatalogItem, CatalogItemFailed,
-            WaitingForCluster,
-            ImagePullQueued, PullingImage, ImagePullBackOff, ContainerCreating, ContainerStarting,
-            StartBackOff, SpecRejected, Running, Unhealthy, Updating, VerifyingRollout, RolledBack,
-            Restarting, CrashLoopBackOff, BackoffLimitExceeded, OOMKilled, Completed, Error,
-            ContainerLost, Paused, ContainerStatusUnknown, Terminating, Stopped, RemovalFailed,
-            EngineError, AgentDisconnected, NotScheduled, Unassigned, WaitingForNode,
-            RejectedByNode]
-          description: |
-            Why the workload is in its state.
-
-            - `NotInspected`: The agent has not inspected the container since it started.
-            - `Queued`: The container is about to start, or waits for other starts to finish.
-            - `WaitingForDependency`: A dependency is not met; see `dependencies`.
-            - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
-            - `WaitingForRemoval`: A previous workload with this name or network is still being removed.
-            - `WaitingForCluster`: The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still assigned.
-            - `WaitingForHostPort`: Another workload has not released a host port yet.
-            - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
-            - `VolumeNotFound`: An external volume does not exist.
-            - `ForeignContainer`: The workload's container was created by an agent with a different database.
-            - `EngineReplaced`: The engine was replaced and does not have the workload's container.
-            - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
-            - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be
-              downloaded or mounted.
-            - `ImagePullQueued`: The pull waits for other pulls to finish.
-            - `PullingImage`: The image is being pulled.
-            - `ImagePullBackOff`: The pull failed and will be retried; see `pullError`.
-            - `ContainerCreating`: The engine is creating the container.
-            - `ContainerStarting`: The engine is starting the container.
-            - `StartBackOff`: Another kind of attempt failed and will be retried.
-            - `SpecRejected`: The engine rejected the spec repeatedly, and the agent gave up.
-            - `Running`: The container is running.
-            - `Unhealthy`: The health check fails, or the container was stopped for that.
-            - `Updating`: A new container is being prepared for an update or rebuild.
-            - `VerifyingRollout`: The new container is running and can still be rolled back.
-            - `RolledBack`: The update failed, and the previous generation is running.
-            - `Restarting`: The container exited and is restarted without delay.
-            - `CrashLoopBackOff`: The container exited and is restarted at `nextAttemptAt`.
-            - `BackoffLimitExceeded`: The container is in a crash loop, and the agent gave up.
-            - `OOMKilled`: The kernel killed the container because it ran out of memory.
-            - `Completed`: The container exited with code 0 and is not restarted.
-            - `Error`: The container exited with another code and is not restarted.
-            - `ContainerLost`: The container or its process disappeared.
-            - `Paused`: The container was paused outside bargee.
-            - `ContainerStatusUnknown`: The engine reports a state that bargee does not know.
-            - `Terminating`: The container is being stopped or removed.
-            - `Stopped`: The workload was stopped on request.
-            - `RemovalFailed`: The engine failed to remove the container. The removal is retried.
-            - `EngineError`: An engine call that the workload needs keeps failing. It is retried.
-            - `AgentDisconnected`: The instance's node is down. The container may still be running.
-            - `NotScheduled`: The cluster workload has no placement, or no node fits it.
-            - `Unassigned`: The node runs the instance, but the cluster has no record of it.
-            - `WaitingForNode`: The instance's node has not applied the latest change yet.
-            - `RejectedByNode`: The instance's node rejected the latest generation.
-        stateInfo:
-          type: string
-          description: >-
-            Explains the state in a sentence. The wording may change; use `reason` in scripts.
-        quiesced:
-          type: boolean
-          description: True if work is pending for the workload while reconciliation is paused.
-        engineUnreachable:
-          type: boolean
-          description: True if the engine is unreachable, so the state is only the last known one.
-        runtimeState:
-          type: string
-          enum: [QUEUED, PULLING, CREATING, CREATED, STARTING, RUNNING, UPDATING, RESTARTING,
-            EXITING, STUCK_IN_RESTART, FAILED, DELETING, STOPPING, STOPPED, UNKNOWN]
-          description: The state of the container; see docs/states.md.
-        observedAt:
-          type: integer
-          description: >-
-            When the engine last confirmed the state, by reporting a change of the container or by
-            listing its containers, which it does at least once a minute. While the engine is
-            unreachable, the state is the last known one and this time does not advance. Omitted
-            until the container has been inspected.
-        rollout: {$ref: "#/components/schemas/Rollout"}
-        result: {$ref: "#/components/schemas/DeployResult"}
-        oneOff: {type: boolean, description: "True if `bargee run` created the workload."}
-        hasHealthCheck:
-          type: boolean
-          description: >-
-            True if the manifest defines a health check. A check in the image does not count.
-        health:
-          type: string
-          description: Omitted if the container has no health check or is not running.
-          enum: [starting, healthy, unhealthy]
-        pullProgress: {$ref: "#/components/schemas/PullProgress"}
-        pullError:
-          type: string
-          description: >-
-            Why the last pull failed. Omitted if it did not fail or the reason is unknown.
-          enum: [dns, connect, tls, clockSkew, auth, notFound, rateLimited, diskFull, stalled]
-        containerId: {type: string, description: "ID of the current container."}
-        pid: {type: integer, description: "Host PID of the container's main process."}
-        ipAddress: {type: string, description: "The container's IP address."}
-        ports:
-          type: array
-          items: {type: string}
-          description: Published ports, such as `0.0.0.0:8080->80/tcp`.
-        createdAt: {type: integer, description: "When the workload was first applied."}
-        startedAt: {type: integer, description: "When the container last started."}
-        cpuUsage: {type: number, description: "CPU usage in percent of one core."}
-        memoryUsage: {type: integer, description: "Memory usage in bytes."}
-        cpuLimit: {type: number, description: "The container's CPU limit in cores."}
-        memoryLimit: {type: integer, description: "The container's memory limit in bytes."}
-        exitCode:
-          type: integer
-          description: Exit code of the last run. Omitted while the container is running.
-        lastExit: {$ref: "#/components/schemas/LastExit"}
-        errorMessage:
-          type: string
-          description: The current error. Always present, and empty if there is none.
-        lastError:
-          type: string
-          description: The most recent error, kept after the workload has recovered.
-        lastErrorAt: {type: integer, description: "When `lastError` occurred."}
-        restartCount: {type: integer, description: "Number of automatic restarts after an exit."}
-        failureCount:
-          type: integer
-          description: Number of consecutive attempts that did not result in a running container.
-        nextAttemptAt:
-          type: integer
-          description: When the next retry, restart or SIGKILL is due.
-        failedUpdate: {$ref: "#/components/schemas/FailedUpdate"}
-        rejectedResize: {$ref: "#/components/schemas/RejectedResize"}
-        dependencies:
-          type: array
-          items: {$ref: "#/components/schemas/Dependency"}
-          description: The workload's dependencies and their current states.
-        labels:
-          type: object
-          additionalProperties: {type: string}
-          description: The labels from the manifest.
-        cluster: {$ref: "#/components/schemas/ClusterInstance"}
-        manifest:
-          type: object
-          description: >-
-            The applied manifest, with defaults filled in. Omitted for read-only tokens. If the
-            source is `managed` or `controlplane`, each environment value is `***`.
-    Rollout:
-      description: The progress of a workload's desired generation.
-      type: object
-      additionalProperties: false
-      required: [phase, generation]
-      properties:
-        phase:
-          type: string
-          enum: [Progressing, Verifying, Complete, RolledBack]
-          description: >-
-            `Progressing`: no container of this generation has started yet, or a rebuild is in
-            progress. A stopped workload stays in this phase until it is started. `Verifying`: the
-            new container has started, and is rolled back if it fails within 30 seconds. `Complete`:
-            the generation has started and can no longer be rolled back. A first deploy is complete
-            as soon as its container starts. `RolledBack`: the update failed; see `failedUpdate`. A
-            retry begins again at `Progressing`.
-        generation: {type: integer, description: "The generation that `phase` refers to."}
-    DeployResult:
-      description: >-
-        The result of deploying a generation of a workload. It describes the present, so it changes
-        again if the workload crashes later, or if a failed update is retried.
-      type: object
-      additionalProperties: false
-      required: [generation, status, reason]
-      properties:
-        generation:
-          type: integer
-          description: >-
-            The generation that the result is about. If it is higher than the one that a client has
-            deployed, that deploy was superseded.
-        status:
-          type: string
-          enum: [Progressing, Succeeded, Failed]
-          description: "`Progressing` while a client should keep waiting, then `Succeeded` or `Failed`."
-        reason:
-          type: string
-          enum: [Pending, WaitingForHealth, WaitingForUptime, Verifying, WaitingForNode, Ready,
-            Completed, Stopped, RolledBack, ContainerFailed, SpecRejected, CatalogItemFailed,
-            DependencyBlocked, Removing, NotScheduled, RejectedByNode]
-          description: >-
-            Why the deploy has this status; see docs/reference/api.md. Later versions may add reasons.
-        message:
-          type: string
-          description: The cause of a failure, or what the deploy waits for. Omitted after a success.
-    RejectedResize:
-      description: >-
-        The last change of resource limits that the engine rejected since the agent started.
-      type: object
-      additionalProperties: false
-      required: [generation, message]
-      properties:
-        generation: {type: integer, description: "The generation that had the rejected limits."}
-        message: {type: string, description: "The engine's error."}
-    Dependency:
-      description: One dependency of a workload, with its current state.
-      type: object
-      additionalProperties: false
-      required: [name, condition, met]
-      properties:
-        name: {type: string, description: "The dependency's `application/name`."}
-        condition:
-          type: string
-          description: The condition that the dependency must meet.
-          enum: [running, healthy, succeeded, failed, started]
-        met: {type: boolean, description: "True if the dependency meets the condition."}
-        awaited:
-          type: boolean
-          description: True if the workload's start or update is waiting for this dependency.
-        state:
-          type: string
-          description: The dependency's `State(Substate)`. Omitted if that workload does not exist.
-        since:
-          type: integer
-          description: When the agent saw the dependency enter its current state.
-        blockedReason:
-          type: string
-          description: Present if the wait will not end on its own. Says why, and what would end it.
-        unsatisfiable:
-          type: boolean
-          description: True if only a change of a manifest can end the wait.
-        nodeDown:
-          type: boolean
-          description: True if the dependency is on another node of the cluster, and that node is down.
-    PullProgress:
-      description: The progress of an image pull.
-      type: object
-      additionalProperties: false
-      required: [doneBytes, totalBytes]
-      properties:
-        doneBytes: {type: integer, description: "Bytes downloaded so far."}
-        totalBytes: {type: integer, description: "Total bytes to download, or 0 if not known yet."}
-        stalledMs:
-          type: integer
-          description: >-
-            Milliseconds since the pull last made progress. Omitted unless that is unusually long.
-    LastExit:
-      description: How the container last exited. Kept while the workload runs again.
-      type: object
-      additionalProperties: false
-      required: [message]
-      properties:
-        code:
-          type: integer
-          description: The exit code. Omitted if the container or its process disappeared.
-        oomKilled: {type: boolean, description: "True if the container ran out of memory."}
-        interrupted:
-          type: boolean
-          description: True after a requested stop, a reboot or an engine restart.
-        isLastError:
-          type: boolean
-          description: True if the workload's `lastError` and `lastErrorAt` refer to this exit.
-        message: {type: string, description: "The exit in words, such as `exited with code 1`."}
-    FailedUpdate:
-      description: The failed update to the current generation. Kept until a retry succeeds.
-      type: object
-      additionalProperties: false
-      required: [generation, message, willRetry]
-      properties:
-        generation: {type: integer, description: "The generation that failed."}
-        message: {type: string, description: "Why the update failed."}
-        willRetry:
-          type: boolean
-          description: >-
-            True if the agent retries the update automatically. Otherwise only a rebuild, a deploy
-            with `start` or a newer generation causes another attempt.
-        output:
-          type: array
-          items: {type: string}
-          description: >-
-            The last lines of output from the failed container. Omitted for read-only tokens.
-        outputPending:
-          type: boolean
-          description: True if the output has not been read from the engine yet.
     Accepted:
-      description: The response to a request that continues as a background task.
+      description: >-
+        The response when an action or an image pull has been accepted as a background
+        task.
       type: object
-      additionalProperties: false
-      required: [task, revision]
       properties:
-        task: {type: integer, description: "Task ID; see `/v1/tasks/{task}`."}
         revision:
+          description: >-
+            The revision (count of changes) of the desired state after the request was
+            accepted. Every later read reflects at least this revision.
           type: integer
-          description: >-
-            Revision of the desired state. Every later read reflects at least this revision.
-    Task:
-      description: A workload action or image pull that runs in the background.
-      type: object
+          format: uint64
+          minimum: 0
+        task:
+          description: ID of the background task that carries out the request; see `/v1/tasks/{task}`.
+          type: integer
+          format: uint64
+          minimum: 0
       additionalProperties: false
-      required: [id, action, key, state]
-      properties:
-        id: {type: integer, description: "Task ID. IDs are reused after the agent restarts."}
-        action:
-          type: string
-          enum: [start, stop, restart, rebuild, kill, rm, pull]
-          description: What the task does.
-        uid: {type: string, description: "The workload's UID. Omitted for an image pull."}
-        key:
-          type: string
-          description: >-
-            The workload's `application/name`, the image reference, `model/NAME` or
-            `knowledge/NAME`.
-        state:
-          type: string
-          description: The task's state. It is `superseded` if a later request replaced it.
-          enum: [pending, running, done, failed, superseded]
-        blocked:
-          type: boolean
-          description: >-
-            True if the task waits because reconciliation is paused, or for the workloads in
-            `blockedBy`.
-        blockedBy:
-          type: array
-          items: {type: string}
-          description: The dependent workloads that block a removal, as `application/name`. At most 50 are listed.
-        message:
-          type: string
-          description: >-
-            Why the task failed, is blocked or was superseded, or a note about its result.
-        pullProgress: {$ref: "#/components/schemas/PullProgress"}
-        pullError:
-          type: string
-          description: Why the pull failed, if the reason is known.
-          enum: [dns, connect, tls, clockSkew, auth, notFound, rateLimited, diskFull, stalled]
-    ApplyBody:
-      description: The manifests to apply.
-      type: object
-      additionalProperties: false
-      required: [files]
-      properties:
-        files:
-          type: array
-          items: {$ref: "#/components/schemas/ApplyFile"}
-          description: The manifest files.
-    ApplyFile:
-      description: One manifest file.
-      type: object
-      additionalProperties: false
-      required: [name, text]
-      properties:
-        name: {type: string, description: "File name to use in error messages."}
-        text: {type: string, description: "The file's contents, in YAML or JSON."}
+      required:
+        - task
+        - revision
+    Action:
+      description: "The operation that a background task carries out: a workload action or an image pull."
+      type: string
+      enum:
+        - start
+        - stop
+        - restart
+        - rebuild
+        - kill
+        - rm
+        - pull
+    AgentHealth:
+      description: The overall health of the agent, its container engine and its workloads.
+      type: string
+      enum:
+        - ok
+        - starting
+        - degraded
     Applied:
       description: The changes that applying manifests made, or would make in a dry run.
       type: object
-      additionalProperties: false
-      required: [revision, items]
       properties:
-        revision:
-          type: integer
-          description: >-
-            Revision of the desired state. Every later read reflects at least this revision.
         items:
+          description: The result of applying each workload's manifest, in the order of the manifests.
           type: array
-          items: {$ref: "#/components/schemas/AppliedWorkload"}
-          description: The result for each workload, in the order of the manifests.
-        registries:
-          type: array
-          items: {$ref: "#/components/schemas/AppliedRegistry"}
-          description: The result for each registry.
-        models:
-          type: array
-          items: {$ref: "#/components/schemas/AppliedRegistry"}
-          description: The result for each model.
+          items:
+            $ref: "#/components/schemas/AppliedWorkload"
         knowledge:
+          description: The result of applying each manifest of kind `Knowledge`.
           type: array
-          items: {$ref: "#/components/schemas/AppliedRegistry"}
-          description: The result for each knowledge base.
+          items:
+            $ref: "#/components/schemas/AppliedRegistry"
+        models:
+          description: The result of applying each manifest of kind `Model`.
+          type: array
+          items:
+            $ref: "#/components/schemas/AppliedRegistry"
         nodes:
+          description: The result of applying each node's manifest to a cluster.
           type: array
-          items: {$ref: "#/components/schemas/AppliedRegistry"}
-          description: The result for each node of a cluster.
+          items:
+            $ref: "#/components/schemas/AppliedRegistry"
+        registries:
+          description: >-
+            The result of applying each image registry's manifest. Omitted if the manifests
+            define no registry.
+          type: array
+          items:
+            $ref: "#/components/schemas/AppliedRegistry"
+        revision:
+          description: >-
+            The revision (count of changes) of the desired state after the manifests were
+            applied. Every later read reflects at least this revision.
+          type: integer
+          format: uint64
+          minimum: 0
         warnings:
+          description: Warnings about manifest settings that were accepted but may be unintended.
           type: array
-          items: {type: string}
-          description: Warnings about settings that were accepted but may be unintended.
-    AppliedRegistry:
-      description: The change to one registry, catalog item or node.
-      type: object
+          items:
+            type: string
       additionalProperties: false
-      required: [name, change]
+      required:
+        - revision
+        - items
+    AppliedRegistry:
+      description: >-
+        The change that applying manifests made, or would make, to one registry, model,
+        knowledge base or node.
+      type: object
       properties:
-        name: {type: string, description: "Name of the registry, catalog item or node."}
         change:
-          type: string
           description: The kind of change. `started` means that a failed download is retried.
-          enum: [created, updated, unchanged, started]
+          type: string
+          enum:
+            - created
+            - updated
+            - unchanged
+            - started
+        name:
+          description: The name of the registry, model, knowledge base or node.
+          type: string
+      additionalProperties: false
+      required:
+        - name
+        - change
+    AppliedWorkload:
+      description: The change that applying manifests made, or would make, to one workload.
+      type: object
+      properties:
+        change:
+          description: >-
+            The kind of change. `replaced` needs a new container, and `updated` keeps the
+            existing one.
+          allOf:
+            - $ref: "#/components/schemas/Change"
+        failedUpdate:
+          description: >-
+            Set if the workload already had this manifest, but the update to it failed and
+            was rolled back.
+          allOf:
+            - $ref: "#/components/schemas/FailedUpdate"
+        fields:
+          description: >-
+            The manifest fields that would change. Only set in a dry run, for an existing
+            workload.
+          type: array
+          items:
+            $ref: "#/components/schemas/FieldChange"
+        generation:
+          description: The workload's generation after its manifest was applied.
+          type: integer
+          format: uint64
+          minimum: 0
+        key:
+          description: The workload's `application/name`.
+          type: string
+        restoredGeneration:
+          description: In the response to a rollback, the generation whose manifest was applied again.
+          type: integer
+          format: uint64
+          minimum: 0
+        uid:
+          description: The workload's unique ID, which stays the same across updates.
+          type: string
+      additionalProperties: false
+      required:
+        - key
+        - uid
+        - generation
+        - change
+    ApplyBody:
+      description: The JSON body of a request to apply manifests.
+      type: object
+      properties:
+        files:
+          description: The manifest files, which are validated and applied together.
+          type: array
+          items:
+            $ref: "#/components/schemas/ApplyFile"
+      additionalProperties: false
+      required:
+        - files
+    ApplyFile:
+      description: One manifest file in a request to apply manifests.
+      type: object
+      properties:
+        name:
+          description: The manifest file's name, for use in error messages.
+          type: string
+        text:
+          description: The manifest file's contents, in YAML or JSON.
+          type: string
+      additionalProperties: false
+      required:
+        - name
+        - text
     CatalogItem:
       description: The declaration and download state of a model or a knowledge base.
       type: object
-      additionalProperties: false
-      required: [kind, name, source, registry, repo, state, usedBy]
       properties:
-        kind: {type: string, enum: [model, knowledge], description: "The kind of catalog item."}
-        name: {type: string, description: "Name, unique within the kind."}
-        source:
+        digest:
+          description: The digest that identifies the files of the last successful download.
           type: string
-          description: Where the manifest came from, `local`, `directory` or `managed`.
-        registry: {type: string, description: "Name of the registry."}
-        repo: {type: string, description: "Repository in the registry."}
-        revision: {type: string, description: "The tag, branch, commit or digest in the manifest."}
         files:
-          type: array
-          items: {type: string}
-          description: The paths and patterns that select the files to download.
-        format: {type: string, description: "The file format that the manifest names."}
-        state:
-          type: string
-          enum: [Pending, Pulling, Ready, Failed]
-          description: The state of the latest download.
-        refreshing:
-          type: boolean
           description: >-
-            True if the state is not `Ready` only because a pull looks for newer files. Workloads
-            use the files of the last successful download in the meantime.
-        reason:
+            The paths and glob patterns that select which of the repository's files are
+            downloaded.
+          type: array
+          items:
+            type: string
+        format:
+          description: The file format, such as `gguf` or `onnx`, as declared in `spec.format`.
           type: string
-          description: Why the download failed.
+        kind:
+          description: Either `model`, or `knowledge` for a knowledge base.
+          type: string
           enum:
-            [dns, connect, tls, clockSkew, auth, notFound, rateLimited, diskFull, stalled,
-             digestMismatch, unsafePath, invalidContent, unknownRegistry, other]
-        message: {type: string, description: "The explanation of why the download failed."}
-        needsFix:
-          type: boolean
-          description: >-
-            True if the download failed because of the manifest, the credentials or the registry's
-            content, so that waiting for a retry is pointless.
-        nextAttemptAt:
-          type: integer
-          description: When the failed download is retried. Omitted if it is not retried.
-        pullProgress: {$ref: "#/components/schemas/PullProgress"}
-        digest: {type: string, description: "Identifies the files of the last successful download."}
-        resolvedRevision:
-          type: string
-          description: The OCI manifest digest or Hugging Face commit of those files.
-        revisionFloating:
-          type: boolean
-          description: True if the revision is a tag or a branch, which can later move.
-        size: {type: integer, description: "Size in bytes of the last successful download."}
-        usedBy:
-          type: array
-          items: {type: string}
-          description: The workloads that mount the catalog item, as `application/name`.
-    Registry:
-      description: A configured image registry. Its credentials are never returned.
-      type: object
-      additionalProperties: false
-      required: [name, type, host, source]
-      properties:
-        name: {type: string, description: "Registry name."}
-        type: {type: string, description: "`oci`, or `hf` for Hugging Face."}
-        host:
-          type: string
-          description: The registry host, as it appears at the start of image references.
-        source:
-          type: string
-          description: Where the manifest came from, such as `local` or `directory`.
-        lastPull:
-          type: string
-          description: >-
-            Result of the last pull: `ok`, `failed`, or one of the `pullError` values. Omitted if
-            nothing was pulled since the agent started or the registry was changed.
-        since: {type: integer, description: "The time since which all pulls have had this result."}
-    AppliedWorkload:
-      description: >-
-        The change to one workload. `failedUpdate` is set if the workload already had this manifest,
-        but the update to it failed and was rolled back.
-      type: object
-      additionalProperties: false
-      required: [key, uid, generation, change]
-      properties:
-        key: {type: string, description: "The workload's `application/name`."}
-        uid: {type: string, description: "The workload's UID."}
-        generation: {type: integer, description: "The workload's generation after the change."}
-        change:
-          type: string
-          description: >-
-            The kind of change. `replaced` needs a new container, and `updated` keeps the existing
-            one.
-          enum: [created, replaced, updated, unchanged, started, removed]
-        fields:
-          type: array
-          items: {$ref: "#/components/schemas/FieldChange"}
-          description: In a dry run, the manifest fields of an existing workload that would change.
-        failedUpdate: {$ref: "#/components/schemas/FailedUpdate"}
-        restoredGeneration:
-          type: integer
-          description: After a rollback, the generation whose manifest was applied again.
-    FieldChange:
-      description: >-
-        One field that differs between two manifests of a workload. Environment values, the content
-        of config files, and the options of log, volume and network drivers are `***`.
-      type: object
-      additionalProperties: false
-      required: [path, newContainer]
-      properties:
-        path: {type: string, description: "The field's path, such as `spec.resources.memory`."}
-        old: {description: "The value in the older manifest. Omitted if the field was not set."}
-        new: {description: "The value in the newer manifest. Omitted if the field is not set."}
-        newContainer:
-          type: boolean
-          description: True if the container must be replaced for the change to take effect.
-    HistoryEntry:
-      description: One generation of a workload's manifest.
-      type: object
-      additionalProperties: false
-      required: [generation, image, current, running, failed]
-      properties:
-        generation: {type: integer, description: "The generation that had this manifest."}
-        appliedAt:
-          type: integer
-          description: When the manifest was applied, on the device's clock. Omitted if unknown.
-        image: {type: string, description: "The image reference in the manifest."}
-        current: {type: boolean, description: "True for the workload's desired generation."}
-        running: {type: boolean, description: "True if the container runs with this manifest."}
-        failed:
-          type: boolean
-          description: >-
-            True if the update to this generation was rolled back, or the engine rejected its
-            resource limits.
-        fields:
-          type: array
-          items: {$ref: "#/components/schemas/FieldChange"}
-          description: The changes since the previous entry. Omitted for read-only tokens.
-        manifest:
-          type: object
-          description: >-
-            The manifest, with defaults filled in. Omitted for read-only tokens. If the source is
-            `managed` or `controlplane`, each environment value is `***`.
-    ManifestError:
-      description: A validation error in a manifest.
-      type: object
-      additionalProperties: false
-      required: [file, message]
-      properties:
-        file: {type: string, description: "The file name given by the client."}
-        line:
-          type: integer
-          description: Line number, starting at 1. Omitted if the error concerns the whole file.
-        field:
-          type: string
-          description: >-
-            Path of the field, such as `spec.ports[1]`. Omitted if the error concerns the whole
-            document.
+            - model
+            - knowledge
         message:
+          description: The explanation of why the download failed.
           type: string
-          description: Describes the invalid value and what is allowed instead.
-        conflictFile:
+        name:
+          description: The name of the model or knowledge base, which is unique within its kind.
           type: string
-          description: If a name, port or network is defined twice, the file of the earlier definition.
-        conflictLine:
-          type: integer
-          description: The line of the earlier definition in `conflictFile`.
-    Transition:
-      description: "A change of a workload's state or health: one line of `/v1/events`."
-      type: object
-      additionalProperties: false
-      required: [seq, at, uptimeMs, bootId, reason, uid, key, generation, to]
-      properties:
-        seq:
-          type: integer
+        needsFix:
           description: >-
-            Sequence number. Increases over the life of the store, with a gap after a crash. Pass it
-            as `since` to resume after this event.
-        at: {type: integer, description: "When the transition happened."}
-        uptimeMs:
-          type: integer
+            True if the download failed because of the manifest, the credentials or the
+            registry's content, so that waiting for a retry is pointless.
+          type: boolean
+        nextAttemptAt:
           description: >-
-            Milliseconds since the device booted. Unaffected by changes to the wall clock.
-        bootId: {type: string, description: "ID of the boot during which the transition happened."}
+            When a failed download is retried, in Unix milliseconds. Omitted if it is not
+            retried.
+          type: integer
+          format: uint64
+          minimum: 0
+        pullProgress:
+          description: The progress of a running download.
+          allOf:
+            - $ref: "#/components/schemas/PullProgress"
         reason:
+          description: The class of the download's failure, such as `auth`.
           type: string
-          description: What caused the transition.
-          enum: [agentStart, agentStop, specChanged, request, dependency, exit, health, timer,
-            engine, report, heartbeat, rollout]
-        uid: {type: string, description: "The workload's UID or, in a cluster, the instance's ID."}
-        key:
-          type: string
-          description: The workload's `application/name`. Empty if a node went `Up` or `Down`.
-        generation: {type: integer, description: "The workload's desired generation at the time."}
-        from:
-          type: string
-          description: The previous `State(Substate)`. Omitted for a new workload.
-        to:
-          type: string
-          description: The new `State(Substate)`, or `Removed`. For a rollout, its new phase.
-        health:
-          type: string
+          enum:
+            - dns
+            - connect
+            - tls
+            - clockSkew
+            - auth
+            - notFound
+            - rateLimited
+            - diskFull
+            - stalled
+            - digestMismatch
+            - unsafePath
+            - invalidContent
+            - unknownRegistry
+            - other
+        refreshing:
           description: >-
-            Health after the transition. Omitted if the container has no health check or is not
-            running.
-          enum: [starting, healthy, unhealthy]
-        message: {type: string, description: "Explains the new state in a sentence."}
-        containerId:
-          type: string
-          description: ID of the container that the transition concerns.
-        node: {type: string, description: "The instance's node. Only in a cluster's events."}
-    Status:
-      description: The status of the agent.
-      type: object
-      additionalProperties: false
-      required: [node, storeId, version, ready, health, revision, engine, eventStream, counts,
-        queue, journal]
-      properties:
-        node: {type: string, description: "Name of the device."}
-        storeId: {type: string, description: "Unique ID of the agent's store."}
-        version: {type: string, description: "Version of bargee."}
-        ready: {type: boolean, description: "True if `/health/ready` succeeds."}
-        health:
-          type: string
-          enum: [ok, starting, degraded]
-          description: >-
-            `degraded` if there are `problems`, otherwise `starting` until the agent is ready.
-        problems:
-          type: array
-          items: {$ref: "#/components/schemas/Problem"}
-          description: Why `health` is `degraded`.
-        revision: {type: integer, description: "Number of changes to the desired state so far."}
-        engine: {$ref: "#/components/schemas/Engine"}
-        eventStream:
-          type: string
-          description: State of the engine's event stream.
-          enum: [up, down]
-        counts:
-          type: object
-          additionalProperties: {type: integer}
-          description: Number of workloads in each `state`.
-        deploying:
-          type: object
-          additionalProperties: {type: integer}
-          description: >-
-            Number of workloads per application whose desired generation has not started yet, plus
-            unfinished one-off runs.
-        queue: {$ref: "#/components/schemas/TaskQueue"}
-        journal: {$ref: "#/components/schemas/JournalCounts"}
-        quiesced: {$ref: "#/components/schemas/QuiescePeriod"}
-        recovering:
-          type: string
-          description: >-
-            Progress of the journal replay, such as `3 of 12`. Omitted once the agent accepts
-            changes.
-        registries:
-          type: array
-          items: {$ref: "#/components/schemas/Registry"}
-          description: The configured registries.
-        manifests: {$ref: "#/components/schemas/ManifestsDirectory"}
-        cluster: {$ref: "#/components/schemas/ClusterMembership"}
-        controller: {$ref: "#/components/schemas/ControllerStatus"}
-        conditions:
-          type: array
-          items: {$ref: "#/components/schemas/Condition"}
-          description: Problems and notices that need the operator's attention.
-    ControllerStatus:
-      description: The node's ioFog Controller. Omitted unless the node is provisioned.
-      type: object
-      additionalProperties: false
-      required: [state]
-      properties:
-        url:
-          type: string
-          description: Omitted if the node's identity file is damaged, or with `NotCompiledIn`.
-        agentId: {type: string, description: "The ID under which the Controller knows the node."}
-        state:
-          type: string
-          description: The outcome of the latest requests to the Controller.
-          enum: [connecting, connected, failed]
-        reason:
-          type: string
-          description: >-
-            Why the connection failed. `Tls`: the Controller's certificate is not trusted.
-            `ClockSkew`: by the device's clock, that certificate is not valid yet. `Unauthorized`:
-            the node's credential is rejected or damaged. `NotCompiledIn`: the agent was built
-            without the `iofog` feature.
-          enum: [Unreachable, Tls, ClockSkew, Unauthorized, BadResponse, NotCompiledIn]
-        message: {type: string, description: "A description of the failure."}
-        rejected:
-          type: array
-          items: {$ref: "#/components/schemas/RejectedMicroservice"}
-          description: The microservices that the node cannot run as they are defined.
-    RejectedMicroservice:
-      description: A microservice of the ioFog Controller that the node cannot run.
-      type: object
-      additionalProperties: false
-      required: [id, name, message]
-      properties:
-        id: {type: string, description: "The microservice's UUID."}
-        name: {type: string, description: "The microservice's name in the Controller."}
-        message: {type: string, description: "Why the node rejected the microservice."}
-    ProvisionBody:
-      description: The ioFog Controller to provision the node with.
-      type: object
-      additionalProperties: false
-      required: [url, key]
-      properties:
-        url: {type: string, description: "The Controller's URL, with or without `/api/v3`."}
-        key: {type: string, description: "The one-time provisioning key."}
-        ca: {type: string, description: "Additional CA certificates to trust, in PEM format."}
-        allowHttp: {type: boolean, description: "Allow plain HTTP to a host other than loopback."}
-    ControllerFailure:
-      description: The details of an error that a request to the ioFog Controller caused.
-      type: object
-      additionalProperties: false
-      required: [reason]
-      properties:
-        reason:
-          type: string
-          description: As in `ControllerStatus`. `Unauthorized` means that the key is invalid.
-          enum: [Unreachable, Tls, ClockSkew, Unauthorized, BadResponse]
-    QuiescePeriod:
-      description: The period for which reconciliation is paused.
-      type: object
-      additionalProperties: false
-      required: [since, until]
-      properties:
-        since: {type: integer, description: "When the pause began."}
-        until: {type: integer, description: "When reconciliation resumes automatically."}
-    Problem:
-      description: One reason why the agent's health is `degraded`.
-      type: object
-      additionalProperties: false
-      required: [type, message]
-      properties:
-        type:
-          type: string
-          enum: [EngineUnreachable, CoordinatorUnavailable, JournalFailing, AlertsFailing, Condition,
-            WorkloadFailing, WorkloadUnhealthy, WorkloadRolledBack]
-          description: The kind of problem; see docs/states.md.
-        subject:
-          type: string
-          description: The workload's `application/name`, or the type of the condition.
-        message: {type: string, description: "Describes the problem."}
-    Engine:
-      description: The container engine, as of its last response.
-      type: object
-      additionalProperties: false
-      required: [up]
-      properties:
-        name: {type: string, description: "`docker`, `podman` or `containerd`."}
-        version: {type: string, description: "The engine's version."}
-        apiVersion: {type: string, description: "The API version negotiated with the engine."}
-        capabilities:
-          type: array
-          items: {type: string}
-          description: >-
-            How the engine differs from a default Docker. `liveRestore`: containers survive a
-            restart of the engine. `recreateOnRestart`: an exited container cannot be started again,
-            so the agent recreates it. `agentProbes`: the agent runs the health checks.
-        up: {type: boolean, description: "True if the engine is reachable."}
-        connecting:
+            True if the state is not `Ready` only because a pull looks for newer files. The
+            files of the declared revision are on disk, and workloads use them in the
+            meantime.
           type: boolean
-          description: True from the agent's start until the engine first responds or fails to.
-        error: {type: string, description: "Why the engine is unreachable."}
-    ManifestsDirectory:
-      description: The manifests directory, as of its last scan.
-      type: object
-      additionalProperties: false
-      required: [directory, files]
-      properties:
-        directory: {type: string, description: "The directory's path."}
-        files: {type: integer, description: "Number of manifest files."}
-        changing:
-          type: integer
-          description: Number of manifest files that are still being written or have just changed.
-        ignored:
-          type: array
-          items: {type: string}
-          description: The first few entries that were ignored because they are not manifests.
-        ignoredCount: {type: integer, description: "Total number of ignored entries."}
-    TaskQueue:
-      description: The size and capacity of the task queue.
-      type: object
-      additionalProperties: false
-      required: [tasks, limit]
-      properties:
-        tasks: {type: integer, description: "Number of unfinished tasks."}
-        limit:
-          type: integer
-          description: Maximum number of unfinished tasks. Further requests get status 429.
-    JournalCounts:
-      description: The number of entries in the journal.
-      type: object
-      additionalProperties: false
-      required: [entries, failing]
-      properties:
-        entries: {type: integer, description: "Total number of entries."}
-        failing:
-          type: integer
-          description: Number of entries that failed to replay or cannot be parsed.
-    RecoveryProgress:
-      description: >-
-        Progress of the journal replay. Sent as the details of a 503 response during recovery.
-      type: object
-      additionalProperties: false
-      required: [done, total]
-      properties:
-        done: {type: integer, description: "Number of entries replayed so far."}
-        total: {type: integer, description: "Total number of entries to replay."}
-    JournalEntry:
-      description: The record of an engine operation that the agent was about to perform.
-      type: object
-      additionalProperties: false
-      required: [key, seq, type, at, attempts, claimed]
-      properties:
-        key:
-          type: string
-          description: "The entry's key in the store: `/wal/<node>/<seq in 20 digits>`."
-        seq: {type: integer, description: "Sequence number. Never reused."}
-        type:
-          type: string
+        registry:
           description: >-
-            `create-workload`, `replace-workload`, or an unrecognized value exactly as stored.
-        direction:
+            The name of the `Registry` resource that the model or knowledge base is
+            downloaded from.
           type: string
-          description: "`create` or `remove`, for a `create-workload` entry."
-        uid:
+        repo:
+          description: The repository in the registry that holds the model or knowledge base.
           type: string
-          description: The workload's UID. Omitted if the entry cannot be parsed.
-        workload:
+        resolvedRevision:
+          description: The OCI manifest digest or Hugging Face commit of the last successful download.
           type: string
-          description: The workload's `application/name`. Omitted if the workload no longer exists.
-        containerName:
-          type: string
-          description: Name of the container that replaying the entry may remove.
-        replacementName:
-          type: string
-          description: Name of the new container, for a `replace-workload` entry.
-        at: {type: integer, description: "When the entry was written."}
-        attempts: {type: integer, description: "Number of replay attempts so far."}
-        error: {type: string, description: "Why the last attempt failed."}
-        claimed:
-          type: boolean
-          description: >-
-            True if the current agent process wrote or claimed the entry, which means that its
-            operation is in progress or being retried.
-        text:
-          type: string
-          description: The raw text of an entry that cannot be parsed. Omitted in lists.
-    MessageResponse:
-      description: The response to a request that has been completed.
-      type: object
-      additionalProperties: false
-      required: [message]
-      properties:
-        message: {type: string, description: "Describes the result in a sentence."}
-    Condition:
-      description: A node-level problem or notice that needs the operator's attention.
-      type: object
-      additionalProperties: false
-      required: [type, message, since]
-      properties:
-        type:
-          type: string
-          enum: [StoreWriteFailed, ForeignContainers, StoreNotice, EventStreamDegraded,
-            ManifestSyncSuspended, ManifestsRejected, EngineReplaced, EngineMigrationPending,
-            OldEngineCleanupPending, InsufficientCpu, DiskPressure, ImageGcFailed,
-            EngineRestartRequired, ClusterStoreUnavailable, ClusterStoreChanged, NodeNameInUse,
-            ControllerUnavailable, ControllerUnauthorized, MicroservicesRejected, Draining]
-          description: The kind of condition.
-        since: {type: integer, description: "When the condition began."}
-        message: {type: string, description: "Describes the condition and what to do about it."}
-    Token:
-      description: A newly generated API token. It is returned only once.
-      type: object
-      additionalProperties: false
-      required: [token]
-      properties:
-        token: {type: string, description: "The bearer token."}
-    LoginCode:
-      description: A code that logs one browser in to the dashboard, within five minutes.
-      type: object
-      additionalProperties: false
-      required: [code]
-      properties:
-        code: {type: string, description: "The secret for the URL `/ui/#code=...`."}
-    Version:
-      description: The version of the agent.
-      type: object
-      additionalProperties: false
-      required: [version]
-      properties:
-        version: {type: string, description: "Version of bargee."}
-    HealthResponse:
-      description: The response of `/health/live` and `/health/ready`.
-      type: object
-      additionalProperties: false
-      required: [ok]
-      properties:
-        ok: {type: boolean, description: "True if the check passed."}
-        reason: {type: string, description: "Why the check failed."}
-    ErrorBody:
-      description: The body of every error response.
-      type: object
-      additionalProperties: false
-      required: [error]
-      properties:
-        error: {$ref: "#/components/schemas/ErrorDetail"}
-    ErrorDetail:
-      description: The code, message and details of an error.
-      type: object
-      additionalProperties: false
-      required: [code, message]
-      properties:
-        code: {type: string, description: "Machine-readable error code, such as `NOT_FOUND`."}
-        message: {type: string, description: "Human-readable error message."}
-        details:
-          description: >-
-            All validation errors of the manifests, all workloads that match an ambiguous name, the
-            progress of the recovery, or why a request to the ioFog Controller failed.
-          anyOf:
-            - {type: array, items: {$ref: "#/components/schemas/ManifestError"}}
-            - {type: array, items: {$ref: "#/components/schemas/NameMatch"}}
-            - {$ref: "#/components/schemas/RecoveryProgress"}
-            - {$ref: "#/components/schemas/ControllerFailure"}
-    NameMatch:
-      description: A workload that matches an ambiguous name.
-      type: object
-      additionalProperties: false
-      required: [uid, key]
-      properties:
-        uid: {type: string, description: "The workload's UID."}
-        key: {type: string, description: "The workload's `application/name`."}
-        node: {type: string, description: "The node of one instance of a cluster workload."}
-    ThreadSamples:
-      description: A thread dump or CPU profile of the agent.
-      type: object
-      additionalProperties: false
-      required: [rounds, items]
-      properties:
-        rounds: {type: integer, description: "Number of times that the threads were sampled."}
-        items:
-          type: array
-          items: {$ref: "#/components/schemas/StackSample"}
-          description: The distinct stack traces.
-    StackSample:
-      description: One stack trace that was observed on one thread.
-      type: object
-      additionalProperties: false
-      required: [thread, samples, frames]
-      properties:
-        thread: {type: string, description: "Thread name."}
-        state:
-          type: string
-          description: >-
-            Kernel thread state: `R` (running), `S` (sleeping) or `D` (waiting for disk). Omitted in
-            a profile.
-        cpuMs:
-          type: integer
-          description: CPU time used by the thread so far, in milliseconds. Omitted in a profile.
-        samples:
-          type: integer
-          description: Number of samples in which the thread had this stack.
-        frames:
-          type: array
-          items: {type: integer}
-          description: Stack frames as addresses in the executable, innermost first.
-    ExecBody:
-      description: A command to run in a container.
-      type: object
-      additionalProperties: false
-      required: [command]
-      properties:
-        command: {type: array, items: {type: string}, description: "The program and its arguments."}
-        user: {type: string, description: "The `USER[:GROUP]` to run as, by name or ID."}
-        env:
-          type: object
-          additionalProperties: {type: string}
-          description: Environment variables that are added to the container's, or replace them.
-        workingDir: {type: string, description: "The absolute path of the working directory."}
-        stdin: {type: boolean, description: "Attach the command's standard input."}
-        tty: {type: boolean, description: "Allocate a terminal for the command."}
-        cols:
-          type: integer
-          minimum: 0
-          maximum: 65535
-          description: Terminal width in columns. Defaults to 80.
-        rows:
-          type: integer
-          minimum: 0
-          maximum: 65535
-          description: Terminal height in rows. Defaults to 24.
-    ExecControl:
-      description: "A control message from an exec client: a terminal resize or the end of input."
-      type: object
-      additionalProperties: false
-      properties:
-        cols:
-          type: integer
-          minimum: 0
-          maximum: 65535
-          description: New terminal width in columns.
-        rows:
-          type: integer
-          minimum: 0
-          maximum: 65535
-          description: New terminal height in rows.
-        eof: {type: boolean, description: "Close the command's standard input."}
-    ExecResult:
-      description: The result of an exec command.
-      type: object
-      additionalProperties: false
-      properties:
-        exitCode:
-          type: integer
-          description: >-
-            The exit code, following shell conventions: 126 if the command is not executable, 127 if
-            it was not found, and 128 or more if a signal killed it. Omitted if unknown.
-        error: {type: string, description: "Why the exit code is unknown."}
-    ExecSession:
-      description: An exec session in progress.
-      type: object
-      additionalProperties: false
-      required: [id, command, tty, client, startedAt]
-      properties:
-        id: {type: integer, description: "Session ID, unique until the agent restarts."}
-        command: {type: array, items: {type: string}, description: "The program and its arguments."}
-        tty: {type: boolean, description: "True if the command has a terminal."}
-        client:
-          type: string
-          description: >-
-            Address of the client that started the session, or `socket` for the Unix socket.
-        startedAt: {type: integer, description: "When the session started."}
-    NodeResources:
-      description: The device's CPU and memory capacity, and how workloads use it.
-      type: object
-      additionalProperties: false
-      required: [cpus, memory, used, workloads, differences, fixed]
-      properties:
-        cpus: {type: integer, description: "Number of CPUs."}
-        memory: {type: integer, description: "Total memory that workloads may reserve, in bytes."}
-        used: {$ref: "#/components/schemas/NodeUsage"}
-        workloads:
-          type: array
-          items: {$ref: "#/components/schemas/NodeWorkload"}
-          description: The workloads that have limits or reservations.
-        differences:
-          type: array
-          items: {type: string}
-          description: >-
-            One message for each container limit that differs from its expected value, and for each
-            damaged row in the store.
-        fixed:
-          type: boolean
-          description: True if the request asked the agent to fix the differences.
-    NodeUsage:
-      description: Limits and reservations, summed over all workloads.
-      type: object
-      additionalProperties: false
-      required: [memoryReservation, memory, cpus, boundCpus]
-      properties:
-        memoryReservation: {type: integer, description: "Total reserved memory, in bytes."}
-        memory:
-          type: integer
-          description: Sum of the memory limits in bytes, excluding workloads without a limit.
-        cpus:
-          type: number
-          description: Sum of the CPU limits, excluding workloads without a limit.
-        boundCpus:
-          type: number
-          description: Number of CPUs that workloads with `cpuBind` use exclusively.
-    NodeWorkload:
-      description: The limits and reservations of one workload.
-      type: object
-      additionalProperties: false
-      required: [name, bound]
-      properties:
-        name: {type: string, description: "The workload's `application/name`."}
-        memoryReservation: {type: integer, description: "Reserved memory, in bytes."}
-        memory: {type: integer, description: "Memory limit, in bytes."}
-        cpus: {type: number, description: "CPU limit, as a number of CPUs."}
-        cpuset:
-          type: string
-          description: The CPUs on which the workload may run, such as `0-1,3`.
-        bound:
-          type: boolean
-          description: True if the workload has exclusive use of its CPUs (`cpuBind`).
-    OutputEvent:
-      description: >-
-        A message from the agent in a workload's output stream. The last one has the exit code or
-        explains why there is none.
-      type: object
-      additionalProperties: false
-      properties:
-        containerId:
-          type: string
-          description: >-
-            Announces that this container's output follows, from its beginning. Sent again after the
-            connection to the engine breaks or the container restarts.
-        stateInfo: {type: string, description: "Why the workload is not running yet."}
-        gap:
-          type: boolean
-          description: >-
-            True if lines may be missing here because the log was rotated before they were read.
-        exitCode:
-          type: integer
-          description: >-
-            The exit code, once the run has finished. 124 means that it timed out. 125 to 127 mean
-            that it could not start: 126 if the command is not executable, 127 if it was not found.
-        error:
-          type: string
-          description: More information about how the run ended, or why it has no exit code.
-    Image:
-      description: An image on the device.
-      type: object
-      additionalProperties: false
-      required: [id, tags, size, usedBy]
-      properties:
-        id: {type: string, description: "The image ID assigned by the engine."}
-        tags:
-          type: array
-          items: {type: string}
-          description: The image's tags, or its digest references if it has no tags.
-        size:
-          type: integer
-          description: Size in bytes, including layers shared with other images.
-        createdAt: {type: integer, description: "When the image was built."}
-        usedBy:
-          type: array
-          items: {type: string}
-          description: Workloads as `application/name`, and other containers as `container NAME`.
-    PrunedImages:
-      description: The result of pruning unused images.
-      type: object
-      additionalProperties: false
-      required: [items]
-      properties:
-        items:
-          type: array
-          items: {$ref: "#/components/schemas/Image"}
-          description: The images that were removed, or would be in a dry run.
-        failed:
-          type: array
-          items: {type: string}
-          description: One error message for each image that could not be removed.
-    Volume:
-      description: A named volume, or a volume that an image declares with `VOLUME`.
-      type: object
-      additionalProperties: false
-      required: [application, name, engineName, usedBy]
-      properties:
-        application: {type: string, description: "The application that owns the volume. Empty for a volume that is mounted by `engineName`."}
-        name: {type: string, description: "The volume's name in manifests, or a generated name."}
-        engineName: {type: string, description: "The volume's name in the container engine."}
-        workload: {type: string, description: "The workload that an anonymous volume was created for."}
-        path: {type: string, description: "The `VOLUME` path that an anonymous volume was created for."}
-        size:
-          type: integer
-          description: Disk usage in bytes. Omitted if the volume has too many files to measure.
-        usedBy:
-          type: array
-          items: {type: string}
-          description: Workloads as `application/name`, and other containers as `container NAME`.
-        unmanagedContainers:
-          type: array
-          items: {type: string}
-          description: The names of the containers that use the volume and belong to no workload.
-    ClusterMembership:
-      description: An agent's roles in its cluster, and its connection to the cluster store.
-      type: object
-      additionalProperties: false
-      required: [roles, store, identifier, connected]
-      properties:
-        roles:
-          type: array
-          items: {type: string, enum: [node, coordinator]}
-          description: >-
-            The agent's roles. An agent without the `node` role has no engine and no workloads.
-        store: {type: string, description: "The URL of the cluster store, without credentials."}
-        identifier:
-          type: string
-          description: The SHA-256 of the store settings, which cluster containers carry as a label.
-        connected:
-          type: boolean
-          description: Whether each of the agent's roles is connected to the cluster store.
-        error: {type: string, description: "Why the agent is not connected to the cluster store."}
-        leader:
-          type: boolean
-          description: Whether the agent is the coordinator that currently leads the cluster.
-    ClusterInfo:
-      description: The state of a cluster, as one coordinator sees it.
-      type: object
-      additionalProperties: false
-      required: [id, identifier, store, coordinators, revision, nodes, nodesUp, workloads, inFlight,
-        journalEntries]
-      properties:
-        id:
-          type: string
-          description: The cluster's random ID, which changes if the cluster store is wiped.
-        identifier:
-          type: string
-          description: The SHA-256 of the store settings, which cluster containers carry as a label.
-        store: {type: string, description: "The URL of the cluster store, without credentials."}
-        leader:
-          type: string
-          description: The address of the leader. Omitted while there is none.
-        coordinators:
-          type: array
-          items: {type: string}
-          description: The addresses of the registered coordinators.
         revision:
+          description: The tag, branch, commit or digest to download, as declared in `spec.revision`.
+          type: string
+        revisionFloating:
+          description: >-
+            True if `revision` is a tag or a branch, so a later pull may download different
+            files.
+          type: boolean
+        size:
+          description: The size in bytes of the files of the last successful download.
           type: integer
-          description: Number of committed changes to the cluster's desired state.
-        nodes: {type: integer, description: "Number of nodes."}
-        nodesUp: {type: integer, description: "Number of nodes that are up."}
-        workloads:
-          type: integer
-          description: Number of workloads. A workload with several instances counts once.
-        inFlight:
-          type: integer
-          description: Number of objects that large applies are currently writing.
-        journalEntries:
-          type: integer
-          description: Number of entries in the journals of all coordinators.
-        conditions:
+          format: uint64
+          minimum: 0
+        source:
+          description: "Where the model or knowledge base was declared: `local` (through this API), `directory` (in the manifests directory) or `managed` (by the ioFog Controller)."
+          type: string
+        state:
+          description: The state of the latest download of the model or knowledge base.
+          allOf:
+            - $ref: "#/components/schemas/ItemState"
+        usedBy:
+          description: The workloads that mount the model or knowledge base, as `application/name`.
           type: array
-          items: {$ref: "#/components/schemas/ClusterCondition"}
-          description: Problems of the cluster and of its nodes that need the operator's attention.
+          items:
+            type: string
+      additionalProperties: false
+      required:
+        - kind
+        - name
+        - source
+        - registry
+        - repo
+        - state
+        - usedBy
+    Change:
+      description: The effect of applying a manifest on a workload or registry.
+      type: string
+      enum:
+        - created
+        - replaced
+        - updated
+        - unchanged
+        - started
+        - removed
+    ClusterAccepted:
+      description: >-
+        The response when an action on a cluster workload has been stored. The nodes
+        carry it out later.
+      type: object
+      properties:
+        key:
+          description: The workload's `application/name`.
+          type: string
+        revision:
+          description: >-
+            The revision of the cluster's desired state that includes the action. Every
+            later read from the same coordinator reflects at least this revision.
+          type: integer
+          format: uint64
+          minimum: 0
+        uid:
+          description: The workload's UID in the cluster, as the list of workloads shows it.
+          type: string
+      additionalProperties: false
+      required:
+        - key
+        - uid
+        - revision
     ClusterCondition:
       description: A problem of a cluster or of one of its nodes.
       type: object
-      additionalProperties: false
-      required: [type, message]
       properties:
-        type:
+        message:
+          description: Human-readable description of the condition.
           type: string
-          description: Machine-readable name of the condition, such as `DiskPressure`.
-        message: {type: string, description: "Human-readable description of the condition."}
         node:
-          type: string
           description: The node that has the condition. Omitted if it concerns the whole cluster.
-    ClusterInstance:
-      description: >-
-        The fields that an instance of a cluster workload has in addition to those of a local
-        workload.
-      type: object
+          type: string
+        type:
+          description: Machine-readable name of the condition, such as `DiskPressure`.
+          type: string
       additionalProperties: false
-      properties:
-        id:
-          type: string
-          description: The instance's unique ID. Omitted if the workload is not assigned to a node.
-        placement:
-          type: string
-          description: >-
-            The workload's placement, such as `node gateway-7` or `selector site=oslo`. Omitted if
-            the workload has none.
-        pending:
-          type: boolean
-          description: >-
-            True until the node has reported that it applied the latest generation and the latest
-            start, stop, restart, rebuild or removal. Until then the state describes the time before
-            them.
-        nodeOffline:
-          type: boolean
-          description: True if the instance's node has no heartbeat, so it cannot apply a change.
-        nodeNeverConnected:
-          type: boolean
-          description: True if the instance's node has never connected to the cluster store.
-        needsConfirm:
-          type: boolean
-          description: >-
-            True if the instance's node ignores changes until `bargee cluster confirm`, because the
-            cluster store has lost data.
-        rejection:
-          type: string
-          description: Why the node rejected the workload's latest generation.
-    ClusterRollout:
-      description: >-
-        The progress of a cluster workload's latest generation across its nodes. Each node counts in
-        exactly one of `updated`, `updating`, `failed`, `waiting` and `unreachable`.
-      type: object
-      additionalProperties: false
-      required: [key, uid, generation, phase, total, updated, updating, failed, waiting, unreachable]
-      properties:
-        key: {type: string, description: "The workload's `application/name`."}
-        uid: {type: string, description: "The workload's UID."}
-        generation: {type: integer, description: "The workload's latest generation."}
-        stableGeneration:
-          type: integer
-          description: The last generation whose rollout completed. Omitted if there is none.
-        failedGeneration:
-          type: integer
-          description: >-
-            In an automatic rollback, the generation that failed. `generation` then has the earlier
-            manifest.
-        phase:
-          type: string
-          description: "`RollingBack` and `RolledBack` occur only with `onFailure: rollback`."
-          enum: [Progressing, Paused, RollingBack, RolledBack, Complete]
-        reason:
-          type: string
-          description: >-
-            Why the rollout was paused or rolled back, or cannot advance. Otherwise `NotScheduled`,
-            in any phase, if no node fits the workload or one of its replicas.
-          enum: [PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
-            WaitingForNodes, WaitingForStart, NotScheduled]
-        message: {type: string, description: "Describes the phase and the reason in a sentence."}
-        canResume:
-          type: boolean
-          description: >-
-            Whether the rollout is paused and the cluster would accept a request to resume it.
-            Omitted if false.
-        batch:
-          type: integer
-          description: The number of the current batch, starting at 1. Omitted if there is none.
-        progressDeadlineMs:
-          type: integer
-          description: How long a batch may take before the rollout fails, in milliseconds.
-        total: {type: integer, description: "Nodes that have an instance of the workload."}
-        updated: {type: integer, description: "Nodes that have completed the update."}
-        updating: {type: integer, description: "Nodes that are updating."}
-        failed: {type: integer, description: "Nodes on which the update failed."}
-        waiting: {type: integer, description: "Nodes that wait for a later batch."}
-        unreachable: {type: integer, description: "Nodes that cannot be updated now."}
-        ready:
-          type: integer
-          description: >-
-            Nodes whose instance has `generation` and is running and healthy, has succeeded or is
-            stopped. A node is ready before it has completed the update.
-        failures:
-          type: array
-          description: The first few nodes on which the update failed.
-          items: {$ref: "#/components/schemas/RolloutFailure"}
-        unreachableNodes:
-          type: array
-          description: The names of the first few unreachable nodes.
-          items: {type: string}
-        instances:
-          type: array
-          description: The instances that `instances=N` asked for, without their manifests.
-          items: {$ref: "#/components/schemas/Workload"}
-    RolloutFailure:
-      description: A node on which the update of a cluster workload failed.
-      type: object
-      additionalProperties: false
-      required: [node, message]
-      properties:
-        node: {type: string, description: "The node's name."}
-        message: {type: string, description: "Why the update failed on the node."}
-    ClusterAccepted:
-      description: >-
-        The response when an action on a cluster workload has been stored. The nodes carry it out
-        later.
-      type: object
-      additionalProperties: false
-      required: [key, uid, revision]
-      properties:
-        key: {type: string, description: "The workload's `application/name`."}
-        uid:
-          type: string
-          description: The workload's UID in the cluster, as the list of workloads shows it.
-        revision:
-          type: integer
-          description: >-
-            The revision of the cluster's desired state that includes the action. Every later read
-            from the same coordinator reflects at least this revision.
-    DrainedInstance:
-      description: An instance that is still on a draining node.
-      type: object
-      additionalProperties: false
-      required: [key, phase, message]
-      properties:
-        key: {type: string, description: "The workload's `application/name`."}
-        phase:
-          type: string
-          enum: [Moving, Blocked, Staying]
-          description: Whether the instance is leaving the node.
-        message: {type: string, description: "Why the instance is still on the node."}
-    ClusterNode:
-      description: >-
-        A node of a cluster. The node itself reports its version, engine, capacity and conditions.
-      type: object
-      additionalProperties: false
-      required: [name, state, resources, instances]
-      properties:
-        name: {type: string, description: "The node's name."}
-        state:
-          type: string
-          enum: [Up, Down, NeverConnected]
-          description: Whether the node is up.
-        bypass:
-          type: boolean
-          description: >-
-            Whether the node is cordoned: it gets no new instances and keeps those it has.
-        draining: {type: boolean, description: "Whether the node's replicas are moved to other nodes."}
-        test: {type: boolean, description: "Whether the node counts as up without a heartbeat."}
-        pool: {type: string, description: "The pool that the node is in."}
-        labels:
-          type: object
-          additionalProperties: {type: string}
-          description: The labels that selectors match.
-        version: {type: string, description: "The version of bargee on the node."}
-        architecture: {type: string, description: "The node's CPU architecture, such as `arm64`."}
-        engine: {type: string, description: "The node's container engine, such as `docker`."}
-        address:
-          type: string
-          description: >-
-            The node's advertised API address. Without one, `logs` and `exec` cannot reach the node.
-        resources: {$ref: "#/components/schemas/ClusterResources"}
-        instances:
-          type: integer
-          description: >-
-            Number of instances that are assigned to the node or are being removed from it.
-        conditions:
-          type: array
-          items: {$ref: "#/components/schemas/ClusterCondition"}
-          description: The node's active conditions.
-    ClusterResources:
-      description: The capacity of a node or pool, and how much of it is taken.
-      type: object
-      additionalProperties: false
-      required: [cpus, memory, allocatedCpus, allocatedMemory, otherCpus, otherMemory]
-      properties:
-        cpus: {type: integer, description: "Number of CPUs."}
-        memory: {type: integer, description: "Total memory that workloads may reserve, in bytes."}
-        allocatedCpus:
-          type: number
-          description: Number of CPUs that cluster workloads reserve exclusively.
-        allocatedMemory:
-          type: integer
-          description: Memory that cluster workloads reserve, in bytes.
-        otherCpus:
-          type: number
-          description: Number of CPUs that workloads from other sources reserve exclusively.
-        otherMemory:
-          type: integer
-          description: Memory that workloads from other sources reserve, in bytes.
-    NodePatch:
-      description: A change to a node's settings. A setting that is omitted keeps its value.
-      type: object
-      additionalProperties: false
-      properties:
-        labels:
-          type: object
-          additionalProperties: {type: string, nullable: true}
-          description: The labels to set. A `null` value removes the label.
-        pool:
-          type: string
-          description: The node's new pool. An empty string takes the node out of its pool.
-        test: {type: boolean, description: "Whether the node counts as up without a heartbeat."}
-    Pool:
-      description: The nodes that have the same `pool` setting.
-      type: object
-      additionalProperties: false
-      required: [name, nodes, nodesUp, resources]
-      properties:
-        name: {type: string, description: "The pool's name."}
-        nodes: {type: integer, description: "Number of nodes in the pool."}
-        nodesUp: {type: integer, description: "Number of the pool's nodes that are up."}
-        resources: {$ref: "#/components/schemas/ClusterResources"}
-    ResourceCheck:
-      description: >-
-        The result of comparing a node's allocation with its assignments and with its containers.
-      type: object
-      additionalProperties: false
-      required: [node, resources, differences, fixed]
-      properties:
-        node: {type: string, description: "The node's name."}
-        resources: {$ref: "#/components/schemas/ClusterResources"}
-        differences:
-          type: array
-          items: {type: string}
-          description: >-
-            One message for each difference between the node's allocation, assignments and reports.
-        engineCheck: {$ref: "#/components/schemas/NodeResources"}
-        engineCheckError:
-          type: string
-          description: >-
-            Why the node's own check is missing, for example because the node has no API address.
-        fixed:
-          type: boolean
-          description: Whether the leader was asked to derive the node's allocation again.
-    NodeCredentials:
-      description: >-
-        A newly created user of the cluster store. The API returns its password only once.
-      type: object
-      additionalProperties: false
-      required: [username, password]
-      properties:
-        username:
-          type: string
-          description: The name of the user, who can access only the keys of one node.
-        password: {type: string, description: "The user's password."}
+      required:
+        - type
+        - message
     ClusterExport:
       description: The desired state of a cluster, in a form that can be deployed again.
       type: object
-      additionalProperties: false
-      required: [text]
       properties:
         text:
-          type: string
           description: The manifests of all workloads, registries and nodes, as YAML documents.
+          type: string
+      additionalProperties: false
+      required:
+        - text
+    ClusterInfo:
+      description: The state of a cluster, as one coordinator sees it.
+      type: object
+      properties:
+        conditions:
+          description: Problems of the cluster and of its nodes that need the operator's attention.
+          type: array
+          items:
+            $ref: "#/components/schemas/ClusterCondition"
+        coordinators:
+          description: The addresses of the registered coordinators.
+          type: array
+          items:
+            type: string
+        id:
+          description: The cluster's random ID, which changes if the cluster store is wiped.
+          type: string
+        identifier:
+          description: >-
+            The SHA-256 of the cluster store's address and key prefix, which cluster
+            containers carry as a label.
+          type: string
+        inFlight:
+          description: >-
+            Number of workloads, registries and nodes being written by deploys that are too
+            large for one transaction.
+          type: integer
+          format: uint
+          minimum: 0
+        journalEntries:
+          description: >-
+            Number of entries in all coordinators' journals of unfinished multi-transaction
+            operations.
+          type: integer
+          format: uint
+          minimum: 0
+        leader:
+          description: The address of the leader. Omitted while there is none.
+          type: string
+        nodes:
+          description: Number of nodes.
+          type: integer
+          format: uint
+          minimum: 0
+        nodesUp:
+          description: Number of nodes that are up.
+          type: integer
+          format: uint
+          minimum: 0
+        revision:
+          description: Number of committed changes to the cluster's desired state.
+          type: integer
+          format: uint64
+          minimum: 0
+        store:
+          description: The URL of the cluster store, without credentials.
+          type: string
+        workloads:
+          description: Number of workloads. A workload with several instances counts once.
+          type: integer
+          format: uint
+          minimum: 0
+      additionalProperties: false
+      required:
+        - id
+        - identifier
+        - store
+        - coordinators
+        - revision
+        - nodes
+        - nodesUp
+        - workloads
+        - inFlight
+        - journalEntries
+    ClusterInstance:
+      description: >-
+        The fields that an instance of a cluster workload has in addition to those of a
+        local workload.
+      type: object
+      properties:
+        id:
+          description: The instance's unique ID. Omitted if the workload is not assigned to a node.
+          type: string
+        needsConfirm:
+          description: >-
+            True if the instance's node ignores changes until `bargee cluster confirm`,
+            because the cluster store has lost data.
+          type: boolean
+        nodeNeverConnected:
+          description: True if the instance's node has never connected to the cluster store.
+          type: boolean
+        nodeOffline:
+          description: True if the instance's node has no heartbeat, so it cannot apply a change.
+          type: boolean
+        pending:
+          description: >-
+            True until the node has reported that it applied the latest generation and the
+            latest start, stop, restart, rebuild or removal. Until then the state describes
+            the time before them.
+          type: boolean
+        placement:
+          description: >-
+            The workload's placement, such as `node gateway-7` or `selector site=oslo`.
+            Omitted if the workload has none.
+          type: string
+        rejection:
+          description: Why the node rejected the workload's latest generation.
+          type: string
+      additionalProperties: false
+    ClusterMembership:
+      description: An agent's roles in its cluster, and its connection to the cluster store.
+      type: object
+      properties:
+        connected:
+          description: Whether each of the agent's roles is connected to the cluster store.
+          type: boolean
+        error:
+          description: Why the agent is not connected to the cluster store.
+          type: string
+        identifier:
+          description: >-
+            The SHA-256 of the cluster store's address and key prefix, which cluster
+            containers carry as a label.
+          type: string
+        leader:
+          description: Whether the agent is the coordinator that currently leads the cluster.
+          type: boolean
+        roles:
+          description: >-
+            The agent's roles. An agent without the `node` role has no engine and no
+            workloads.
+          type: array
+          items:
+            $ref: "#/components/schemas/ClusterRole"
+        store:
+          description: The URL of the cluster store, without credentials.
+          type: string
+      additionalProperties: false
+      required:
+        - roles
+        - store
+        - identifier
+        - connected
+    ClusterNode:
+      description: >-
+        A node of a cluster. The node itself reports its version, engine, capacity and
+        conditions.
+      type: object
+      properties:
+        address:
+          description: >-
+            The node's advertised API address. Without one, `logs` and `exec` cannot reach
+            the node.
+          type: string
+        architecture:
+          description: The node's CPU architecture, such as `arm64`.
+          type: string
+        bypass:
+          description: "Whether the node is cordoned: it gets no new instances and keeps those it has."
+          type: boolean
+        conditions:
+          description: The node's active conditions.
+          type: array
+          items:
+            $ref: "#/components/schemas/ClusterCondition"
+        draining:
+          description: Whether the node's replicas are moved to other nodes.
+          type: boolean
+        engine:
+          description: The node's container engine, such as `docker`.
+          type: string
+        instances:
+          description: Number of instances that are assigned to the node or are being removed from it.
+          type: integer
+          format: uint
+          minimum: 0
+        labels:
+          description: The labels that selectors match.
+          type: object
+          additionalProperties:
+            type: string
+        name:
+          description: The node's name.
+          type: string
+        pool:
+          description: The pool that the node is in.
+          type: string
+        resources:
+          description: The node's CPU and memory capacity, and how much of it is reserved.
+          allOf:
+            - $ref: "#/components/schemas/ClusterResources"
+        state:
+          description: Whether the node is up.
+          allOf:
+            - $ref: "#/components/schemas/NodeState"
+        test:
+          description: Whether the node counts as up without a heartbeat.
+          type: boolean
+        version:
+          description: The version of bargee on the node.
+          type: string
+      additionalProperties: false
+      required:
+        - name
+        - state
+        - resources
+        - instances
+    ClusterResources:
+      description: The CPU and memory capacity of a node or pool, and how much of it is reserved.
+      type: object
+      properties:
+        allocatedCpus:
+          description: Number of CPUs that cluster workloads reserve exclusively.
+          type: number
+          format: double
+        allocatedMemory:
+          description: Memory that cluster workloads reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        cpus:
+          description: Number of CPUs.
+          type: integer
+          format: uint64
+          minimum: 0
+        memory:
+          description: Total memory that workloads may reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        otherCpus:
+          description: Number of CPUs that non-cluster workloads reserve exclusively.
+          type: number
+          format: double
+        otherMemory:
+          description: Memory that non-cluster workloads reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - cpus
+        - memory
+        - allocatedCpus
+        - allocatedMemory
+        - otherCpus
+        - otherMemory
+    ClusterRole:
+      description: A role of an agent in a cluster.
+      type: string
+      enum:
+        - node
+        - coordinator
+    ClusterRollout:
+      description: >-
+        The progress of a cluster workload's latest generation across its nodes. Each
+        node counts in exactly one of `updated`, `updating`, `failed`, `waiting` and
+        `unreachable`.
+      type: object
+      properties:
+        batch:
+          description: >-
+            The number of the current batch, starting at 1. Omitted if no batch is in
+            progress.
+          type: integer
+          format: uint32
+          minimum: 0
+        canResume:
+          description: >-
+            Whether the rollout is paused and the cluster would accept a request to resume
+            it.
+          type: boolean
+        failed:
+          description: Number of nodes on which the update to `generation` failed.
+          type: integer
+          format: uint
+          minimum: 0
+        failedGeneration:
+          description: >-
+            In an automatic rollback, the generation that failed. `generation` then has the
+            earlier manifest.
+          type: integer
+          format: uint64
+          minimum: 0
+        failures:
+          description: The first few nodes on which the update failed.
+          type: array
+          items:
+            $ref: "#/components/schemas/RolloutFailure"
+        generation:
+          description: The workload's latest generation.
+          type: integer
+          format: uint64
+          minimum: 0
+        instances:
+          description: >-
+            The instances that are furthest from being ready, without their manifests. Only
+            set if the request has `instances=N`.
+          type: array
+          items:
+            $ref: "#/components/schemas/Workload"
+        key:
+          description: The workload's `application/name`.
+          type: string
+        message:
+          description: Human-readable description of the phase and the reason.
+          type: string
+        phase:
+          description: "The phase of the rollout. `RollingBack` and `RolledBack` occur only with `onFailure: rollback`."
+          allOf:
+            - $ref: "#/components/schemas/ClusterRolloutPhase"
+        progressDeadlineMs:
+          description: How long a batch may take before the rollout fails, in milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        ready:
+          description: >-
+            Number of nodes whose instance has `generation` and is running and healthy, has
+            succeeded or is stopped. A node is ready before it has completed the update.
+          type: integer
+          format: uint
+          minimum: 0
+        reason:
+          description: >-
+            Why the rollout was paused or rolled back, or cannot advance. Otherwise
+            `NotScheduled`, in any phase, if no node fits the workload or one of its replicas.
+          allOf:
+            - $ref: "#/components/schemas/RolloutReason"
+        stableGeneration:
+          description: The last generation whose rollout completed. Omitted if there is none.
+          type: integer
+          format: uint64
+          minimum: 0
+        total:
+          description: Number of nodes that have an instance of the workload.
+          type: integer
+          format: uint
+          minimum: 0
+        uid:
+          description: The workload's unique ID.
+          type: string
+        unreachable:
+          description: Number of nodes that cannot be updated now, for example because they are down.
+          type: integer
+          format: uint
+          minimum: 0
+        unreachableNodes:
+          description: The names of the first few unreachable nodes.
+          type: array
+          items:
+            type: string
+        updated:
+          description: Number of nodes that have completed the update to `generation`.
+          type: integer
+          format: uint
+          minimum: 0
+        updating:
+          description: Number of nodes that are updating to `generation`.
+          type: integer
+          format: uint
+          minimum: 0
+        waiting:
+          description: Number of nodes that wait for a later batch.
+          type: integer
+          format: uint
+          minimum: 0
+      additionalProperties: false
+      required:
+        - key
+        - uid
+        - generation
+        - phase
+        - message
+        - progressDeadlineMs
+        - total
+        - updated
+        - updating
+        - failed
+        - waiting
+        - unreachable
+        - ready
+    ClusterRolloutPhase:
+      description: The phase of a cluster workload's staged rollout.
+      type: string
+      enum:
+        - Progressing
+        - Paused
+        - RollingBack
+        - RolledBack
+        - Complete
+    Condition:
+      description: A node-level problem or notice that needs the operator's attention.
+      type: object
+      properties:
+        message:
+          description: Describes the node condition and what to do about it.
+          type: string
+        since:
+          description: When the node condition began, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        type:
+          description: Machine-readable name of the node condition, such as `EngineReplaced`.
+          allOf:
+            - $ref: "#/components/schemas/ConditionType"
+      additionalProperties: false
+      required:
+        - type
+        - message
+        - since
+    ConditionType:
+      description: |-
+        The kinds of node conditions.
+
+        - `StoreWriteFailed`: The last commit to the store failed.
+        - `ForeignContainers`: The store is new or has lost data, and the engine has bargee containers that the store has no record of.
+        - `StoreNotice`: Something notable happened when the store was opened, such as a repair.
+        - `EventStreamDegraded`: The engine's event stream is down or loses events, so the agent polls instead.
+        - `ManifestSyncSuspended`: The manifests directory is missing, unreadable, moved or emptied, so it is not synced.
+        - `ManifestsRejected`: Some files in the manifests directory are invalid or conflict with other workloads.
+        - `EngineReplaced`: The engine was replaced and no longer has the workloads' containers.
+        - `EngineRestartRequired`: Containers cannot be started until the engine is restarted.
+        - `EngineMigrationPending`: A migration to another engine has been configured but cannot proceed yet.
+        - `OldEngineCleanupPending`: Containers remain on an engine that the agent has migrated away from.
+        - `InsufficientCpu`: There are too few CPUs to give the workloads with `cpuBind` their exclusive CPUs.
+        - `DiskPressure`: The file system that holds the engine's images has reached `imageGc.highThresholdPercent`.
+        - `ImageGcFailed`: Image garbage collection could not free enough disk space.
+        - `ClusterStoreUnavailable`: The cluster store is unreachable, denies this node access, or rejects its requests.
+        - `ClusterStoreChanged`: The cluster store was wiped, restored or replaced, so the node ignores its assignments.
+        - `NodeNameInUse`: Another agent in the cluster has this node's name.
+        - `ControllerUnavailable`: The ioFog Controller is unreachable, is not trusted, or sends unusable responses.
+        - `ControllerUnauthorized`: The ioFog Controller rejects the node's credential.
+        - `MicroservicesRejected`: Some of the ioFog Controller's microservices are invalid or conflict with other workloads.
+        - `Draining`: The agent is stopping all workloads before it exits.
+      type: string
+      enum:
+        - StoreWriteFailed
+        - ForeignContainers
+        - StoreNotice
+        - EventStreamDegraded
+        - ManifestSyncSuspended
+        - ManifestsRejected
+        - EngineReplaced
+        - EngineRestartRequired
+        - EngineMigrationPending
+        - OldEngineCleanupPending
+        - InsufficientCpu
+        - DiskPressure
+        - ImageGcFailed
+        - ClusterStoreUnavailable
+        - ClusterStoreChanged
+        - NodeNameInUse
+        - ControllerUnavailable
+        - ControllerUnauthorized
+        - MicroservicesRejected
+        - Draining
+    ControllerErrorReason:
+      description: |-
+        Why a request to the ioFog Controller failed.
+
+        - `Unreachable`: The name lookup or the connection failed, or the request timed out.
+        - `Tls`: The Controller's certificate is not trusted.
+        - `ClockSkew`: By the device's clock, the Controller's certificate is not valid yet.
+        - `Unauthorized`: The node's credential is rejected or damaged.
+        - `BadResponse`: The Controller answered with an error status, or with a body that cannot be understood.
+        - `NotCompiledIn`: The agent was built without the `iofog` feature.
+      type: string
+      enum:
+        - Unreachable
+        - Tls
+        - ClockSkew
+        - Unauthorized
+        - BadResponse
+        - NotCompiledIn
+    ControllerFailure:
+      description: >-
+        The details of an API error that was caused by a failed request to the ioFog
+        Controller.
+      type: object
+      properties:
+        reason:
+          description: >-
+            Why the request to the Controller failed, as in `ControllerErrorReason`.
+            `Unauthorized` means that the provisioning key is invalid.
+          type: string
+          enum:
+            - Unreachable
+            - Tls
+            - ClockSkew
+            - Unauthorized
+            - BadResponse
+      additionalProperties: false
+      required:
+        - reason
+    ControllerState:
+      description: The outcome of the node's latest requests to its ioFog Controller.
+      type: string
+      enum:
+        - connecting
+        - connected
+        - failed
+    ControllerStatus:
+      description: The ioFog Controller that the node is provisioned with.
+      type: object
+      properties:
+        agentId:
+          description: The ID under which the Controller knows the node. Omitted if `url` is.
+          type: string
+        message:
+          description: A description of the connection failure.
+          type: string
+        reason:
+          description: Why the connection to the Controller failed.
+          allOf:
+            - $ref: "#/components/schemas/ControllerErrorReason"
+        rejected:
+          description: >-
+            The ioFog Controller's microservices whose definitions are invalid or
+            unsupported here.
+          type: array
+          items:
+            $ref: "#/components/schemas/RejectedMicroservice"
+        state:
+          description: The outcome of the latest requests to the Controller.
+          allOf:
+            - $ref: "#/components/schemas/ControllerState"
+        url:
+          description: >-
+            The Controller's URL. Omitted if the node's identity file is damaged, or if
+            this build lacks the `iofog` feature.
+          type: string
+      additionalProperties: false
+      required:
+        - state
+    Dependency:
+      description: One dependency of a workload, with its current state.
+      type: object
+      properties:
+        awaited:
+          description: Whether the workload's start or update is waiting for this dependency.
+          type: boolean
+        blockedReason:
+          description: >-
+            Explains why the workload will keep waiting for this dependency until a user
+            intervenes, and what the user can do. Omitted if no intervention is needed.
+          type: string
+        condition:
+          description: The state that the dependency must reach, such as `running` or `healthy`.
+          allOf:
+            - $ref: "#/components/schemas/DependencyCondition"
+        met:
+          description: >-
+            Whether the dependency is currently in the required state, such as `running` or
+            `healthy`.
+          type: boolean
+        name:
+          description: The `application/name` of the workload that is depended on.
+          type: string
+        nodeDown:
+          description: Whether the dependency is on another node of the cluster, and that node is down.
+          type: boolean
+        since:
+          description: When the agent saw the dependency enter its current state, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        state:
+          description: >-
+            The dependency's current state, such as `Running(Ok)`. Omitted if that workload
+            does not exist.
+          type: string
+        unsatisfiable:
+          description: Whether only a manifest change can end the wait for this dependency.
+          type: boolean
+      additionalProperties: false
+      required:
+        - name
+        - condition
+        - met
+    DependencyCondition:
+      description: The condition that a workload's dependency must meet.
+      type: string
+      enum:
+        - running
+        - healthy
+        - succeeded
+        - failed
+        - started
+    DeployReason:
+      description: Why a deploy has its status. `docs/reference/api.md` explains each value.
+      type: string
+      enum:
+        - Pending
+        - WaitingForHealth
+        - WaitingForUptime
+        - Verifying
+        - WaitingForNode
+        - Ready
+        - Completed
+        - Stopped
+        - RolledBack
+        - ContainerFailed
+        - SpecRejected
+        - CatalogItemFailed
+        - DependencyBlocked
+        - Removing
+        - NotScheduled
+        - RejectedByNode
+    DeployResult:
+      description: >-
+        The result of deploying a generation of a workload. It describes the present,
+        so it changes again if the workload crashes later, or if a failed update is
+        retried.
+      type: object
+      properties:
+        generation:
+          description: >-
+            The generation that the result is about. If it is higher than the one that a
+            client has deployed, that deploy was superseded.
+          type: integer
+          format: uint64
+          minimum: 0
+        message:
+          description: The cause of a failure, or what the deploy waits for. Omitted after a success.
+          type: string
+        reason:
+          description: Why the deploy has this status. Later versions may add reasons.
+          allOf:
+            - $ref: "#/components/schemas/DeployReason"
+        status:
+          description: "`Progressing` while a client should keep waiting, then `Succeeded` or `Failed`."
+          allOf:
+            - $ref: "#/components/schemas/DeployStatus"
+      additionalProperties: false
+      required:
+        - generation
+        - status
+        - reason
+    DeployStatus:
+      description: Whether the deploy of a generation has ended, and how.
+      type: string
+      enum:
+        - Progressing
+        - Succeeded
+        - Failed
+    DesiredState:
+      description: The state that the user has requested for a workload.
+      type: string
+      enum:
+        - running
+        - stopped
+        - deleted
+    DrainPhase:
+      description: >-
+        Whether an instance leaves a draining node, cannot leave it yet, or is not
+        meant to.
+      type: string
+      enum:
+        - Moving
+        - Blocked
+        - Staying
+    DrainedInstance:
+      description: An instance that is still on a draining node.
+      type: object
+      properties:
+        key:
+          description: The workload's `application/name`.
+          type: string
+        message:
+          description: Why the instance is still on the node.
+          type: string
+        phase:
+          description: Whether the instance is leaving the node.
+          allOf:
+            - $ref: "#/components/schemas/DrainPhase"
+      additionalProperties: false
+      required:
+        - key
+        - phase
+        - message
+    Engine:
+      description: >-
+        The container engine's name, version and reachability, as of its last response
+        to the agent.
+      type: object
+      properties:
+        apiVersion:
+          description: The API version negotiated with the engine.
+          type: string
+        capabilities:
+          description: "How the engine differs from a default Docker. `liveRestore`: containers survive a restart of the engine. `recreateOnRestart`: an exited container cannot be started again, so the agent recreates it. `agentProbes`: the agent runs the health checks."
+          type: array
+          items:
+            type: string
+        connecting:
+          description: >-
+            Whether the agent has just started and does not know yet if the engine is
+            reachable.
+          type: boolean
+        error:
+          description: Why the engine is unreachable.
+          type: string
+        name:
+          description: "The engine's name: `docker`, `podman` or `containerd`."
+          type: string
+        up:
+          description: Whether the engine is reachable.
+          type: boolean
+        version:
+          description: The engine's release version. Omitted if unknown.
+          type: string
+      additionalProperties: false
+      required:
+        - up
+    ErrorBody:
+      description: The body of every error response.
+      type: object
+      properties:
+        error:
+          description: The reason that the request failed.
+          allOf:
+            - $ref: "#/components/schemas/ErrorDetail"
+      additionalProperties: false
+      required:
+        - error
+    ErrorDetail:
+      description: The code, message and details of an API error.
+      type: object
+      properties:
+        code:
+          description: Machine-readable error code, such as `NOT_FOUND`.
+          type: string
+        details:
+          description: >-
+            All validation errors of the manifests, all workloads that match an ambiguous
+            name, the progress of the recovery, why a request to the ioFog Controller failed,
+            or the rejected microservice that a name refers to.
+          anyOf:
+            - type: array
+              items:
+                $ref: "#/components/schemas/ManifestError"
+            - type: array
+              items:
+                $ref: "#/components/schemas/NameMatch"
+            - $ref: "#/components/schemas/RecoveryProgress"
+            - $ref: "#/components/schemas/ControllerFailure"
+            - $ref: "#/components/schemas/RejectedMicroservice"
+        message:
+          description: Human-readable error message.
+          type: string
+      additionalProperties: false
+      required:
+        - code
+        - message
+    ExecBody:
+      description: "A request to run a command in a container. The response is the command's output in Docker's framing, and the last frame is an `ExecResult`. A client that upgraded the connection also sends frames: stdin data and `ExecControl` messages."
+      type: object
+      properties:
+        cols:
+          description: Terminal width in columns. Defaults to 80.
+          type: integer
+          format: uint16
+          maximum: 65535
+          minimum: 0
+        command:
+          description: The program to run in the container, and its arguments.
+          type: array
+          items:
+            type: string
+        env:
+          description: Environment variables that are added to the container's, or replace them.
+          type: object
+          additionalProperties:
+            type: string
+        rows:
+          description: Terminal height in rows. Defaults to 24.
+          type: integer
+          format: uint16
+          maximum: 65535
+          minimum: 0
+        stdin:
+          description: Whether to attach the stdin of the command run in the container.
+          type: boolean
+        tty:
+          description: Whether to allocate a terminal for the command run in the container.
+          type: boolean
+        user:
+          description: >-
+            The `USER[:GROUP]` to run the command as, by name or ID. Defaults to the
+            container's user.
+          type: string
+        workingDir:
+          description: >-
+            The absolute path of the command's working directory. Defaults to the
+            container's.
+          type: string
+      additionalProperties: false
+      required:
+        - command
+    ExecControl:
+      description: "A control message from an exec client: a terminal resize or the end of input."
+      type: object
+      properties:
+        cols:
+          description: New terminal width in columns.
+          type: integer
+          format: uint16
+          maximum: 65535
+          minimum: 0
+        eof:
+          description: Whether the client has closed the exec command's stdin.
+          type: boolean
+        rows:
+          description: New terminal height in rows.
+          type: integer
+          format: uint16
+          maximum: 65535
+          minimum: 0
+      additionalProperties: false
+    ExecResult:
+      description: The result of an exec command.
+      type: object
+      properties:
+        error:
+          description: Why the exec command's exit code is unknown.
+          type: string
+        exitCode:
+          description: "The exit code, following shell conventions: 127 if the command was not found, 126 if it is not executable, 128 or more if a signal killed it. Omitted if unknown."
+          type: integer
+          format: int32
+      additionalProperties: false
+    ExecSession:
+      description: An exec session in progress.
+      type: object
+      properties:
+        client:
+          description: >-
+            Address of the client that started the exec session, or `socket` for the Unix
+            socket.
+          type: string
+        command:
+          description: The program that the exec session runs, and its arguments.
+          type: array
+          items:
+            type: string
+        id:
+          description: The exec session's ID, unique until the agent restarts.
+          type: integer
+          format: uint64
+          minimum: 0
+        startedAt:
+          description: When the exec session started, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        tty:
+          description: Whether the exec session's command has a terminal.
+          type: boolean
+      additionalProperties: false
+      required:
+        - id
+        - command
+        - tty
+        - client
+        - startedAt
+    FailedUpdate:
+      description: An update of a workload that failed.
+      type: object
+      properties:
+        generation:
+          description: The generation that failed to roll out.
+          type: integer
+          format: uint64
+          minimum: 0
+        message:
+          description: Why the workload's update failed.
+          type: string
+        output:
+          description: >-
+            The last lines of output from the failed container. Omitted for read-only
+            tokens.
+          type: array
+          items:
+            type: string
+        outputPending:
+          description: Whether the failed container's output has yet to be read from the engine.
+          type: boolean
+        willRetry:
+          description: >-
+            Whether the agent retries the failed update automatically. If not, only a
+            rebuild, a deploy with `start` or a newer generation causes another attempt.
+          type: boolean
+      additionalProperties: false
+      required:
+        - generation
+        - message
+        - willRetry
+    FieldChange:
+      description: >-
+        One field that differs between two manifests of a workload. Environment values,
+        the content of config files, and the options of log, volume and network drivers
+        are `***`.
+      type: object
+      properties:
+        new:
+          description: >-
+            The field's value in the newer manifest. Omitted if that manifest does not set
+            the field.
+        newContainer:
+          description: >-
+            Whether the workload's container must be replaced for this change to take
+            effect.
+          type: boolean
+        old:
+          description: >-
+            The field's value in the older manifest. Omitted if that manifest does not set
+            the field.
+        path:
+          description: The manifest field's path, such as `spec.resources.memory`.
+          type: string
+      additionalProperties: false
+      required:
+        - path
+        - newContainer
+    Health:
+      description: The result of a container's health check.
+      type: string
+      enum:
+        - starting
+        - healthy
+        - unhealthy
+    HealthResponse:
+      description: The response of `/health/live` and `/health/ready`.
+      type: object
+      properties:
+        ok:
+          description: Whether the agent's liveness or readiness check passed.
+          type: boolean
+        reason:
+          description: Why the agent's liveness or readiness check failed.
+          type: string
+      additionalProperties: false
+      required:
+        - ok
+    HistoryEntry:
+      description: One generation in a workload's history of manifests.
+      type: object
+      properties:
+        appliedAt:
+          description: >-
+            When the manifest was applied, in Unix milliseconds on the device's clock.
+            Omitted if unknown.
+          type: integer
+          format: uint64
+          minimum: 0
+        current:
+          description: Whether this is the workload's desired generation.
+          type: boolean
+        failed:
+          description: >-
+            Whether the update to this generation was rolled back, or the engine rejected
+            its resource limits.
+          type: boolean
+        fields:
+          description: >-
+            The manifest fields that differ from the previous entry in the history. Omitted
+            for read-only tokens.
+          type: array
+          items:
+            $ref: "#/components/schemas/FieldChange"
+        generation:
+          description: The generation that the workload had with this manifest.
+          type: integer
+          format: uint64
+          minimum: 0
+        image:
+          description: The image reference in the manifest.
+          type: string
+        manifest:
+          description: >-
+            The manifest, with defaults filled in. Omitted for read-only tokens. If the
+            source is `managed` or `controlplane`, each environment value is `***`.
+          type: object
+          additionalProperties: true
+        running:
+          description: Whether the workload's container is running with this generation's manifest.
+          type: boolean
+      additionalProperties: false
+      required:
+        - generation
+        - image
+        - current
+        - running
+        - failed
+    Image:
+      description: An image stored on the device.
+      type: object
+      properties:
+        createdAt:
+          description: When the image was built, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        id:
+          description: The image ID assigned by the engine.
+          type: string
+        size:
+          description: The image's size in bytes, including layers shared with other images.
+          type: integer
+          format: uint64
+          minimum: 0
+        tags:
+          description: The image's tags, or its digest references if it has no tags.
+          type: array
+          items:
+            type: string
+        usedBy:
+          description: "The users of the image: workloads as `application/name`, and other containers as `container NAME`."
+          type: array
+          items:
+            type: string
+      additionalProperties: false
+      required:
+        - id
+        - tags
+        - size
+        - usedBy
+    ItemState:
+      description: The state of the latest download of a model or a knowledge base.
+      type: string
+      enum:
+        - Pending
+        - Pulling
+        - Ready
+        - Failed
+    JournalCounts:
+      description: The number of entries in the journal of unfinished container operations.
+      type: object
+      properties:
+        entries:
+          description: Total number of entries in the journal of unfinished container operations.
+          type: integer
+          format: uint
+          minimum: 0
+        failing:
+          description: Number of journal entries that failed to replay or cannot be parsed.
+          type: integer
+          format: uint
+          minimum: 0
+      additionalProperties: false
+      required:
+        - entries
+        - failing
+    JournalEntry:
+      description: "A journal entry: the record of an engine operation that the agent was about to perform."
+      type: object
+      properties:
+        at:
+          description: When the journal entry was written, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        attempts:
+          description: Number of attempts so far to replay the journal entry.
+          type: integer
+          format: uint32
+          minimum: 0
+        claimed:
+          description: >-
+            Whether the running agent process is performing or retrying the container
+            operation that this journal entry records.
+          type: boolean
+        containerName:
+          description: >-
+            Name of the container that may be removed when the journal entry is replayed to
+            clean up an interrupted operation.
+          type: string
+        direction:
+          description: >-
+            Whether the operation of a `create-workload` entry was to `create` or `remove`
+            a container. Omitted for other types.
+          type: string
+        error:
+          description: Why the last attempt to replay the journal entry failed.
+          type: string
+        key:
+          description: "The journal entry's key in the store: `/wal/<node>/<seq in 20 digits>`."
+          type: string
+        replacementName:
+          description: >-
+            Name of the new container, if the journal entry records a container replacement
+            (`replace-workload`).
+          type: string
+        seq:
+          description: The journal entry's sequence number, which is never reused.
+          type: integer
+          format: uint64
+          minimum: 0
+        text:
+          description: >-
+            The raw text of a journal entry that cannot be parsed. Omitted when entries are
+            listed.
+          type: string
+        type:
+          description: "The journal entry's type: `create-workload`, `replace-workload`, or an unrecognized value exactly as stored."
+          type: string
+        uid:
+          description: >-
+            The UID of the workload that the journal entry concerns. Omitted if the entry
+            cannot be parsed.
+          type: string
+        workload:
+          description: The workload's `application/name`. Omitted if the workload no longer exists.
+          type: string
+      additionalProperties: false
+      required:
+        - key
+        - seq
+        - type
+        - at
+        - attempts
+        - claimed
+    LastExit:
+      description: How a workload's container last exited. Kept while the workload runs again.
+      type: object
+      properties:
+        code:
+          description: The exit code. Omitted if the container or its process disappeared.
+          type: integer
+          format: int32
+        interrupted:
+          description: >-
+            Whether the container was stopped on request, or by a reboot or an engine
+            restart.
+          type: boolean
+        isLastError:
+          description: Whether the workload's `lastError` and `lastErrorAt` refer to this exit.
+          type: boolean
+        message:
+          description: The exit in words, such as `exited with code 1`.
+          type: string
+        oomKilled:
+          description: Whether the kernel killed the container because it ran out of memory.
+          type: boolean
+      additionalProperties: false
+      required:
+        - message
+    LoginCode:
+      description: A one-time code that logs one browser in to the dashboard, within five minutes.
+      type: object
+      properties:
+        code:
+          description: The secret that the browser exchanges for a session, in the URL `/ui/#code=...`.
+          type: string
+      additionalProperties: false
+      required:
+        - code
+    ManifestError:
+      description: A validation error in a manifest, with its location.
+      type: object
+      properties:
+        conflictFile:
+          description: If a name, port or network is defined twice, the file of the earlier definition.
+          type: string
+        conflictLine:
+          description: The line of the earlier definition in `conflictFile`.
+          type: integer
+          format: uint
+          minimum: 0
+        field:
+          description: >-
+            Path of the invalid field, such as `spec.ports[1]`. Omitted if the error
+            concerns the whole document.
+          type: string
+        file:
+          description: The name of the invalid manifest file, as given by the client.
+          type: string
+        line:
+          description: >-
+            The line of the error in the manifest file, starting at 1. Omitted if the error
+            concerns the whole file.
+          type: integer
+          format: uint
+          minimum: 0
+        message:
+          description: Describes the invalid manifest value and what is allowed instead.
+          type: string
+      additionalProperties: false
+      required:
+        - file
+        - message
+    ManifestsDirectory:
+      description: The manifests directory, as of its last scan.
+      type: object
+      properties:
+        changing:
+          description: Number of manifest files that are still being written or have just changed.
+          type: integer
+          format: uint
+          minimum: 0
+        directory:
+          description: The path of the manifests directory on the agent's host.
+          type: string
+        files:
+          description: Number of manifest files in the manifests directory.
+          type: integer
+          format: uint
+          minimum: 0
+        ignored:
+          description: >-
+            The first few directory entries that were ignored because they are not
+            manifests.
+          type: array
+          items:
+            type: string
+        ignoredCount:
+          description: >-
+            Total number of entries in the manifests directory that were ignored because
+            they are not manifests.
+          type: integer
+          format: uint
+          minimum: 0
+      additionalProperties: false
+      required:
+        - directory
+        - files
+    MessageResponse:
+      description: The response to a request that has been completed.
+      type: object
+      properties:
+        message:
+          description: A sentence that describes the result of the API request.
+          type: string
+      additionalProperties: false
+      required:
+        - message
+    NameMatch:
+      description: A workload that matches an ambiguous name.
+      type: object
+      properties:
+        key:
+          description: The workload's `application/name`.
+          type: string
+        node:
+          description: >-
+            The node of this match, if a cluster workload has several instances and the
+            request must choose one.
+          type: string
+        uid:
+          description: The workload's unique ID, which a client can use instead of the ambiguous name.
+          type: string
+      additionalProperties: false
+      required:
+        - uid
+        - key
+    NodeCredentials:
+      description: >-
+        A newly created user of the cluster store. The API returns its password only
+        once.
+      type: object
+      properties:
+        password:
+          description: The user's password.
+          type: string
+        username:
+          description: The name of the user, who can access only the keys of one node.
+          type: string
+      additionalProperties: false
+      required:
+        - username
+        - password
+    NodePatch:
+      description: >-
+        A change to a node's labels, pool or test flag. A field that is omitted keeps
+        its value.
+      type: object
+      properties:
+        labels:
+          description: The labels to set. A `null` value removes the label.
+          type: object
+          additionalProperties:
+            type: string
+            nullable: true
+        pool:
+          description: The node's new pool. An empty string takes the node out of its pool.
+          type: string
+        test:
+          description: Whether the node counts as up without a heartbeat.
+          type: boolean
+      additionalProperties: false
+    NodeResources:
+      description: The device's CPU and memory capacity, and how workloads use it.
+      type: object
+      properties:
+        cpus:
+          description: Number of CPUs on the device.
+          type: integer
+          format: uint
+          minimum: 0
+        differences:
+          description: >-
+            One message for each container limit that differs from its expected value, and
+            for each damaged row in the store.
+          type: array
+          items:
+            type: string
+        fixed:
+          description: >-
+            Whether the agent was asked to reapply container limits that differ from their
+            spec and to rewrite damaged rows in the store.
+          type: boolean
+        memory:
+          description: Total memory that workloads may reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        used:
+          description: Totals of the limits and reservations in the workloads' specs.
+          allOf:
+            - $ref: "#/components/schemas/NodeUsage"
+        workloads:
+          description: The workloads that have limits or reservations.
+          type: array
+          items:
+            $ref: "#/components/schemas/NodeWorkload"
+      additionalProperties: false
+      required:
+        - cpus
+        - memory
+        - used
+        - workloads
+        - differences
+        - fixed
+    NodeState:
+      description: Whether a node of a cluster is up.
+      type: string
+      enum:
+        - Up
+        - Down
+        - NeverConnected
+    NodeUsage:
+      description: Limits and reservations summed over all workloads.
+      type: object
+      properties:
+        boundCpus:
+          description: Number of CPUs that workloads with `cpuBind` use exclusively.
+          type: number
+          format: double
+        cpus:
+          description: Sum of the CPU limits, excluding workloads without a limit.
+          type: number
+          format: double
+        memory:
+          description: Sum of the memory limits in bytes, excluding workloads without a limit.
+          type: integer
+          format: uint64
+          minimum: 0
+        memoryReservation:
+          description: Sum of the memory reservations of all workloads, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - memoryReservation
+        - memory
+        - cpus
+        - boundCpus
+    NodeWorkload:
+      description: The limits and reservations of one workload.
+      type: object
+      properties:
+        bound:
+          description: Whether the workload has exclusive use of its CPUs (`cpuBind`).
+          type: boolean
+        cpus:
+          description: The workload's CPU limit, as a number of CPUs.
+          type: number
+          format: double
+        cpuset:
+          description: The CPUs on which the workload may run, such as `0-1,3`.
+          type: string
+        memory:
+          description: The workload's memory limit, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        memoryReservation:
+          description: The workload's memory reservation, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        name:
+          description: The workload's `application/name`.
+          type: string
+      additionalProperties: false
+      required:
+        - name
+        - bound
+    OutputEvent:
+      description: >-
+        A message from the agent within the output stream of `bargee run`. The last
+        message carries the exit code or explains why there is none.
+      type: object
+      properties:
+        containerId:
+          description: >-
+            The ID of the container whose output the agent is about to stream from the
+            beginning. The agent sends the ID again after the container restarts or the
+            connection to the engine breaks.
+          type: string
+        error:
+          description: >-
+            Additional information about how a workload started by `bargee run` ended, or
+            why it has no exit code.
+          type: string
+        exitCode:
+          description: "The exit code of a workload started by `bargee run`, once it has finished. 124 means that it timed out. 125 to 127 mean that it could not start: 126 if the command is not executable, 127 if it was not found."
+          type: integer
+          format: int32
+        gap:
+          description: >-
+            Whether output lines may be missing at this point in the stream, because the
+            container's log was rotated before they were read.
+          type: boolean
+        stateInfo:
+          description: The reason why the workload is not running yet.
+          type: string
+      additionalProperties: false
+    Pool:
+      description: The nodes that have the same `pool` setting.
+      type: object
+      properties:
+        name:
+          description: The pool's name.
+          type: string
+        nodes:
+          description: Number of nodes in the pool.
+          type: integer
+          format: uint
+          minimum: 0
+        nodesUp:
+          description: Number of the pool's nodes that are up.
+          type: integer
+          format: uint
+          minimum: 0
+        resources:
+          description: The sum of the resources of the pool's nodes.
+          allOf:
+            - $ref: "#/components/schemas/ClusterResources"
+      additionalProperties: false
+      required:
+        - name
+        - nodes
+        - nodesUp
+        - resources
+    Problem:
+      description: One reason why the agent's health is `degraded`.
+      type: object
+      properties:
+        message:
+          description: A description of the problem for people.
+          type: string
+        subject:
+          description: >-
+            The `application/name` of the workload, or the type of the node condition.
+            Omitted for other kinds of problems.
+          type: string
+        type:
+          description: The kind of problem; see `docs/states.md`.
+          allOf:
+            - $ref: "#/components/schemas/ProblemType"
+      additionalProperties: false
+      required:
+        - type
+        - message
+    ProblemType:
+      description: The kind of a problem that makes the agent's health `degraded`.
+      type: string
+      enum:
+        - EngineUnreachable
+        - CoordinatorUnavailable
+        - JournalFailing
+        - AlertsFailing
+        - Condition
+        - WorkloadFailing
+        - WorkloadUnhealthy
+        - WorkloadRolledBack
+    ProvisionBody:
+      description: The body of a request to provision the node with an ioFog Controller.
+      type: object
+      properties:
+        allowHttp:
+          description: Allows an `http://` URL whose host is not a loopback address.
+          type: boolean
+        ca:
+          description: >-
+            CA certificates in PEM format that are trusted in addition to the system's
+            trust store.
+          type: string
+        key:
+          description: The one-time provisioning key.
+          type: string
+        url:
+          description: The ioFog Controller's URL, with or without `/api/v3`.
+          type: string
+      additionalProperties: false
+      required:
+        - url
+        - key
+    PrunedImages:
+      description: The result of pruning unused images.
+      type: object
+      properties:
+        failed:
+          description: One error message for each image that could not be removed.
+          type: array
+          items:
+            type: string
+        items:
+          description: Images that were removed, or would be removed in a dry run.
+          type: array
+          items:
+            $ref: "#/components/schemas/Image"
+      additionalProperties: false
+      required:
+        - items
+    PullErrorReason:
+      description: |-
+        Why an image pull failed.
+
+        - `dns`: The registry's host name does not resolve.
+        - `connect`: The registry is unreachable, the connection broke, or the registry reported a server error.
+        - `tls`: The registry's certificate is not trusted, or the registry does not support TLS.
+        - `clockSkew`: The registry's certificate is not valid yet according to the device's clock, so that clock must be wrong.
+        - `auth`: The registry requires credentials, or rejected the ones it was given.
+        - `notFound`: The registry does not have the image or tag.
+        - `rateLimited`: The registry's rate limit was exceeded.
+        - `diskFull`: The engine's disk is full.
+        - `stalled`: The image pull stopped making progress.
+      type: string
+      enum:
+        - dns
+        - connect
+        - tls
+        - clockSkew
+        - auth
+        - notFound
+        - rateLimited
+        - diskFull
+        - stalled
+    PullProgress:
+      description: The progress of an image pull.
+      type: object
+      properties:
+        doneBytes:
+          description: Bytes of the image downloaded so far.
+          type: integer
+          format: uint64
+          minimum: 0
+        stalledMs:
+          description: >-
+            Milliseconds since the image pull last made progress. Omitted unless the pull
+            appears to be stalled.
+          type: integer
+          format: uint64
+          minimum: 0
+        totalBytes:
+          description: Total bytes that the image pull has to download, or 0 if not known yet.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - doneBytes
+        - totalBytes
+    QuiescePeriod:
+      description: The period for which reconciliation is paused.
+      type: object
+      properties:
+        since:
+          description: When the reconciliation pause began, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        until:
+          description: When reconciliation resumes automatically, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - since
+        - until
+    Reason:
+      description: |-
+        Why a workload is in its state, as the one word that is reported as `reason`.
+
+        - `NotInspected`: The agent has not inspected the container since it started.
+        - `Queued`: The container is about to start, or waits for other starts to finish.
+        - `WaitingForDependency`: A dependency is not met; see `dependencies`.
+        - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
+        - `WaitingForRemoval`: A previous workload with this name or network is still being removed.
+        - `WaitingForHostPort`: Another workload has not released a host port yet.
+        - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
+        - `VolumeNotFound`: An external volume does not exist.
+        - `ForeignContainer`: The workload's container was created by an agent with a different database.
+        - `EngineReplaced`: The engine was replaced and does not have the workload's container.
+        - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
+        - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be downloaded or mounted.
+        - `WaitingForCluster`: The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still assigned.
+        - `ImagePullQueued`: The pull waits for other pulls to finish.
+        - `PullingImage`: The image is being pulled.
+        - `ImagePullBackOff`: The pull failed and will be retried; see `pullError`.
+        - `ContainerCreating`: The engine is creating the container.
+        - `ContainerStarting`: The engine is starting the container.
+        - `StartBackOff`: Another kind of attempt failed and will be retried.
+        - `SpecRejected`: The engine rejected the spec repeatedly, and the agent gave up.
+        - `Running`: The container is running.
+        - `Unhealthy`: The health check fails, or the container was stopped for that.
+        - `Updating`: A new container is being prepared for an update or rebuild.
+        - `VerifyingRollout`: The new container is running and can still be rolled back.
+        - `RolledBack`: The update failed, and the previous generation is running.
+        - `Restarting`: The container exited and is restarted without delay.
+        - `CrashLoopBackOff`: The container exited and is restarted at `nextAttemptAt`.
+        - `BackoffLimitExceeded`: The container is in a crash loop, and the agent gave up.
+        - `OOMKilled`: The kernel killed the container because it ran out of memory.
+        - `Completed`: The container exited with code 0 and is not restarted.
+        - `Error`: The container exited with another code and is not restarted.
+        - `ContainerLost`: The container or its process disappeared.
+        - `Paused`: The container was paused outside bargee.
+        - `ContainerStatusUnknown`: The engine reports a state that bargee does not know.
+        - `Terminating`: The container is being stopped or removed.
+        - `Stopped`: The workload was stopped on request.
+        - `RemovalFailed`: The engine failed to remove the container. The removal is retried.
+        - `EngineError`: An engine call that the workload needs keeps failing. It is retried.
+        - `AgentDisconnected`: The instance's node is down. The container may still be running.
+        - `NotScheduled`: The cluster workload has no placement, or no node fits it.
+        - `Unassigned`: The node runs the instance, but the cluster has no record of it.
+        - `WaitingForNode`: The instance's node has not applied the latest change yet.
+        - `RejectedByNode`: The instance's node rejected the latest generation.
+      type: string
+      enum:
+        - NotInspected
+        - Queued
+        - WaitingForDependency
+        - WaitingForDependents
+        - WaitingForRemoval
+        - WaitingForHostPort
+        - HostPathUnavailable
+        - VolumeNotFound
+        - ForeignContainer
+        - EngineReplaced
+        - WaitingForCatalogItem
+        - CatalogItemFailed
+        - WaitingForCluster
+        - ImagePullQueued
+        - PullingImage
+        - ImagePullBackOff
+        - ContainerCreating
+        - ContainerStarting
+        - StartBackOff
+        - SpecRejected
+        - Running
+        - Unhealthy
+        - Updating
+        - VerifyingRollout
+        - RolledBack
+        - Restarting
+        - CrashLoopBackOff
+        - BackoffLimitExceeded
+        - OOMKilled
+        - Completed
+        - Error
+        - ContainerLost
+        - Paused
+        - ContainerStatusUnknown
+        - Terminating
+        - Stopped
+        - RemovalFailed
+        - EngineError
+        - AgentDisconnected
+        - NotScheduled
+        - Unassigned
+        - WaitingForNode
+        - RejectedByNode
+    RecoveryProgress:
+      description: >-
+        Progress of replaying the journal of unfinished container operations at
+        startup. Until the replay finishes, the API sends it as the details of its 503 responses.
+      type: object
+      properties:
+        done:
+          description: Number of journal entries replayed so far.
+          type: integer
+          format: uint
+          minimum: 0
+        total:
+          description: Total number of journal entries to replay.
+          type: integer
+          format: uint
+          minimum: 0
+      additionalProperties: false
+      required:
+        - done
+        - total
+    Registry:
+      description: A configured image registry. Its credentials are never returned.
+      type: object
+      properties:
+        host:
+          description: The registry host, as it appears at the start of image references.
+          type: string
+        lastPull:
+          description: "Result of the last pull from this registry: `ok`, `failed`, or one of the `pullError` values. Omitted if nothing was pulled since the agent started or the registry was changed."
+          type: string
+        name:
+          description: The name in the registry's manifest, which may differ from its host.
+          type: string
+        since:
+          description: >-
+            The time since which all pulls from this registry have had the same result, in
+            Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        source:
+          description: The source of the registry's manifest, such as `local` or `directory`.
+          type: string
+        type:
+          description: "The registry's type: `oci`, or `hf` for Hugging Face. Empty if the agent is too old to report the type."
+          type: string
+      additionalProperties: false
+      required:
+        - name
+        - type
+        - host
+        - source
+    RejectedMicroservice:
+      description: >-
+        A microservice from the ioFog Controller whose definition is invalid or
+        unsupported on the node.
+      type: object
+      properties:
+        id:
+          description: The microservice's UUID in the Controller.
+          type: string
+        message:
+          description: Why the node rejected the microservice.
+          type: string
+        name:
+          description: The microservice's name in the Controller.
+          type: string
+      additionalProperties: false
+      required:
+        - id
+        - name
+        - message
+    RejectedResize:
+      description: >-
+        The last change of resource limits that the engine rejected since the agent
+        started.
+      type: object
+      properties:
+        generation:
+          description: The workload generation whose resource limits the engine rejected.
+          type: integer
+          format: uint64
+          minimum: 0
+        message:
+          description: The error with which the engine rejected the new resource limits.
+          type: string
+      additionalProperties: false
+      required:
+        - generation
+        - message
+    ResourceCheck:
+      description: >-
+        The result of comparing the CPU and memory allocated on a node with its
+        assignments and with its containers.
+      type: object
+      properties:
+        differences:
+          description: >-
+            One message for each difference between the node's allocation, assignments and
+            reports.
+          type: array
+          items:
+            type: string
+        engineCheck:
+          description: >-
+            The node's own check of the containers of its cluster workloads. Only `bargee
+            node resources --fix` on the node fixes the differences that it finds.
+          allOf:
+            - $ref: "#/components/schemas/NodeResources"
+        engineCheckError:
+          description: Why `engineCheck` is missing, for example because the node has no API address.
+          type: string
+        fixed:
+          description: >-
+            Whether the leader was asked to recompute the node's allocation from its
+            assignments.
+          type: boolean
+        node:
+          description: The node's name.
+          type: string
+        resources:
+          description: The node's CPU and memory capacity, and how much of it is reserved.
+          allOf:
+            - $ref: "#/components/schemas/ClusterResources"
+      additionalProperties: false
+      required:
+        - node
+        - resources
+        - differences
+        - fixed
+    Rollout:
+      description: The progress of rolling out a workload's desired generation.
+      type: object
+      properties:
+        generation:
+          description: The workload generation that is being, or was, rolled out.
+          type: integer
+          format: uint64
+          minimum: 0
+        phase:
+          description: The phase of the workload's rollout.
+          allOf:
+            - $ref: "#/components/schemas/RolloutPhase"
+      additionalProperties: false
+      required:
+        - phase
+        - generation
+    RolloutFailure:
+      description: A node on which the update of a cluster workload failed.
+      type: object
+      properties:
+        message:
+          description: Why the update failed on the node.
+          type: string
+        node:
+          description: The node's name.
+          type: string
+      additionalProperties: false
+      required:
+        - node
+        - message
+    RolloutPhase:
+      description: |-
+        The phase of rolling out a new generation of a workload's spec.
+
+        - `Progressing`: No container of this generation has started yet, or a rebuild is in progress. A stopped workload stays in this phase until it is started.
+        - `Verifying`: The new container has started, and is rolled back if it fails within 30 seconds.
+        - `Complete`: The generation has started and can no longer be rolled back. A first deploy is complete as soon as its container starts.
+        - `RolledBack`: The update failed; see `failedUpdate`. A retry begins again at `Progressing`.
+      type: string
+      enum:
+        - Progressing
+        - Verifying
+        - Complete
+        - RolledBack
+    RolloutReason:
+      description: >-
+        Why a cluster workload's rollout is paused, rolled back or stuck, or why a
+        replica is missing.
+      type: string
+      enum:
+        - PausedByOperator
+        - NodeFailed
+        - DeadlineExceeded
+        - NodesUnreachable
+        - NodesRemoved
+        - WaitingForNodes
+        - WaitingForStart
+        - NotScheduled
+    RuntimeState:
+      description: The state of a workload's container, reported as `runtimeState`.
+      type: string
+      enum:
+        - QUEUED
+        - PULLING
+        - CREATING
+        - CREATED
+        - STARTING
+        - RUNNING
+        - UPDATING
+        - RESTARTING
+        - EXITING
+        - STUCK_IN_RESTART
+        - FAILED
+        - DELETING
+        - STOPPING
+        - STOPPED
+        - UNKNOWN
+    StackSample:
+      description: One stack trace observed on one of the agent's threads.
+      type: object
+      properties:
+        cpuMs:
+          description: CPU time used by the thread so far, in milliseconds. Omitted in a profile.
+          type: integer
+          format: uint64
+          minimum: 0
+        frames:
+          description: Stack frames as addresses in the executable, innermost first.
+          type: array
+          items:
+            type: integer
+            format: uint64
+            minimum: 0
+        samples:
+          description: Number of samples in which the thread had this stack.
+          type: integer
+          format: uint64
+          minimum: 0
+        state:
+          description: "Kernel thread state in a thread dump: `R` (running), `S` (sleeping) or `D` (waiting for disk). Omitted in a CPU profile."
+          type: string
+        thread:
+          description: The name of the agent thread whose stack was sampled.
+          type: string
+      additionalProperties: false
+      required:
+        - thread
+        - samples
+        - frames
+    State:
+      description: >-
+        A workload's top-level state, such as `Running` in `Running(Ok)`. The last
+        three occur only in a cluster, and their substate is `Unknown`.
+      type: string
+      enum:
+        - Pending
+        - Running
+        - Stopping
+        - Stopped
+        - Succeeded
+        - Failed
+        - AgentDisconnected
+        - NotScheduled
+        - Unassigned
+    Status:
+      description: The status of the agent.
+      type: object
+      properties:
+        cluster:
+          description: The agent's roles in a cluster. Omitted unless `cluster.store` is configured.
+          allOf:
+            - $ref: "#/components/schemas/ClusterMembership"
+        conditions:
+          description: Problems and notices that need the operator's attention.
+          type: array
+          items:
+            $ref: "#/components/schemas/Condition"
+        controller:
+          description: >-
+            The node's connection to its ioFog Controller. Omitted unless it is provisioned
+            with one.
+          allOf:
+            - $ref: "#/components/schemas/ControllerStatus"
+        counts:
+          description: Number of workloads in each state, ignoring substates.
+          type: object
+          additionalProperties:
+            type: integer
+            format: uint
+            minimum: 0
+        deploying:
+          description: >-
+            Number of workloads per application whose desired generation has not started
+            yet, plus unfinished one-off runs.
+          type: object
+          additionalProperties:
+            type: integer
+            format: uint
+            minimum: 0
+        engine:
+          description: The container engine that the agent uses, and whether it is reachable.
+          allOf:
+            - $ref: "#/components/schemas/Engine"
+        eventStream:
+          description: "State of the engine's event stream: `up` or `down`."
+          type: string
+          enum:
+            - up
+            - down
+        health:
+          description: "The agent's health: `degraded` if there are `problems`, otherwise `starting` until the agent is ready."
+          allOf:
+            - $ref: "#/components/schemas/AgentHealth"
+        journal:
+          description: >-
+            The number of unresolved entries in the write-ahead journal of engine
+            operations.
+          allOf:
+            - $ref: "#/components/schemas/JournalCounts"
+        manifests:
+          description: Status of the manifests directory. Omitted if the directory does not exist.
+          allOf:
+            - $ref: "#/components/schemas/ManifestsDirectory"
+        node:
+          description: Name of the device.
+          type: string
+        problems:
+          description: Why the agent's health is `degraded`.
+          type: array
+          items:
+            $ref: "#/components/schemas/Problem"
+        queue:
+          description: How full the queue of unfinished background tasks is.
+          allOf:
+            - $ref: "#/components/schemas/TaskQueue"
+        quiesced:
+          description: >-
+            The start and end of the current reconciliation pause. Omitted unless
+            reconciliation is paused.
+          allOf:
+            - $ref: "#/components/schemas/QuiescePeriod"
+        ready:
+          description: Whether `/health/ready` reports the agent as ready.
+          type: boolean
+        recovering:
+          description: >-
+            Progress of replaying the journal of unfinished container operations at
+            startup, such as `3 of 12`. Omitted once the agent accepts changes.
+          type: string
+        registries:
+          description: The configured image registries.
+          type: array
+          items:
+            $ref: "#/components/schemas/Registry"
+        revision:
+          description: Number of changes to the desired state published so far.
+          type: integer
+          format: uint64
+          minimum: 0
+        storeId:
+          description: Unique ID of the agent's store.
+          type: string
+        version:
+          description: Version of bargee.
+          type: string
+      additionalProperties: false
+      required:
+        - node
+        - storeId
+        - version
+        - ready
+        - health
+        - revision
+        - engine
+        - eventStream
+        - counts
+        - queue
+        - journal
+    Substate:
+      description: >-
+        A workload's substate, such as `Ok` in `Running(Ok)`. In `Failed(Unknown)`,
+        `Unknown` is a real substate and not the fallback for an unrecognized value.
+      type: string
+      enum:
+        - Initial
+        - WaitingToStart
+        - Starting
+        - StartingFailed
+        - Ok
+        - Stopping
+        - WaitingToStop
+        - RequestedAtRuntime
+        - DeleteFailed
+        - ExecFailed
+        - Lost
+        - Unknown
+    Task:
+      description: A workload action or an image pull that runs in the background.
+      type: object
+      properties:
+        action:
+          description: The operation that the task carries out.
+          allOf:
+            - $ref: "#/components/schemas/Action"
+        blocked:
+          description: >-
+            Whether the background task is blocked, either because reconciliation is paused
+            or by the dependent workloads listed in `blockedBy`.
+          type: boolean
+        blockedBy:
+          description: >-
+            The dependent workloads that block a removal, as `application/name`. At most 50
+            are listed.
+          type: array
+          items:
+            type: string
+        id:
+          description: The task's ID. IDs are reused after the agent restarts.
+          type: integer
+          format: uint64
+          minimum: 0
+        key:
+          description: >-
+            The workload's `application/name`, the image reference, `model/NAME` or
+            `knowledge/NAME`.
+          type: string
+        message:
+          description: Why the task failed, is blocked or was superseded, or a note about its result.
+          type: string
+        pullError:
+          description: Why the image pull failed, if the reason is known.
+          allOf:
+            - $ref: "#/components/schemas/PullErrorReason"
+        pullProgress:
+          description: Download progress, if the task is an image pull.
+          allOf:
+            - $ref: "#/components/schemas/PullProgress"
+        state:
+          description: The task's state. It is `superseded` if a later request replaced it.
+          allOf:
+            - $ref: "#/components/schemas/TaskState"
+        uid:
+          description: >-
+            The UID of the workload that the background task acts on. Omitted for an image
+            pull.
+          type: string
+      additionalProperties: false
+      required:
+        - id
+        - action
+        - key
+        - state
+    TaskQueue:
+      description: >-
+        The length and capacity of the queue of background tasks, such as workload
+        stops and image pulls.
+      type: object
+      properties:
+        limit:
+          description: Maximum number of unfinished background tasks. Further requests get HTTP 429.
+          type: integer
+          format: uint
+          minimum: 0
+        tasks:
+          description: Number of unfinished background tasks, such as workload stops and image pulls.
+          type: integer
+          format: uint
+          minimum: 0
+      additionalProperties: false
+      required:
+        - tasks
+        - limit
+    TaskState:
+      description: The state of a background task, such as a workload stop or an image pull.
+      type: string
+      enum:
+        - pending
+        - running
+        - done
+        - failed
+        - superseded
+    ThreadSamples:
+      description: A thread dump or CPU profile of the agent.
+      type: object
+      properties:
+        items:
+          description: The stack traces that were seen while sampling the agent's threads.
+          type: array
+          items:
+            $ref: "#/components/schemas/StackSample"
+        rounds:
+          description: >-
+            Number of times that the agent's threads were sampled for the thread dump or
+            CPU profile.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - rounds
+        - items
+    Token:
+      description: A newly generated API token. The API returns it only once.
+      type: object
+      properties:
+        token:
+          description: The secret that a client sends as its bearer token.
+          type: string
+      additionalProperties: false
+      required:
+        - token
+    Transition:
+      description: "A change of a workload's state or health: one line of `/v1/events`."
+      type: object
+      properties:
+        at:
+          description: Time of the workload's state transition, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        bootId:
+          description: ID of the device boot during which the workload's state transition happened.
+          type: string
+        containerId:
+          description: ID of the container that the workload's state transition concerns, if any.
+          type: string
+        from:
+          description: >-
+            The workload's state before the transition, such as `Pending(Starting)`.
+            Omitted for a new workload.
+          type: string
+        generation:
+          description: The workload's desired generation at the time of the state transition.
+          type: integer
+          format: uint64
+          minimum: 0
+        health:
+          description: >-
+            The workload's health after the state transition. Omitted if the workload has
+            no health check or is not running.
+          allOf:
+            - $ref: "#/components/schemas/Health"
+        key:
+          description: The workload's `application/name`. Empty if a node went `Up` or `Down`.
+          type: string
+        message:
+          description: The workload's status message at the time of the state transition.
+          type: string
+        node:
+          description: >-
+            The node of the instance that changed state. Set only in the events of a
+            cluster.
+          type: string
+        reason:
+          description: The kind of event that caused the workload's state transition.
+          allOf:
+            - $ref: "#/components/schemas/TransitionReason"
+        seq:
+          description: >-
+            Sequence number, increasing over the life of the store, with a gap after a
+            crash. Pass it as `?since=` to resume after this event.
+          type: integer
+          format: uint64
+          minimum: 0
+        to:
+          description: >-
+            The workload's state after the transition, such as `Running(Ok)`, or `Removed`
+            once the workload is gone. For a rollout, its new phase.
+          type: string
+        uid:
+          description: The workload's UID or, in a cluster, the instance's ID.
+          type: string
+        uptimeMs:
+          description: >-
+            Time of the workload's state transition in milliseconds since the device
+            booted. Unaffected by changes to the wall clock.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - seq
+        - at
+        - uptimeMs
+        - bootId
+        - reason
+        - uid
+        - key
+        - generation
+        - to
+    TransitionReason:
+      description: The kind of event that caused a state transition.
+      type: string
+      enum:
+        - agentStart
+        - agentStop
+        - specChanged
+        - request
+        - dependency
+        - exit
+        - health
+        - timer
+        - engine
+        - report
+        - heartbeat
+        - rollout
+    Version:
+      description: The response that reports bargee's version.
+      type: object
+      properties:
+        version:
+          description: The release version of the bargee binary.
+          type: string
+      additionalProperties: false
+      required:
+        - version
+    Volume:
+      description: A named volume, or an anonymous volume that an image declares with `VOLUME`.
+      type: object
+      properties:
+        application:
+          description: >-
+            The application that owns the volume. Empty for a volume that is mounted by
+            `engineName`.
+          type: string
+        engineName:
+          description: The volume's name in the container engine.
+          type: string
+        name:
+          description: >-
+            The volume's name as used in manifests. An anonymous volume has a generated
+            name.
+          type: string
+        path:
+          description: The image's `VOLUME` path that an anonymous volume was created for.
+          type: string
+        size:
+          description: Disk usage in bytes. Omitted if the volume has too many files to measure.
+          type: integer
+          format: uint64
+          minimum: 0
+        unmanagedContainers:
+          description: The names of the containers that use the volume and belong to no workload.
+          type: array
+          items:
+            type: string
+        usedBy:
+          description: "The users of the volume: workloads as `application/name`, and other containers as `container NAME`."
+          type: array
+          items:
+            type: string
+        workload:
+          description: >-
+            The name of the workload for which this volume backs one of the image's
+            `VOLUME` paths.
+          type: string
+      additionalProperties: false
+      required:
+        - application
+        - name
+        - engineName
+        - usedBy
+    Workload:
+      description: The status of one workload. Timestamps are in Unix milliseconds.
+      type: object
+      properties:
+        application:
+          description: The application that the workload belongs to.
+          type: string
+        cluster:
+          description: >-
+            Set in the responses of a coordinator, where the item is one instance of a
+            cluster workload, and the UID and the generations are those of the cluster.
+          allOf:
+            - $ref: "#/components/schemas/ClusterInstance"
+        containerId:
+          description: ID of the current container.
+          type: string
+        cpuLimit:
+          description: The container's CPU limit in cores.
+          type: number
+          format: double
+        cpuUsage:
+          description: The workload's CPU usage in percent of one core.
+          type: number
+          format: double
+        createdAt:
+          description: When the workload was first applied.
+          type: integer
+          format: uint64
+          minimum: 0
+        dependencies:
+          description: The workload's dependencies and their current states.
+          type: array
+          items:
+            $ref: "#/components/schemas/Dependency"
+        desiredState:
+          description: The state that the user requested.
+          allOf:
+            - $ref: "#/components/schemas/DesiredState"
+        engine:
+          description: Name of the container engine.
+          type: string
+        engineUnreachable:
+          description: >-
+            Whether the container engine is unreachable, so that the state is only the last
+            known one.
+          type: boolean
+        errorMessage:
+          description: >-
+            The workload's current error. Always present in the JSON, and empty if there is
+            no error.
+          type: string
+        exitCode:
+          description: Exit code of the last run. Omitted while the container is running.
+          type: integer
+          format: int32
+        failedUpdate:
+          description: The failed update to the current generation. Kept until a retry succeeds.
+          allOf:
+            - $ref: "#/components/schemas/FailedUpdate"
+        failureCount:
+          description: Number of consecutive attempts that did not result in a running container.
+          type: integer
+          format: uint32
+          minimum: 0
+        generation:
+          description: The desired generation, which increases with every change of the manifest.
+          type: integer
+          format: uint64
+          minimum: 0
+        hasHealthCheck:
+          description: >-
+            Whether the manifest defines a health check. A check in the image does not
+            count.
+          type: boolean
+        health:
+          description: >-
+            The result of the workload's health check. Omitted if the workload has no
+            health check or is not running.
+          allOf:
+            - $ref: "#/components/schemas/Health"
+        image:
+          description: >-
+            The image of the current container. During an update and after a rollback, this
+            is not the image in the manifest.
+          type: string
+        imageId:
+          description: ID of the image that the container last ran.
+          type: string
+        ipAddress:
+          description: The container's IP address.
+          type: string
+        labels:
+          description: The labels from the manifest.
+          type: object
+          additionalProperties:
+            type: string
+        lastError:
+          description: The most recent error, kept after the workload has recovered.
+          type: string
+        lastErrorAt:
+          description: When `lastError` occurred.
+          type: integer
+          format: uint64
+          minimum: 0
+        lastExit:
+          description: How the container last exited.
+          allOf:
+            - $ref: "#/components/schemas/LastExit"
+        manifest:
+          description: >-
+            The applied manifest, with defaults filled in. Omitted for read-only tokens. If
+            the source is `managed` or `controlplane`, each environment value is `***`.
+          type: object
+          additionalProperties: true
+        memoryLimit:
+          description: The container's memory limit in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        memoryUsage:
+          description: The workload's memory usage in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        name:
+          description: The workload's name within its application.
+          type: string
+        nextAttemptAt:
+          description: When the next retry, restart or SIGKILL is due.
+          type: integer
+          format: uint64
+          minimum: 0
+        node:
+          description: Name of the device.
+          type: string
+        observedAt:
+          description: >-
+            When the engine last confirmed the state, by reporting a change of the
+            container or by listing its containers, which it does at least once a minute. While the
+            engine is unreachable, the state is the last known one and this time does not
+            advance. Omitted until the container has been inspected.
+          type: integer
+          format: uint64
+          minimum: 0
+        observedGeneration:
+          description: The latest generation whose container has started.
+          type: integer
+          format: uint64
+          minimum: 0
+        oneOff:
+          description: Whether the workload was created by `bargee run`.
+          type: boolean
+        pid:
+          description: Host PID of the container's main process.
+          type: integer
+          format: uint32
+          minimum: 0
+        ports:
+          description: Published ports, such as `0.0.0.0:8080->80/tcp`.
+          type: array
+          items:
+            type: string
+        pullError:
+          description: >-
+            Why the last image pull failed, such as `auth`. Omitted if it did not fail or
+            the reason is unknown.
+          allOf:
+            - $ref: "#/components/schemas/PullErrorReason"
+        pullProgress:
+          description: The progress of the image pull that the workload is waiting for.
+          allOf:
+            - $ref: "#/components/schemas/PullProgress"
+        quiesced:
+          description: >-
+            Whether the workload has pending work that is delayed because reconciliation is
+            paused.
+          type: boolean
+        reason:
+          description: >-
+            Why the workload is in its current state, as one word such as
+            `CrashLoopBackOff`. The `stateInfo` field explains it in a sentence.
+          allOf:
+            - $ref: "#/components/schemas/Reason"
+        rejectedResize:
+          description: The last change of resource limits that the engine rejected.
+          allOf:
+            - $ref: "#/components/schemas/RejectedResize"
+        restartCount:
+          description: Number of automatic restarts after an exit.
+          type: integer
+          format: uint64
+          minimum: 0
+        result:
+          description: Whether the deploy of the workload's latest generation has succeeded.
+          allOf:
+            - $ref: "#/components/schemas/DeployResult"
+        rollout:
+          description: The progress of rolling out the desired generation.
+          allOf:
+            - $ref: "#/components/schemas/Rollout"
+        runtimeState:
+          description: The state of the container; see `docs/states.md`.
+          allOf:
+            - $ref: "#/components/schemas/RuntimeState"
+        source:
+          description: Where the manifest came from, such as `local` or `directory`.
+          type: string
+        startedAt:
+          description: When the container last started.
+          type: integer
+          format: uint64
+          minimum: 0
+        state:
+          description: The workload's state; see `docs/states.md`.
+          allOf:
+            - $ref: "#/components/schemas/State"
+        stateInfo:
+          description: >-
+            Explains the state in a sentence. The wording may change; use `reason` in
+            scripts.
+          type: string
+        substate:
+          description: Refines `state`; see `docs/states.md`.
+          allOf:
+            - $ref: "#/components/schemas/Substate"
+        uid:
+          description: >-
+            The workload's unique ID. A workload that is removed and applied again gets a
+            new one.
+          type: string
+      additionalProperties: false
+      required:
+        - uid
+        - application
+        - name
+        - source
+        - node
+        - image
+        - desiredState
+        - generation
+        - state
+        - substate
+        - reason
+        - runtimeState
+        - rollout
+        - result
+        - errorMessage

@@ -8,9 +8,11 @@ use super::workload::PullProgress;
 
 /// The declaration and download state of a model or a knowledge base.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct CatalogItem {
     /// Either `model`, or `knowledge` for a knowledge base.
+    #[cfg_attr(test, schemars(extend("enum" = ["model", "knowledge"])))]
     pub kind: String,
     /// The name of the model or knowledge base, which is unique within its kind.
     pub name: String,
@@ -38,6 +40,10 @@ pub struct CatalogItem {
     pub refreshing: bool,
     /// The class of the download's failure, such as `auth`.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(test, schemars(extend("enum" = [
+        "dns", "connect", "tls", "clockSkew", "auth", "notFound", "rateLimited", "diskFull",
+        "stalled", "digestMismatch", "unsafePath", "invalidContent", "unknownRegistry", "other",
+    ])))]
     pub reason: String,
     /// The explanation of why the download failed.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -11,6 +11,7 @@ use super::node::NodeResources;
 
 /// An agent's roles in its cluster, and its connection to the cluster store.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterMembership {
     /// The agent's roles. An agent without the `node` role has no engine and no workloads.
@@ -32,6 +33,7 @@ pub struct ClusterMembership {
 
 /// The state of a cluster, as one coordinator sees it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterInfo {
     /// The cluster's random ID, which changes if the cluster store is wiped.
@@ -66,6 +68,7 @@ pub struct ClusterInfo {
 
 /// A problem of a cluster or of one of its nodes.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ClusterCondition {
     /// Machine-readable name of the condition, such as `DiskPressure`.
@@ -80,6 +83,7 @@ pub struct ClusterCondition {
 
 /// The fields that an instance of a cluster workload has in addition to those of a local workload.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterInstance {
     /// The instance's unique ID. Omitted if the workload is not assigned to a node.
@@ -122,6 +126,7 @@ impl ClusterInstance {
 
 /// The response when an action on a cluster workload has been stored. The nodes carry it out later.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ClusterAccepted {
     /// The workload's `application/name`.
@@ -135,6 +140,7 @@ pub struct ClusterAccepted {
 
 /// An instance that is still on a draining node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DrainedInstance {
     /// The workload's `application/name`.
@@ -147,6 +153,7 @@ pub struct DrainedInstance {
 
 /// A node of a cluster. The node itself reports its version, engine, capacity and conditions.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterNode {
     /// The node's name.
@@ -191,6 +198,7 @@ pub struct ClusterNode {
 
 /// The CPU and memory capacity of a node or pool, and how much of it is reserved.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterResources {
     /// Number of CPUs.
@@ -209,6 +217,7 @@ pub struct ClusterResources {
 
 /// A change to a node's labels, pool or test flag. A field that is omitted keeps its value.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct NodePatch {
     /// The labels to set. A `null` value removes the label.
@@ -224,6 +233,7 @@ pub struct NodePatch {
 
 /// The nodes that have the same `pool` setting.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Pool {
     /// The pool's name.
@@ -239,6 +249,7 @@ pub struct Pool {
 /// The result of comparing the CPU and memory allocated on a node with its assignments and with its
 /// containers.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ResourceCheck {
     /// The node's name.
@@ -260,6 +271,7 @@ pub struct ResourceCheck {
 
 /// A newly created user of the cluster store. The API returns its password only once.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeCredentials {
     /// The name of the user, who can access only the keys of one node.
     pub username: String,
@@ -269,6 +281,7 @@ pub struct NodeCredentials {
 
 /// The desired state of a cluster, in a form that can be deployed again.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClusterExport {
     /// The manifests of all workloads, registries and nodes, as YAML documents.
     pub text: String,

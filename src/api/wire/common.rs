@@ -15,6 +15,7 @@ pub(super) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 
 /// The response to a request that has been completed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MessageResponse {
     /// A sentence that describes the result of the API request.
     pub message: String,

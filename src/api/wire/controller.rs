@@ -7,6 +7,7 @@ use super::enums::{ControllerErrorReason, ControllerState};
 /// The body of a request to provision the node with an ioFog Controller.
 // Has no `Debug` implementation, so that the provisioning key cannot be logged by accident.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ProvisionBody {
     /// The ioFog Controller's URL, with or without `/api/v3`.
@@ -23,6 +24,7 @@ pub struct ProvisionBody {
 
 /// The ioFog Controller that the node is provisioned with.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ControllerStatus {
     /// The Controller's URL. Omitted if the node's identity file is damaged, or if this build lacks
@@ -47,6 +49,7 @@ pub struct ControllerStatus {
 
 /// A microservice from the ioFog Controller whose definition is invalid or unsupported on the node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RejectedMicroservice {
     /// The microservice's UUID in the Controller.
     pub id: String,
@@ -58,8 +61,12 @@ pub struct RejectedMicroservice {
 
 /// The details of an API error that was caused by a failed request to the ioFog Controller.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ControllerFailure {
     /// Why the request to the Controller failed, as in `ControllerErrorReason`. `Unauthorized`
     /// means that the provisioning key is invalid.
+    #[cfg_attr(test, schemars(with = "String", extend("enum" = [
+        "Unreachable", "Tls", "ClockSkew", "Unauthorized", "BadResponse",
+    ])))]
     pub reason: ControllerErrorReason,
 }

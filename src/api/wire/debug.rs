@@ -6,6 +6,7 @@ use super::common::is_zero;
 
 /// A thread dump or CPU profile of the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ThreadSamples {
     /// Number of times that the agent's threads were sampled for the thread dump or CPU profile.
     pub rounds: u64,
@@ -15,6 +16,7 @@ pub struct ThreadSamples {
 
 /// One stack trace observed on one of the agent's threads.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct StackSample {
     /// The name of the agent thread whose stack was sampled.

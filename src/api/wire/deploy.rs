@@ -7,6 +7,7 @@ use serde_json::Value;
 
 /// The JSON body of a request to apply manifests.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ApplyBody {
     /// The manifest files, which are validated and applied together.
@@ -15,6 +16,7 @@ pub struct ApplyBody {
 
 /// One manifest file in a request to apply manifests.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ApplyFile {
     /// The manifest file's name, for use in error messages.
@@ -25,6 +27,7 @@ pub struct ApplyFile {
 
 /// The changes that applying manifests made, or would make in a dry run.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Applied {
     /// The revision (count of changes) of the desired state after the manifests were applied. Every
     /// later read reflects at least this revision.
@@ -52,15 +55,20 @@ pub struct Applied {
 /// The change that applying manifests made, or would make, to one registry, model, knowledge base
 /// or node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AppliedRegistry {
     /// The name of the registry, model, knowledge base or node.
     pub name: String,
     /// The kind of change. `started` means that a failed download is retried.
+    #[cfg_attr(test, schemars(with = "String", extend("enum" = [
+        "created", "updated", "unchanged", "started",
+    ])))]
     pub change: Change,
 }
 
 /// The change that applying manifests made, or would make, to one workload.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct AppliedWorkload {
     /// The workload's `application/name`.
@@ -86,6 +94,7 @@ pub struct AppliedWorkload {
 /// One field that differs between two manifests of a workload. Environment values, the content of
 /// config files, and the options of log, volume and network drivers are `***`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct FieldChange {
     /// The manifest field's path, such as `spec.resources.memory`.

@@ -20,6 +20,7 @@ use crate::util::text::display_as_serialized;
 macro_rules! api_enum {
     ($(#[$meta:meta])* $name:ident { $($(#[$attribute:meta])* $variant:ident,)* }) => {
         #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+        #[cfg_attr(test, derive(schemars::JsonSchema))]
         $(#[$meta])*
         #[allow(missing_docs, reason = "a value is documented only if its name is not enough")]
         pub enum $name {
@@ -27,6 +28,7 @@ macro_rules! api_enum {
             /// An enum value in an API response that this version of bargee does not know.
             #[default]
             #[serde(other)]
+            #[cfg_attr(test, schemars(skip))]
             Unknown,
         }
         display_as_serialized!($name);
@@ -167,7 +169,7 @@ api_enum! {
 api_enum! {
     /// Why a request to the ioFog Controller failed.
     ControllerErrorReason from status::ControllerErrorReason {
-        /// The Controller cannot be reached.
+        /// The name lookup or the connection failed, or the request timed out.
         Unreachable,
         /// The Controller's certificate is not trusted.
         Tls,
@@ -175,7 +177,7 @@ api_enum! {
         ClockSkew,
         /// The node's credential is rejected or damaged.
         Unauthorized,
-        /// The Controller's response cannot be used.
+        /// The Controller answered with an error status, or with a body that cannot be understood.
         BadResponse,
         /// The agent was built without the `iofog` feature.
         NotCompiledIn,

@@ -6,6 +6,7 @@ use super::common::is_zero;
 
 /// A validation error in a manifest, with its location.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestError {
     /// The name of the invalid manifest file, as given by the client.
@@ -30,6 +31,7 @@ pub struct ManifestError {
 
 /// The body of every error response.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ErrorBody {
     /// The reason that the request failed.
     pub error: ErrorDetail,
@@ -37,15 +39,30 @@ pub struct ErrorBody {
 
 /// The code, message and details of an API error.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ErrorDetail {
     /// Machine-readable error code, such as `NOT_FOUND`.
     pub code: String,
     /// Human-readable error message.
     pub message: String,
     /// All validation errors of the manifests, all workloads that match an ambiguous name, the
-    /// progress of the recovery, or why a request to the ioFog Controller failed.
+    /// progress of the recovery, why a request to the ioFog Controller failed, or the rejected
+    /// microservice that a name refers to.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    #[cfg_attr(test, schemars(schema_with = "details_schema"))]
     pub details: serde_json::Value,
+}
+
+#[cfg(test)]
+fn details_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    let shapes = [
+        generator.subschema_for::<Vec<ManifestError>>(),
+        generator.subschema_for::<Vec<NameMatch>>(),
+        generator.subschema_for::<super::system::RecoveryProgress>(),
+        generator.subschema_for::<super::controller::ControllerFailure>(),
+        generator.subschema_for::<super::controller::RejectedMicroservice>(),
+    ];
+    schemars::json_schema!({ "anyOf": shapes })
 }
 
 impl ErrorDetail {
@@ -57,6 +74,7 @@ impl ErrorDetail {
 
 /// A workload that matches an ambiguous name.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NameMatch {
     /// The workload's unique ID, which a client can use instead of the ambiguous name.
     pub uid: String,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A change of a workload's state or health: one line of `/v1/events`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Transition {
     /// Sequence number, increasing over the life of the store, with a gap after a crash. Pass it as

@@ -10,6 +10,7 @@ use super::common::is_zero;
 /// framing, and the last frame is an `ExecResult`. A client that upgraded the connection also sends
 /// frames: stdin data and `ExecControl` messages.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ExecBody {
     /// The program to run in the container, and its arguments.
@@ -39,6 +40,7 @@ pub struct ExecBody {
 
 /// A control message from an exec client: a terminal resize or the end of input.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ExecControl {
     /// New terminal width in columns.
@@ -51,6 +53,7 @@ pub struct ExecControl {
 
 /// The result of an exec command.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ExecResult {
     /// The exit code, following shell conventions: 127 if the command was not found, 126 if it is
@@ -64,6 +67,7 @@ pub struct ExecResult {
 
 /// An exec session in progress.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ExecSession {
     /// The exec session's ID, unique until the agent restarts.

@@ -8,6 +8,7 @@ use super::deploy::FieldChange;
 
 /// One generation in a workload's history of manifests.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct HistoryEntry {
     /// The generation that the workload had with this manifest.
@@ -32,5 +33,6 @@ pub struct HistoryEntry {
     /// The manifest, with defaults filled in. Omitted for read-only tokens. If the source is
     /// `managed` or `controlplane`, each environment value is `***`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "serde_json::Map<String, serde_json::Value>"))]
     pub manifest: Option<Box<RawValue>>,
 }

@@ -6,6 +6,7 @@ use super::common::is_zero;
 
 /// An image stored on the device.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Image {
     /// The image ID assigned by the engine.
@@ -24,6 +25,7 @@ pub struct Image {
 
 /// The result of pruning unused images.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct PrunedImages {
     /// Images that were removed, or would be removed in a dry run.
@@ -35,6 +37,7 @@ pub struct PrunedImages {
 
 /// A named volume, or an anonymous volume that an image declares with `VOLUME`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Volume {
     /// The application that owns the volume. Empty for a volume that is mounted by `engineName`.

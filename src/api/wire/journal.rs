@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A journal entry: the record of an engine operation that the agent was about to perform.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct JournalEntry {
     /// The journal entry's key in the store: `/wal/<node>/<seq in 20 digits>`.

@@ -1,6 +1,9 @@
 //! The JSON request and response types of the API, shared by the agent and the CLI.
 //!
 //! Fields that are empty, unknown, or zero by default are omitted rather than guessed.
+//!
+//! The schemas in `docs/openapi.yaml` are generated from these types. Their doc comments are
+//! published there, so write them for clients of the API, and name fields as they appear in JSON.
 
 mod catalog;
 pub mod cluster;
@@ -17,6 +20,8 @@ mod history;
 mod inventory;
 mod journal;
 mod node;
+#[cfg(test)]
+mod openapi;
 mod output;
 mod rollout;
 mod summary;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The device's CPU and memory capacity, and how workloads use it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct NodeResources {
     /// Number of CPUs on the device.
@@ -24,6 +25,7 @@ pub struct NodeResources {
 
 /// Limits and reservations summed over all workloads.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct NodeUsage {
     /// Sum of the memory reservations of all workloads, in bytes.
@@ -38,6 +40,7 @@ pub struct NodeUsage {
 
 /// The limits and reservations of one workload.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct NodeWorkload {
     /// The workload's `application/name`.

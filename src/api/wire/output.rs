@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 /// A message from the agent within the output stream of `bargee run`. The last message carries the
 /// exit code or explains why there is none.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct OutputEvent {
     /// The ID of the container whose output the agent is about to stream from the beginning. The

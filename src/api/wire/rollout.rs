@@ -9,6 +9,7 @@ use super::workload::Workload;
 /// The progress of a cluster workload's latest generation across its nodes. Each node counts in
 /// exactly one of `updated`, `updating`, `failed`, `waiting` and `unreachable`.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterRollout {
     /// The workload's `application/name`.
@@ -77,6 +78,7 @@ impl ClusterRollout {
 
 /// A node on which the update of a cluster workload failed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RolloutFailure {
     /// The node's name.

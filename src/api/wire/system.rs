@@ -12,6 +12,7 @@ use super::enums::{AgentHealth, ClusterRole, ProblemType};
 
 /// A configured image registry. Its credentials are never returned.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Registry {
     /// The name in the registry's manifest, which may differ from its host.
@@ -36,6 +37,7 @@ pub struct Registry {
 
 /// The status of the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
     /// Name of the device.
@@ -58,6 +60,7 @@ pub struct Status {
     /// The container engine that the agent uses, and whether it is reachable.
     pub engine: Engine,
     /// State of the engine's event stream: `up` or `down`.
+    #[cfg_attr(test, schemars(extend("enum" = ["up", "down"])))]
     pub event_stream: String,
     /// Number of workloads in each state, ignoring substates.
     pub counts: BTreeMap<String, usize>,
@@ -103,6 +106,7 @@ impl Status {
 
 /// One reason why the agent's health is `degraded`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Problem {
     /// The kind of problem; see `docs/states.md`.
     #[serde(rename = "type")]
@@ -117,6 +121,7 @@ pub struct Problem {
 
 /// The period for which reconciliation is paused.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QuiescePeriod {
     /// When the reconciliation pause began, in Unix milliseconds.
     pub since: u64,
@@ -126,6 +131,7 @@ pub struct QuiescePeriod {
 
 /// The container engine's name, version and reachability, as of its last response to the agent.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Engine {
     /// The engine's name: `docker`, `podman` or `containerd`.
@@ -161,6 +167,7 @@ impl Engine {
 
 /// The manifests directory, as of its last scan.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestsDirectory {
     /// The path of the manifests directory on the agent's host.
@@ -182,6 +189,7 @@ pub struct ManifestsDirectory {
 /// The length and capacity of the queue of background tasks, such as workload stops and image
 /// pulls.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TaskQueue {
     /// Number of unfinished background tasks, such as workload stops and image pulls.
     pub tasks: usize,
@@ -191,6 +199,7 @@ pub struct TaskQueue {
 
 /// The number of entries in the journal of unfinished container operations.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct JournalCounts {
     /// Total number of entries in the journal of unfinished container operations.
     pub entries: usize,
@@ -201,6 +210,7 @@ pub struct JournalCounts {
 /// Progress of replaying the journal of unfinished container operations at startup. Until the
 /// replay finishes, the API sends it as the details of its 503 responses.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RecoveryProgress {
     /// Number of journal entries replayed so far.
     pub done: usize,
@@ -216,9 +226,11 @@ impl fmt::Display for RecoveryProgress {
 
 /// A node-level problem or notice that needs the operator's attention.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Condition {
     /// Machine-readable name of the node condition, such as `EngineReplaced`.
     #[serde(rename = "type")]
+    #[cfg_attr(test, schemars(with = "crate::domain::status::ConditionType"))]
     pub kind: String,
     /// Describes the node condition and what to do about it.
     pub message: String,
@@ -228,6 +240,7 @@ pub struct Condition {
 
 /// A newly generated API token. The API returns it only once.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Token {
     /// The secret that a client sends as its bearer token.
     pub token: String,
@@ -235,6 +248,7 @@ pub struct Token {
 
 /// The response that reports bargee's version.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Version {
     /// The release version of the bargee binary.
     pub version: String,
@@ -242,6 +256,7 @@ pub struct Version {
 
 /// The response of `/health/live` and `/health/ready`.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HealthResponse {
     /// Whether the agent's liveness or readiness check passed.
     pub ok: bool,

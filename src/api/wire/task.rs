@@ -8,6 +8,7 @@ use super::workload::PullProgress;
 
 /// The response when an action or an image pull has been accepted as a background task.
 #[derive(Serialize, Deserialize, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Accepted {
     /// ID of the background task that carries out the request; see `/v1/tasks/{task}`.
     pub task: u64,
@@ -18,6 +19,7 @@ pub struct Accepted {
 
 /// A workload action or an image pull that runs in the background.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Task {
     /// The task's ID. IDs are reused after the agent restarts.
@@ -46,5 +48,6 @@ pub struct Task {
     pub pull_progress: Option<PullProgress>,
     /// Why the image pull failed, if the reason is known.
     #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(test, schemars(with = "crate::domain::runtime::PullErrorReason"))]
     pub pull_error: String,
 }

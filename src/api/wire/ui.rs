@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A one-time code that logs one browser in to the dashboard, within five minutes.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LoginCode {
     /// The secret that the browser exchanges for a session, in the URL `/ui/#code=...`.
     pub code: String,

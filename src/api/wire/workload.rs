@@ -15,6 +15,7 @@ use crate::domain::status::RuntimeState;
 
 /// The status of one workload. Timestamps are in Unix milliseconds.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Workload {
     /// The workload's unique ID. A workload that is removed and applied again gets a new one.
@@ -87,6 +88,7 @@ pub struct Workload {
     /// Why the last image pull failed, such as `auth`. Omitted if it did not fail or the reason is
     /// unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(test, schemars(with = "crate::domain::runtime::PullErrorReason"))]
     pub pull_error: String,
     /// ID of the current container.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -160,6 +162,7 @@ pub struct Workload {
     /// The applied manifest, with defaults filled in. Omitted for read-only tokens. If the source
     /// is `managed` or `controlplane`, each environment value is `***`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "serde_json::Map<String, serde_json::Value>"))]
     pub manifest: Option<Box<RawValue>>,
 }
 
@@ -194,6 +197,7 @@ impl Workload {
 
 /// How a workload's container last exited. Kept while the workload runs again.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct LastExit {
     /// The exit code. Omitted if the container or its process disappeared.
@@ -214,6 +218,7 @@ pub struct LastExit {
 
 /// The progress of rolling out a workload's desired generation.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Rollout {
     /// The phase of the workload's rollout.
     pub phase: RolloutPhase,
@@ -224,6 +229,7 @@ pub struct Rollout {
 /// The result of deploying a generation of a workload. It describes the present, so it changes
 /// again if the workload crashes later, or if a failed update is retried.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DeployResult {
     /// The generation that the result is about. If it is higher than the one that a client has
     /// deployed, that deploy was superseded.
@@ -239,6 +245,7 @@ pub struct DeployResult {
 
 /// The last change of resource limits that the engine rejected since the agent started.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RejectedResize {
     /// The workload generation whose resource limits the engine rejected.
     pub generation: u64,
@@ -248,6 +255,7 @@ pub struct RejectedResize {
 
 /// One dependency of a workload, with its current state.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Dependency {
     /// The `application/name` of the workload that is depended on.
@@ -280,6 +288,7 @@ pub struct Dependency {
 
 /// The progress of an image pull.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct PullProgress {
     /// Bytes of the image downloaded so far.
@@ -294,6 +303,7 @@ pub struct PullProgress {
 
 /// An update of a workload that failed.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FailedUpdate {
     /// The generation that failed to roll out.

@@ -66,6 +66,7 @@ pub enum EngineErrorKind {
 
 /// Why an image pull failed.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub enum PullErrorReason {
     /// The registry's host name does not resolve.

@@ -5,8 +5,10 @@ use std::fmt;
 
 use crate::domain::time::BootInstant;
 
-/// The kinds of node conditions. The variant names are the names in the API.
+/// The kinds of node conditions.
+// The variant names are the names in the API.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ConditionType {
     /// The last commit to the store failed.
     StoreWriteFailed,

@@ -137,6 +137,7 @@ impl State {
 
 /// The state of a workload's container, reported as `runtimeState`.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[expect(missing_docs, reason = "the names are the words of the API; docs/states.md explains them")]
 pub enum RuntimeState {
@@ -163,6 +164,7 @@ display_as_serialized!(RuntimeState);
 
 /// Why a workload is in its state, as the one word that is reported as `reason`.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum Reason {
     /// The agent has not inspected the container since it started.
     NotInspected,
@@ -255,6 +257,7 @@ pub enum Reason {
     /// A reason that this version of bargee does not know.
     #[default]
     #[serde(other)]
+    #[cfg_attr(test, schemars(skip))]
     Unknown,
 }
 

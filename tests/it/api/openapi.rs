@@ -1,10 +1,9 @@
-//! Tests that `docs/openapi.yaml` matches the API's routes and JSON types.
+//! Tests that `docs/openapi.yaml` matches the API's routes.
 
 use std::collections::BTreeSet;
 
-use bargee::api::{parse_route, wire};
+use bargee::api::parse_route;
 use bargee::yaml::{self, Bounds, Diagnostics, Node, Value as Yaml};
-use serde::de::{self, Deserialize, Visitor};
 use serde_json::Value;
 
 fn json(node: &Node) -> Value {
@@ -131,90 +130,4 @@ fn each_route_is_documented() {
         };
         assert!(paths.iter().any(fits), "{arm}");
     }
-}
-
-/// A serde deserializer that only captures the field names of a struct.
-struct FieldNameCollector<'a>(&'a mut &'static [&'static str]);
-
-impl<'de> de::Deserializer<'de> for FieldNameCollector<'_> {
-    type Error = de::value::Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
-        Err(de::Error::custom("not a struct"))
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &str,
-        fields: &'static [&str],
-        _: V,
-    ) -> Result<V::Value, Self::Error> {
-        *self.0 = fields;
-        Err(de::Error::custom("field names captured"))
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
-        unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
-    }
-}
-
-#[test]
-fn schemas_are_closed_and_match_wire_type_fields() {
-    let mut schemas = document()["components"]["schemas"].as_object().unwrap().clone();
-    macro_rules! compare {
-        ($($name:ident)*) => {$({
-            let (schema, mut fields) = (schemas.remove(stringify!($name)).unwrap(), &[][..]);
-            assert!(wire::$name::deserialize(FieldNameCollector(&mut fields)).is_err());
-            let documented = schema["properties"].as_object().unwrap().keys().map(String::as_str);
-            assert_eq!(documented.collect::<BTreeSet<_>>(), fields.iter().copied().collect());
-            assert_eq!(schema["additionalProperties"], "false");
-        })*};
-    }
-    compare! {
-        Workload Rollout RejectedResize Dependency PullProgress FailedUpdate Accepted Task ApplyBody
-        ApplyFile Applied AppliedRegistry Registry AppliedWorkload ManifestError Transition Status
-        QuiescePeriod Engine ManifestsDirectory TaskQueue JournalCounts RecoveryProgress
-        JournalEntry MessageResponse Condition Token Version HealthResponse ErrorBody ErrorDetail
-        NameMatch ThreadSamples StackSample ExecBody ExecControl ExecResult ExecSession
-        NodeResources NodeUsage NodeWorkload OutputEvent Image PrunedImages Volume
-        ControllerStatus RejectedMicroservice ProvisionBody ControllerFailure LastExit Problem
-        ClusterMembership ClusterInfo ClusterCondition ClusterInstance ClusterAccepted ClusterNode
-        ClusterResources NodePatch Pool ResourceCheck NodeCredentials ClusterExport CatalogItem
-        FieldChange HistoryEntry ClusterRollout RolloutFailure DrainedInstance LoginCode
-        DeployResult
-    }
-    assert_eq!(schemas.keys().next(), None, "this schema is not compared with any wire type");
-}
-
-#[test]
-fn documented_enum_values_are_known_to_the_wire_types() {
-    fn check<T: de::DeserializeOwned + ToString>(schema: &str, field: &str) {
-        let property = &document()["components"]["schemas"][schema]["properties"][field];
-        for value in property["enum"].as_array().unwrap() {
-            assert_eq!(*value, T::deserialize(value).unwrap().to_string(), "{schema}.{field}");
-        }
-    }
-    check::<wire::DesiredState>("Workload", "desiredState");
-    check::<wire::State>("Workload", "state");
-    check::<wire::Substate>("Workload", "substate");
-    check::<wire::Reason>("Workload", "reason");
-    check::<wire::RuntimeState>("Workload", "runtimeState");
-    check::<wire::Health>("Workload", "health");
-    check::<wire::AgentHealth>("Status", "health");
-    check::<wire::ProblemType>("Problem", "type");
-    check::<wire::RolloutPhase>("Rollout", "phase");
-    check::<wire::DeployStatus>("DeployResult", "status");
-    check::<wire::DeployReason>("DeployResult", "reason");
-    check::<wire::DependencyCondition>("Dependency", "condition");
-    check::<wire::Action>("Task", "action");
-    check::<wire::TaskState>("Task", "state");
-    check::<wire::Change>("AppliedWorkload", "change");
-    check::<wire::TransitionReason>("Transition", "reason");
-    check::<wire::ControllerState>("ControllerStatus", "state");
-    check::<wire::ControllerErrorReason>("ControllerStatus", "reason");
-    check::<wire::ItemState>("CatalogItem", "state");
-    check::<wire::ClusterRolloutPhase>("ClusterRollout", "phase");
-    check::<wire::RolloutReason>("ClusterRollout", "reason");
-    check::<wire::NodeState>("ClusterNode", "state");
 }
