@@ -2,6 +2,7 @@
 //! against the container list) with many workloads.
 
 use std::collections::{HashMap, VecDeque};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use bargee::domain::ids::{
@@ -18,10 +19,12 @@ use bargee::domain::record::{
 };
 use bargee::domain::resources::Capacity;
 use bargee::domain::runtime::{
-    ContainerDetails, ContainerState, ContainerSummary, EngineInfo, OwnerLabels,
+    ContainerDetails, ContainerState, ContainerSummary, EngineInfo, OwnerLabels, PublishedPort,
 };
 use bargee::domain::spec::hash::spec_hash;
-use bargee::domain::spec::{Condition, Dependency, RestartPolicy, Spec, WorkloadManifest};
+use bargee::domain::spec::{
+    Condition, Dependency, Protocol, RestartPolicy, Spec, WorkloadManifest,
+};
 use bargee::domain::time::{BootInstant, Millis, Now};
 use bargee::domain::timing::Timing;
 
@@ -31,6 +34,12 @@ use crate::stopwatch::thread_cpu_time;
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
 const STORE: &str = "0123456789abcdef0123456789abcdef";
+const PORT: PublishedPort = PublishedPort {
+    container_port: 80,
+    protocol: Protocol::Tcp,
+    host_ip: Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+    host_port: 8080,
+};
 /// Number of workloads that receive a container exit event in each benchmark round.
 const EVENTS_PER_ROUND: usize = 1_000;
 const ROUNDS: usize = 15;
@@ -463,7 +472,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
         since_ms: 0,
         pid: 4_000,
         ip: Some("10.0.0.2".to_owned()),
-        ports: vec!["0.0.0.0:8080->80/tcp".to_owned()],
+        ports: vec![PORT],
         image_id: format!("sha256:{n:064x}"),
         stop_signal: None,
         health: None,
@@ -572,7 +581,7 @@ fn container_details(listed: &ContainerSummary, phase: ContainerState) -> Contai
         error: String::new(),
         pid: if exited { 0 } else { 4_000 },
         ip: Some("10.0.0.2".to_owned()),
-        ports: vec!["0.0.0.0:8080->80/tcp".to_owned()],
+        ports: vec![PORT],
         image_id: format!("sha256:{:064x}", workload_index(listed.id.as_str()).unwrap_or(0)),
         stop_signal: None,
         health: None,
