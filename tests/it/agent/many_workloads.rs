@@ -91,7 +91,11 @@ fn check_full_compare(device: &mut Device) {
 /// classify the exit, a start, an inspect of the restarted container, and a ping.
 fn check_single_exit(device: &mut Device) {
     let before = device.container("w500");
-    let workloads_before = device.workloads();
+    // A deploy's result changes with time alone until it has succeeded.
+    let workloads_before = until("all deploys to succeed", || {
+        let has_succeeded = |it: &wire::Workload| it.result.status == wire::DeployStatus::Succeeded;
+        Some(device.workloads()).filter(|all| all.iter().all(has_succeeded))
+    });
     device.engine.clear_requests();
     device.engine.exit(&before.name, 1);
     device.until_started_again("w500", &before);
