@@ -10,7 +10,7 @@
 #   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
 #   unit          `cargo test`: unit tests, simulator, fuzz corpus, agent on the fake engine
 #   system        tests that need root, promtool or a fake clock, or wait for an I/O timeout
-#   crash         power cuts, a hanging disk, and the crash matrix for an update
+#   crash         the main cases of the crash matrix, power cuts, and a hanging disk
 #   conformance   the engine contract on Docker, Podman and containerd
 #   smoke         the main end-to-end tests on each of these engines
 #   cluster       the cluster store contract on etcd and Redis
@@ -24,7 +24,7 @@
 #   cluster-full  cluster-e2e with the production lease TTLs, a coordinator killed at each store
 #                 write, the loss of an etcd member, rollouts on ten nodes, and a partition
 #   browser       the dashboard in a headless Chromium
-#   crash-full    the crash matrix for the other nine scenarios
+#   crash-full    the rest of the crash matrix: more scenarios, and failed calls and commits
 #   crash-pairs   the crash matrix with a second crash, request or fault in each run
 #   scale         tests with very large inputs or many repetitions, such as bit flips in the store
 #   seeds         the simulator and the property tests, from a new seed

@@ -145,7 +145,7 @@ fn for_each_fault(trial: &Trial, modes: &[FaultMode], mut each: impl FnMut(&Tria
 
 /// A power cut crashes the agent and also stops the engine and all running containers.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-full"]
 fn converges_after_power_cut_at_any_point() {
     for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {
         let trial = Trial { after_crash: World::cut_power, ..Trial::new(scenario) };
@@ -156,7 +156,7 @@ fn converges_after_power_cut_at_any_point() {
 /// Workloads must converge after an engine call returns an error that does not reveal whether the
 /// call took effect.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-full"]
 fn converges_after_call_with_unknown_result() {
     let mut modes = Vec::new();
     for kind in
@@ -192,7 +192,7 @@ fn converges_after_crash_during_slow_call() {
 
 /// Each store commit in turn either fails once or stalls for 20 s.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-full"]
 fn converges_after_commit_fails_or_stalls() {
     let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
     for scenario in SCENARIOS.iter().chain(OVERLAPPING_SCENARIOS) {

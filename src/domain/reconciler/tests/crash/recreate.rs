@@ -24,7 +24,7 @@ fn converges_after_crash_at_any_point() {
 /// Sends a test scenario's second API request at every point while the first is in progress, and
 /// checks that the workload converges.
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-full"]
 fn converges_after_overlapping_requests() {
     for scenario in OVERLAPPING_SCENARIOS {
         for interleaving in INTERLEAVINGS {
@@ -44,7 +44,7 @@ fn converges_after_overlapping_requests() {
 }
 
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-full"]
 fn converges_after_power_cut_at_any_point() {
     for trial in all_trials() {
         let trial = Trial { after_crash: World::cut_power, ..trial };
@@ -53,7 +53,7 @@ fn converges_after_power_cut_at_any_point() {
 }
 
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-full"]
 fn converges_after_call_with_unknown_result() {
     let mut modes = Vec::new();
     for kind in [EngineErrorKind::Timeout, EngineErrorKind::InvalidResponse] {
@@ -66,7 +66,7 @@ fn converges_after_call_with_unknown_result() {
 }
 
 #[test]
-#[ignore = "test.sh crash"]
+#[ignore = "test.sh --full crash-full"]
 fn converges_after_commit_fails_or_stalls() {
     let modes = [FaultMode::CommitFails, FaultMode::CommitStalls(20_000)];
     for trial in all_trials() {
