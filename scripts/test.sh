@@ -9,7 +9,7 @@
 # Parts of the default tier:
 #   lint          rustfmt, shellcheck, clippy, and `cargo check` for aarch64
 #   unit          `cargo test`: unit tests, simulator, fuzz corpus, agent on the fake engine
-#   system        tests that need root, promtool or a fake clock, or wait for an I/O timeout
+#   system        tests that need root, promtool, a fake clock or a child process, or wait long
 #   crash         the main cases of the crash matrix, power cuts, and a hanging disk
 #   conformance   the engine contract on Docker, Podman and containerd
 #   smoke         the main end-to-end tests on each of these engines
@@ -36,7 +36,7 @@
 #   init          the installed service under systemd, sysvinit, OpenRC and busybox init
 #   systemd       Debian 13's systemd and engines in a container: conformance, restarts, a reboot
 #   package       the x86_64 release, and its Debian package from installation to purge
-#   vm            Debian 13 under qemu: the same, cgroup v2 limits, and ten power cuts per engine
+#   vm            Debian 13 under qemu: like `systemd`, plus cgroup v2 limits and power cuts
 #
 # A test that `cargo test` skips names its parts in its attribute, for example
 # `#[ignore = "test.sh --full docker podman"]`. No test is ever retried.
