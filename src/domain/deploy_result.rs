@@ -194,7 +194,9 @@ fn failure(status: &WorkloadStatus) -> Option<DeployResult> {
         return Some(DeployReason::CatalogItemFailed.because(status.reason.message(None)));
     }
     let reason = match (status.state, status.runtime_state) {
-        (State::FailedExecFailed | State::FailedLost, _) => DeployReason::ContainerFailed,
+        (State::FailedExecFailed | State::FailedLost, _) if !status.rollout.is_outdated => {
+            DeployReason::ContainerFailed
+        }
         // An update replaces a paused container, and one that the engine restarts comes back.
         (State::FailedUnknown, RuntimeState::Unknown) if !status.is_updating() => {
             DeployReason::ContainerFailed

@@ -131,14 +131,17 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
 }
 
 fn rollout_status(workload: &Workload, context: Context) -> RolloutStatus {
-    let failed = workload.failed_update();
+    let (record, failed) = (workload.record(), workload.failed_update());
     let previous = workload.details(Slot::Previous).filter(|details| details.state.is_live());
     RolloutStatus {
         phase: rollout_phase(workload),
         is_verifying: workload.is_verifying_rollout(),
+        // A generation whose container fails to start is never observed.
+        is_outdated: record.generation > record.observed_generation.max(1)
+            && !workload.current_has_desired_spec(),
         running_since: running_since(workload, context),
-        rollback_manifests: rollback_manifests(workload.record()),
-        kept_images: kept_images(workload.record()),
+        rollback_manifests: rollback_manifests(record),
+        kept_images: kept_images(record),
         previous_process: previous.map(|details| (details.id.clone(), details.pid)),
         rejected_resize: workload.rollout().rejected_resize.clone(),
         failed_update: failed.map(|failed| (failed.generation, failed.reason.clone())),

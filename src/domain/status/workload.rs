@@ -190,6 +190,8 @@ pub struct RolloutStatus {
     /// True if an update's new container has not run long enough to complete the update, so the
     /// agent can still roll the update back.
     pub is_verifying: bool,
+    /// True if the workload's container and its last exit are still those of an earlier generation.
+    pub is_outdated: bool,
     /// Since when the container has been running with the observed generation, without a restart.
     pub running_since: Option<BootInstant>,
     /// The workload's older manifests that may still be needed to recreate a container, on engines

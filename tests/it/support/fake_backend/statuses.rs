@@ -77,6 +77,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             rollback_manifests: Vec::new(),
             kept_images: Vec::new(),
             is_verifying: false,
+            is_outdated: false,
             running_since: None,
             phase: RolloutPhase::Complete,
             rejected_resize: None,

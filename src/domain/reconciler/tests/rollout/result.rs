@@ -5,6 +5,7 @@ use crate::domain::deploy_result::DeployReason::{
     self, ContainerFailed, Pending, Ready, RolledBack, Verifying, WaitingForUptime,
 };
 use crate::domain::deploy_result::{DeployResult, deploy_result};
+use crate::domain::spec::{Condition, Dependency};
 use crate::domain::status::NodeStatus;
 
 const UPTIME: u64 = limits::DEPLOY_MIN_RUNNING_MS;
@@ -83,4 +84,22 @@ fn new_generation_or_retry_clears_a_failure_at_once() {
         world.send_request(Request::Apply(apply));
         assert_eq!(result(&world).reason, Pending, "{} {start}", manifest.spec.image);
     }
+}
+
+#[test]
+fn old_failure_does_not_fail_a_generation_that_waits_for_a_dependency() {
+    let mut world = World::new();
+    world.apply(&[&job_manifest(1)]);
+    world.exit("web", 3);
+    let migration = workload("migration", |spec| spec.restart.policy = RestartPolicy::Never);
+    let mut fixed = WorkloadManifest::clone(&job_manifest(2));
+    let condition = Condition::Succeeded;
+    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    fixed.spec.depends_on.insert(migration.key.clone(), dependency);
+    // The removal of the old container hangs, so its exit stays the workload's state.
+    world.faults.hanging_calls.push("");
+    let apply = world.build_apply(&[&migration, &Arc::new(fixed)]);
+    world.send_request(apply);
+    assert_eq!(world.status_of("web").state, State::FailedExecFailed);
+    assert_eq!(result(&world).reason, Pending);
 }
