@@ -86,7 +86,9 @@ impl TinyHttpServer {
         // tiny_http answers a request that no worker has picked up with an empty 500.
         let is_picked_up = self.waiting.lock().remove(&key).is_none();
         match response {
-            Ok(response) if is_picked_up && !response.is_empty() => Ok(response),
+            Ok(response) if is_picked_up && !response.is_empty() => {
+                Ok(if head.closes_connection { announce_close(response) } else { response })
+            }
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 Err(BackendError::Timeout.into())
             }
@@ -169,6 +171,14 @@ fn format_head(head: &RequestHead, body_bytes: usize, key: &str) -> String {
     format!(
         "{text}Connection: close\r\nContent-Length: {body_bytes}\r\n{KEY_HEADER}: {key}\r\n\r\n"
     )
+}
+
+/// Adds `Connection: close` after the status line, because tiny_http refuses to send that header.
+/// Without it, a client may send its next request on the closed connection.
+fn announce_close(mut response: Vec<u8>) -> Vec<u8> {
+    let end = response.iter().position(|&byte| byte == b'\n').map_or(0, |index| index + 1);
+    response.splice(end..end, *b"Connection: close\r\n");
+    response
 }
 
 fn unavailable(cause: impl std::fmt::Display) -> ApiError {

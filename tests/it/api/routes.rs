@@ -456,4 +456,5 @@ fn response_to_head_has_no_body_and_http_1_0_closes_the_connection() {
     connection.send(b"GET /v1/system/version HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
     let rest = connection.read_to_end();
     assert!(rest.starts_with("HTTP/1.0 200 ") && rest.ends_with(r#""9.9.9"}"#), "{rest}");
+    assert!(rest.contains("\r\nConnection: close\r\n"), "{rest}");
 }
