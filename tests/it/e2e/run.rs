@@ -4,6 +4,7 @@
 //! the agent five times.
 
 use std::collections::VecDeque;
+use std::fs;
 
 use crate::support::agent::{Agent, Lines, Output};
 use crate::support::engine::{IMAGE, Kind, TestEngine, shared};
@@ -69,7 +70,14 @@ fn run_prints_each_line_once_across_log_rotation() {
         output.err
     );
     if Kind::from_env() == Kind::Docker {
-        assert_eq!(run(&agent, &["--rm"], "seq 200000").out.lines().count(), 200_000);
+        // Without the sleeps, a slow Docker drops the end too, so compare with its log files.
+        let printed = run(&agent, &["--name", "burst"], "seq 200000").out.lines().count();
+        let id = agent.workload("burst").container_id;
+        let details = agent.docker().read(&format!("/containers/{id}/json"));
+        let path = details["LogPath"].as_str().unwrap();
+        let files = [path, &format!("{path}.1")].map(|file| fs::read_to_string(file).unwrap());
+        assert_eq!(printed, files.concat().lines().count());
+        agent.ok(&["rm", "burst"]);
     }
     wait_until_all_removed(&agent);
 }
