@@ -9,7 +9,7 @@ use crate::domain::workload::{Slot, Workload};
 /// Selects the blockers that count.
 #[derive(Clone, Copy)]
 pub(super) enum Query<'a> {
-    /// Those that hold back this planned step. The gate is the current state of the dependencies.
+    /// The blockers that hold back this planned step, given the state of the dependencies.
     Step(&'a Decision, DependencyGate),
     /// All of them, including those that will only hold back a later step.
     Status,

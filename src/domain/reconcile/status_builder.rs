@@ -152,7 +152,7 @@ fn rollout_status(workload: &Workload, context: Context) -> RolloutStatus {
 }
 
 /// Returns since when the container has been running with the observed generation. A change that
-/// keeps the container, such as a lower memory limit, can still make it crash, so it counts anew.
+/// keeps the container, such as a lower memory limit, can still make it crash, and resets the time.
 fn running_since(workload: &Workload, context: Context) -> Option<BootInstant> {
     let started = workload.running_since(context)?;
     let changed = workload.status().and_then(|before| {

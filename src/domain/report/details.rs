@@ -50,8 +50,8 @@ where
 }
 
 sparse_struct! {
-    /// What a coordinator's API shows about an instance. Generations are those of the cluster, and
-    /// timestamps are in Unix milliseconds.
+    /// The details that a coordinator shows about an instance. Generations are those of the
+    /// cluster, and timestamps are in Unix milliseconds.
     Details {
         one_off: bool,
         engine: String,
