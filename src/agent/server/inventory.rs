@@ -78,6 +78,9 @@ impl Inventory for AgentBackend {
         let loaded: Vec<StoredImage> = engine.images()?.into_iter().filter(is_named).collect();
         for image in &loaded {
             self.context.send(Event::ImageLoaded(ImageId::new(&*image.id)));
+            for tag in &image.tags {
+                self.context.send(Event::TagLoaded(tag.clone()));
+            }
         }
         Ok(loaded)
     }

@@ -72,6 +72,12 @@ impl ImageManager {
         }
     }
 
+    /// Retries the starts and updates that failed for lack of `image`, which a user has pulled or
+    /// loaded.
+    pub fn on_image_provided(cx: &mut Cx, image: &str) {
+        cx.workloads.mark_if(|workload| workload.retry_with_image(image, cx.env.context()));
+    }
+
     /// Exempts an image that a user pulled or loaded from pruning for `STAGED_IMAGE_MS`, so that it
     /// is still there when the user deploys a workload with it.
     fn stage(&mut self, cx: &mut Cx, id: &str) {

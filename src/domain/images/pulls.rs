@@ -390,6 +390,7 @@ impl ImageManager {
         for waiter in &pull.waiters {
             match (waiter, result) {
                 (Waiter::Task(task), Ok(())) => {
+                    Self::on_image_provided(cx, &pull.image.name);
                     tasks.end(cx, *task, TaskState::Done, message.clone())
                 }
                 (Waiter::Task(task), Err(error)) => {

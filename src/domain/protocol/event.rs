@@ -75,6 +75,8 @@ pub enum Event {
     ImageUpToDate(PullId, ImageId),
     /// A user loaded the image with this ID from an archive.
     ImageLoaded(ImageId),
+    /// An image that a user loaded from an archive has this tag.
+    TagLoaded(String),
     /// The image with this ID was removed.
     ImageRemoved(ImageId),
     /// The file system that holds the engine's images is this many percent full.

@@ -259,6 +259,7 @@ impl Reconciler {
             Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
             Event::ImageUpToDate(pull, id) => images.stage_if_requested(cx, pull, id.as_str()),
             Event::ImageLoaded(id) => images.on_image_loaded(cx, id.as_str()),
+            Event::TagLoaded(tag) => ImageManager::on_image_provided(cx, &tag),
             Event::ImageDiskUsage(percent) => images.on_disk_usage(cx, percent),
             Event::ImageGcStepDone(step) => images.on_gc_step_done(cx, tasks, step),
             Event::ImageRemoved(id) => images.on_image_removed(cx, id.as_str()),

@@ -2,6 +2,7 @@
 
 use crate::domain::record::{Desired, Retry};
 use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
+use crate::domain::spec::image_ref::normalize;
 use crate::domain::spec::{Image, PullPolicy};
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
@@ -19,10 +20,12 @@ pub struct PullState {
     pub(super) pulled_rebuild: u64,
     /// A failed image pull, which is handled once no engine operation is in flight.
     failure: Option<Box<FailedPull>>,
-    /// True if the last image pull failed and no container has been created since.
+    /// True if the workload's latest failure is that of an image pull.
     pub failed: bool,
-    /// Why the workload's last image pull failed, if the reason is known.
+    /// Why that pull, or the pull of an update that waits for its retry, failed, if it is known.
     pub error_reason: Option<PullErrorReason>,
+    /// The normalized name of the image for lack of which the last start or update failed.
+    lacked_image: Option<String>,
     /// Number of image pulls that stalled since the last successful one.
     pub stalls: u32,
     /// The image that was last pulled for a revision older than the desired one.
@@ -141,9 +144,10 @@ impl Workload {
             return self.leave_pull();
         }
         let pull = &mut self.pull;
-        pull.failed = result.is_err();
-        pull.error_reason = result.as_ref().err().and_then(|error| error.kind.pull_error_reason());
-        match pull.error_reason {
+        if result.is_ok() {
+            (pull.failed, pull.error_reason, pull.lacked_image) = (false, None, None);
+        }
+        match result.as_ref().err().and_then(|error| error.kind.pull_error_reason()) {
             Some(PullErrorReason::Stalled) => pull.stalls = pull.stalls.saturating_add(1),
             // Keep the count of stalled image pulls after other pull errors, because a connection
             // that breaks may also be slow.
@@ -181,7 +185,26 @@ impl Workload {
         if is_wanted && !self.fall_back_to_local_image(&error) {
             self.fail_before_create(&error, context);
             self.add_jitter_to_retry(context);
+            self.pull.failed = true;
+            self.pull.error_reason = error.kind.pull_error_reason();
+            self.pull.lacked_image = Some(normalize(&image.name));
         }
+    }
+
+    /// Stops reporting a failed pull, because the workload has got past it or failed in another
+    /// way. The pull of a failed update stays its reason, whatever the old revision does.
+    pub(super) fn forget_pull_failure(&mut self) {
+        self.pull.failed = false;
+        if !self.update_in_backoff() {
+            (self.pull.error_reason, self.pull.lacked_image) = (None, None);
+        }
+    }
+
+    /// Cancels the backoff of a start or update that failed for lack of `image`. Returns true if
+    /// there was one.
+    pub fn retry_with_image(&mut self, image: &str, context: Context) -> bool {
+        self.pull.lacked_image.take_if(|lacked| *lacked == normalize(image)).is_some()
+            && (self.retry_failed_start() | self.retry_update_now(context))
     }
 
     /// Adds jitter to the retry time after a failed image pull. This is the retry of the workload's
@@ -221,6 +244,7 @@ impl Workload {
         self.pull.pulled_generation = 0;
         self.pull.pulled_old_image = None;
         self.fail_before_create(&error, context);
+        self.pull.lacked_image = Some(normalize(&error.object));
         None
     }
 }

@@ -94,7 +94,7 @@ impl Workload {
         self.confirm_create(Slot::Next, name);
         self.names.conflict = false;
         self.restart.may_be_damaged = false;
-        self.pull.failed = false;
+        self.forget_pull_failure();
         self.blocked_on = None;
         let details = ContainerDetails::new(id.clone(), ContainerState::Created);
         self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
@@ -271,6 +271,10 @@ impl Workload {
         }
         if slot == Slot::Next && !recreates {
             self.fail_rebuild();
+        }
+        if self.awaits_host_path() {
+            // The attempt failed for another reason, which the status must show.
+            self.on_host_paths_found();
         }
         let backoff = &mut self.record.edit().backoff;
         let is_rejected = error.kind == EngineErrorKind::InvalidSpec;

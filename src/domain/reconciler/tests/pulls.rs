@@ -306,6 +306,52 @@ fn unclassified_pull_failure_is_reported_until_a_container_is_created() {
 }
 
 #[test]
+fn later_failure_replaces_the_pull_failure() {
+    let denied = EngineErrorKind::Pull(PullErrorReason::Auth);
+    for is_update in [false, true] {
+        for point in [FaultPoint::Create, FaultPoint::Start] {
+            let mut world = World::new();
+            if is_update {
+                world.apply(&[&with_image("a", "image:1")]);
+            }
+            world.fail_next(FaultPoint::Pull, &[denied]);
+            apply_with_missing_image(&mut world, "a", "image:2");
+            assert_eq!(world.status_of("a").pull.error_reason, Some(PullErrorReason::Auth));
+
+            world.engine.missing_images.clear();
+            world.fail_next(point, &[EngineErrorKind::Transient]);
+            world.feed(Event::TagLoaded("image:2".to_owned()));
+            let pull = world.status_of("a").pull.clone();
+            assert_eq!((pull.failed, pull.error_reason), (false, None), "{is_update} {point:?}");
+        }
+    }
+}
+
+#[test]
+fn providing_the_missing_image_ends_the_backoff() {
+    let denied = EngineErrorKind::Pull(PullErrorReason::Auth);
+    for (policy, is_loaded) in
+        [(PullPolicy::Missing, true), (PullPolicy::Missing, false), (PullPolicy::Never, true)]
+    {
+        let mut world = World::new();
+        world.engine.missing_images.push("image:2".to_owned());
+        world.fail_next(FaultPoint::Pull, &[denied]);
+        world.apply(&[&workload("a", |spec| (spec.image, spec.pull) = ("image:2".into(), policy))]);
+        world.feed(Event::TagLoaded("image:3".to_owned()));
+        assert_eq!(world.status_of("a").failures.attempts, 1);
+
+        if is_loaded {
+            world.engine.missing_images.clear();
+            world.feed(Event::TagLoaded("docker.io/library/image:2".to_owned()));
+        } else {
+            world.send_request(Request::Pull(crate::domain::spec::Image::new("image:2")));
+        }
+        let status = world.status_of("a");
+        assert_eq!((status.state, status.pull.error_reason), (State::RunningOk, None));
+    }
+}
+
+#[test]
 fn failed_pull_is_an_event_and_is_retried_with_jitter() {
     for (is_update, full_delay_ms) in [(false, 10_000), (true, 300_000)] {
         let mut world = World::new();

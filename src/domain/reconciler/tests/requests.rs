@@ -211,6 +211,17 @@ fn waiting_for_mount_writes_nothing() {
 }
 
 #[test]
+fn later_failure_replaces_the_wait_for_a_mount() {
+    let mut world = World::new();
+    world.engine.host.missing_paths.push("/mnt/disk");
+    world.apply(&[&workload("web", |spec| spec.mounts = vec![disk_mount()])]);
+    world.engine.host.missing_paths.clear();
+    world.fail_next(FaultPoint::Check, &[EngineErrorKind::Transient]);
+    world.advance(limits::HOST_PATH_POLL_INTERVAL_MS);
+    assert_reason!(world.status_of("web"), StatusReason::StartBackOff { .. });
+}
+
+#[test]
 fn removed_containers_are_dropped_from_index() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);

@@ -260,6 +260,7 @@ impl Workload {
     ) {
         let text = error.into();
         self.restart.failures += 1;
+        self.forget_pull_failure();
         let errors = &mut self.record.edit().errors;
         errors.current.clone_from(&text);
         errors.exit = None;

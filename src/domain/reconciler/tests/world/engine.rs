@@ -203,7 +203,8 @@ impl Engine {
             OperationKind::Inspect(name) => self.inspect(name.as_str(), now),
             OperationKind::CheckPaths(manifest) => {
                 self.calls.push("check".to_owned());
-                self.check_paths(manifest).map(|()| OperationResult::HostPathsOk)
+                self.check_paths(manifest)?;
+                self.fail_if_injected(FaultPoint::Check).map(|()| OperationResult::HostPathsOk)
             }
             OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
             OperationKind::FindRepoDigest(.., swap) => {
