@@ -14,12 +14,15 @@ use super::{Docker, Flavor, podman, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Timeout, Transient};
 use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason, StoredImage};
 use crate::domain::spec::Secret;
-use crate::domain::spec::image_ref::normalize;
+use crate::domain::spec::image_ref::{host_of, normalize};
 use crate::domain::status::PullProgress;
 use crate::engine::{PullRequest, pull_errors};
 use crate::limits::{ENGINE_PULL_MS, ENGINE_READ_MS, PULL_LAYERS, SILENT_PULL_TIMEOUT_MS};
 use crate::os::cancel::Cancel;
 use crate::os::http::unix::{self, Failure};
+
+/// A username and a password.
+type Credentials = (String, Secret);
 
 /// The length of an image ID as `bargee image ls` and `docker images` show it.
 const SHORT_ID_DIGITS: usize = 12;
@@ -48,7 +51,7 @@ impl Docker {
         on_progress: &mut dyn FnMut(PullProgress),
     ) -> EngineResult<bool> {
         let PullRequest { image, platform, auth } = pull_request;
-        let login = auth.and_then(|auth| auth.credentials.as_ref()).map(auth_header);
+        let credentials = auth.and_then(|auth| auth.credentials.as_ref());
         let (name, tag) = split_reference(image);
         let mut target =
             format!("/images/create?fromImage={}&tag={}", url::escape(name), url::escape(tag));
@@ -57,8 +60,8 @@ impl Docker {
         }
         let mut pull = |target| {
             let mut request = ApiRequest::post("pull", image, target);
-            request.registry_auth = login.clone();
-            self.run_pull(request, cancel, on_progress)
+            request.registry_auth = credentials.map(|login| auth_header(login, None));
+            self.run_pull(request, credentials, cancel, on_progress)
         };
         let is_insecure = auth.is_some_and(|auth| auth.insecure);
         if self.transport.flavor == Flavor::Docker {
@@ -68,7 +71,7 @@ impl Docker {
             return pull(podman::insecure_pull_target(image, platform));
         }
         match pull(target) {
-            Err(error) if error.kind == Transient && podman::is_local_registry(image) => {
+            Err(error) if podman::is_local_registry(image) && may_need_http(&error) => {
                 pull(podman::insecure_pull_target(image, platform))
             }
             pulled => pulled,
@@ -78,6 +81,7 @@ impl Docker {
     fn run_pull(
         &self,
         request: ApiRequest<'_>,
+        credentials: Option<&Credentials>,
         cancel: &Cancel,
         on_progress: &mut dyn FnMut(PullProgress),
     ) -> EngineResult<bool> {
@@ -96,7 +100,7 @@ impl Docker {
         // registry may recover, or the credentials may be fixed.
         let response = self.transport.stream(&agent, &request, &[(400, InvalidSpec)]);
         if self.is_podman() && response.as_ref().is_err_and(|error| error.kind == Timeout) {
-            self.check_rate_limit(&agent, &request)?;
+            self.check_rate_limit(&agent, &request, credentials)?;
         }
         let mut lines = Lines::new(response?);
         let mut layers = Layers::default();
@@ -114,7 +118,7 @@ impl Docker {
                         return Err(request.body_error(&error));
                     }
                     if timeouts == 1 && !layers.downloaded_any {
-                        self.check_rate_limit(&agent, &request)?;
+                        self.check_rate_limit(&agent, &request, credentials)?;
                     }
                     if layers.downloading.is_empty() {
                         on_progress(layers.totals());
@@ -145,16 +149,23 @@ impl Docker {
     /// Fails if the registry is rate limiting a Podman pull that has not begun to download. Podman
     /// retries such a pull silently for two minutes, but reports the registry's answer to a query
     /// after 30 s.
-    fn check_rate_limit(&self, agent: &Agent, pull: &ApiRequest<'_>) -> EngineResult<()> {
+    fn check_rate_limit(
+        &self,
+        agent: &Agent,
+        pull: &ApiRequest<'_>,
+        credentials: Option<&Credentials>,
+    ) -> EngineResult<()> {
         for target in podman::registry_queries(pull.object, &pull.target) {
             let mut query = ApiRequest::get(pull.call, pull.object, target);
-            query.registry_auth.clone_from(&pull.registry_auth);
+            // Podman's queries ignore credentials that do not name their registry.
+            let host = Some(host_of(pull.object));
+            query.registry_auth = credentials.map(|login| auth_header(login, host));
             let query = query.with_timeout_class(TimeoutClass::Write);
             let Err(error) = self.transport.stream(agent, &query, &[]) else { break };
             let error = pull_errors::classify(error);
             match error.kind.pull_error_reason() {
                 Some(PullErrorReason::RateLimited) => return Err(error),
-                Some(PullErrorReason::Tls) => {}
+                Some(PullErrorReason::Tls | PullErrorReason::Auth) => {}
                 _ => break,
             }
         }
@@ -206,9 +217,20 @@ impl Docker {
     }
 }
 
-/// Encodes a username and password as the value of Docker's `X-Registry-Auth` header.
-fn auth_header((username, password): &(String, Secret)) -> Secret {
-    let json = serde_json::json!({ "username": username, "password": password.reveal() });
+/// Returns true if a failed Podman pull may succeed over plain HTTP. A registry that rate limits
+/// has answered, and a second pull would only double the wait.
+fn may_need_http(error: &EngineError) -> bool {
+    let reason = pull_errors::classify(error.clone()).kind.pull_error_reason();
+    error.kind == Transient && reason != Some(PullErrorReason::RateLimited)
+}
+
+/// Encodes credentials as the value of Docker's `X-Registry-Auth` header. With `host`, it uses the
+/// form that maps registries to credentials, which only Podman accepts there.
+fn auth_header((username, password): &Credentials, host: Option<&str>) -> Secret {
+    let mut json = serde_json::json!({ "username": username, "password": password.reveal() });
+    if let Some(host) = host {
+        json = serde_json::json!({ host: json });
+    }
     Secret::new(URL_SAFE.encode(json.to_string()))
 }
 

@@ -76,6 +76,8 @@ enum Mode {
     DropConnections,
     /// The test registry closes connections without responding.
     Refuse,
+    /// The test registry answers clients that have logged in with status 429.
+    RateLimit,
 }
 
 /// The media type and body that the registry serves at each URL path.
@@ -211,6 +213,11 @@ impl Registry {
         self.set_mode(Mode::Refuse);
     }
 
+    /// Makes the test registry answer all requests for its repository with status 429.
+    pub fn rate_limit(&self) {
+        self.set_mode(Mode::RateLimit);
+    }
+
     /// Makes the test registry serve normally again, and resumes stalled downloads.
     pub fn resume(&self) {
         self.set_mode(Mode::Normal);
@@ -249,6 +256,9 @@ impl Shared {
                 return Some(Lookup::Unauthorized);
             }
         }
+        if state.mode == Mode::RateLimit && request.path != "/v2/" {
+            return Some(Lookup::RateLimited);
+        }
         let content = state.content.get(&request.path).cloned();
         Some(content.map_or(Lookup::NotFound, |(kind, body)| Lookup::Found(kind, body)))
     }
@@ -283,6 +293,7 @@ impl Shared {
 enum Lookup {
     Found(&'static str, Vec<u8>),
     NotFound,
+    RateLimited,
     /// The registry client's credentials are missing or wrong.
     Unauthorized,
 }
@@ -458,6 +469,7 @@ fn serve(mut stream: TcpStream, shared: &Shared) {
         let (mut status, kind, body, mut extra_headers) = match found {
             Lookup::Found(kind, body) => ("200 OK", kind, body, String::new()),
             Lookup::NotFound => ("404 Not Found", json, error("MANIFEST_UNKNOWN"), String::new()),
+            Lookup::RateLimited => ("429 ", json, error("TOOMANYREQUESTS"), String::new()),
             Lookup::Unauthorized => {
                 let challenge = format!(
                     "WWW-Authenticate: Bearer realm=\"http://{}/token\",service=\"shop\",\

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
 
 use bargee::api::wire::{self, List, Workload};
 use base64::Engine as _;
@@ -17,6 +18,7 @@ use crate::support::agent::{Agent, write_file};
 use crate::support::engine::{Kind, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::registry::{BYTES_BEFORE_DISCONNECT, LAYER_BYTES, Registry};
+use crate::support::within;
 
 fn from_registry(name: &str, registry: &Registry, tag: &str) -> Manifest {
     Manifest::new(name, &["/busybox", "sleep", "100000"])
@@ -190,6 +192,21 @@ fn reports_and_retries_pull_failures_on_podman() {
 #[ignore = "test.sh --full containerd"]
 fn reports_and_retries_pull_failures_on_containerd() {
     check_pull_failures(Kind::Containerd);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn rate_limit_behind_a_login_is_reported() {
+    let agent = Agent::on(shared_of(Kind::from_env()));
+    let registry = Registry::start();
+    registry.require_login("me:s3cret");
+    registry.rate_limit();
+    deploy_registry(&agent, "shop", &registry, "s3cret");
+    agent.deploy(&[from_registry("web", &registry, "1")]);
+    // Podman itself gives up only after more than two minutes.
+    within(Duration::from_secs(100), "the rate limit to be reported", || {
+        (agent.workload("web").pull_error == "rateLimited").then_some(())
+    });
 }
 
 #[test]
