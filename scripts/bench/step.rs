@@ -578,6 +578,7 @@ fn container_details(listed: &ContainerSummary, phase: ContainerState) -> Contai
         exit_code: i32::from(exited),
         oom_killed: false,
         exit_code_unreliable: false,
+        has_restart_policy: false,
         error: String::new(),
         pid: if exited { 0 } else { 4_000 },
         ip: Some("10.0.0.2".to_owned()),

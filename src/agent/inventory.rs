@@ -111,10 +111,10 @@ pub fn remove(
     Ok(())
 }
 
-/// Tells the reconciler how full the engine's disk is, if the agent can see that disk. Makes no
-/// engine call.
+/// Tells the reconciler how full the disk with the engine's images is, if the agent can see that
+/// disk. Makes no engine call.
 pub fn report_disk_usage(context: &AgentContext, engine: &Engine) {
-    if let Some(percent) = engine.data_root().and_then(|root| disk::used_percent(&root)) {
+    if let Some(percent) = engine.image_directory().and_then(|root| disk::used_percent(&root)) {
         context.send(Event::ImageDiskUsage(percent));
     }
 }

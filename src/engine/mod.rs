@@ -295,6 +295,24 @@ impl Engine {
         dispatch!(self, client => client.update_resources(id, limits))
     }
 
+    /// Drops the containers that are known to have no restart policy from `containers`, without
+    /// inspecting each one. Drops all of them if Docker does not report its data directory.
+    pub fn keep_if_restart_policy_possible(&self, containers: &mut Vec<&ContainerSummary>) {
+        match self {
+            Self::Docker(client) => client.keep_if_restart_policy_possible(containers),
+            Self::Containerd(_) => containers.clear(),
+        }
+    }
+
+    /// Sets the engine's restart policy for a container to `no`, and changes nothing else. The CRI
+    /// has no restart policies.
+    pub fn reset_restart_policy(&self, id: &ContainerId) -> EngineResult<()> {
+        match self {
+            Self::Docker(client) => client.reset_restart_policy(id),
+            Self::Containerd(_) => Ok(()),
+        }
+    }
+
     /// Sets the resource limits for a container's next start. The start must follow directly, or
     /// the engine may forget the limits. Does nothing on containerd, where every start creates a
     /// new container with the current limits.
@@ -506,10 +524,13 @@ impl Engine {
         dispatch!(self, client => client.resource_users())
     }
 
-    /// Returns the engine's data directory as of the last [`Engine::identity`] call. Makes no
-    /// engine call.
-    pub(crate) fn data_root(&self) -> Option<PathBuf> {
-        let root = dispatch!(self, client => client.data_root.lock().clone());
+    /// Returns the directory that holds the engine's images, as of the last [`Engine::identity`]
+    /// call. Makes no engine call.
+    pub fn image_directory(&self) -> Option<PathBuf> {
+        let root = match self {
+            Self::Docker(client) => client.image_directory.lock().clone(),
+            Self::Containerd(client) => client.data_root.lock().clone(),
+        };
         root.is_absolute().then_some(root)
     }
 

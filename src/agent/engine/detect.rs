@@ -28,6 +28,8 @@ pub struct EngineHandle {
     pub reopen_requested: AtomicBool,
     /// Set when the engine's ID must be queried before the next container list call.
     pub identity_requested: AtomicBool,
+    /// Set when a container may have been given a restart policy that was not reset yet.
+    pub policy_check_requested: AtomicBool,
 }
 
 impl EngineHandle {

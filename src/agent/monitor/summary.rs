@@ -72,7 +72,9 @@ pub fn trigger(event: &Event) -> &'static str {
         Event::Committed(..) => "commit",
         Event::StreamUp(_) | Event::StreamDown(_) | Event::StreamLost => "engine-connection",
         Event::Container(_) => "container-event",
-        Event::PeerAgents(_) | Event::ListDone(..) => "container-list",
+        Event::PeerAgents(_) | Event::MissedContainerEvent(_) | Event::ListDone(..) => {
+            "container-list"
+        }
         Event::OperationDone(..) => "operation",
         Event::PullProgress(..)
         | Event::PullRepairing(_)

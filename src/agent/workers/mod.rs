@@ -10,5 +10,6 @@ pub(crate) mod preflight;
 pub(crate) mod prober;
 pub(crate) mod puller;
 pub(crate) mod queue;
+mod restart_policy;
 pub(crate) mod store_writer;
 mod volume_cleanup;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{catalog, failure_output, image_swap, preflight, volume_cleanup};
+use super::{catalog, failure_output, image_swap, preflight, restart_policy, volume_cleanup};
 use crate::agent::AgentContext;
 use crate::agent::attach::Client;
 use crate::agent::credentials::secret_files::FileValues;
@@ -101,6 +101,8 @@ fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> Opera
 fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     let engine = context.engine.get()?;
     if context.engine.identity_requested.swap(false, Ordering::AcqRel) {
+        // The agent has just connected, so it has missed the engine's events until now.
+        restart_policy::request_check(context);
         context.send(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
     }
     let items = catch_panic("list containers", || {
@@ -114,6 +116,7 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     context.removal_reserve.replenish();
     context.inline_configs.delete_unused(|| manifests_in_use(context, &items));
     report_disk_usage(context, engine);
+    restart_policy::check(context, engine, &items);
     if let Some(peers) = peer_agents(&items, &context.store) {
         context.send(Event::PeerAgents(peers));
     }
@@ -243,7 +246,10 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
     let engine = context.engine.get()?;
     match op {
         OperationKind::Inspect(container) => Ok(match engine.inspect(container.as_str())? {
-            Some(details) => OperationResult::Found(Box::new(details)),
+            Some(details) => {
+                restart_policy::reset(context, engine, &details);
+                OperationResult::Found(Box::new(details))
+            }
             None => OperationResult::NotFound,
         }),
         OperationKind::CheckPaths(manifest) => {

@@ -180,7 +180,7 @@ impl EngineMonitor {
 
 /// Handles an engine event for a container: flags the container for inspection and queues its
 /// workload for reconciliation.
-fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
+pub(crate) fn handle_container_event(cx: &mut Cx, event: &ContainerEvent) {
     // The container's ID is not indexed until its create call returns, so fall back to the workload
     // UID in the event.
     let uid = cx.workloads.container_owners().get(&event.id).unwrap_or(&event.uid).clone();

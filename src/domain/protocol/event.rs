@@ -48,6 +48,8 @@ pub enum Event {
     EngineRecoveryDone(Result<(), String>),
     /// A container event arrived on the engine's event stream.
     Container(ContainerEvent),
+    /// The agent suspects a change to a container whose event it did not receive.
+    MissedContainerEvent(ContainerEvent),
     /// Two consecutive checks did not find the process with this PID, which the engine reported for
     /// this container.
     ProcessGone(ContainerId, u32),

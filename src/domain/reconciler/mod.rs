@@ -18,7 +18,7 @@ use crate::domain::catalog::Catalog;
 use crate::domain::cluster::assignment::AssignmentSnapshot;
 use crate::domain::dependencies::{DependencyGraph, release_affected_dependents};
 use crate::domain::engine::EngineMonitor;
-use crate::domain::engine::connection::handle_probe_result;
+use crate::domain::engine::connection::{handle_container_event, handle_probe_result};
 use crate::domain::engine::identity::EngineIdentity;
 use crate::domain::engine::recovery::{EngineRecovery, RecoveryRateLimit};
 use crate::domain::gc::GarbageCollector;
@@ -243,6 +243,7 @@ impl Reconciler {
             Event::Identity(id) => engine.set_reported_id(id),
             Event::EngineRecoveryDone(result) => self.engine_recovery.on_command_done(cx, &result),
             Event::Container(event) => engine.on_container_event(cx, &event),
+            Event::MissedContainerEvent(event) => handle_container_event(cx, &event),
             Event::ProcessGone(id, pid) => engine.on_process_gone(cx, &id, pid),
             Event::ProbeResult(uid, result) => handle_probe_result(cx, uid, result),
             Event::PeerAgents(stores) => engine.set_peer_agents(stores),

@@ -262,6 +262,8 @@ pub struct ContainerDetails {
     /// True if the container died together with its supervisor process, such as Podman's conmon.
     /// The exit code that the engine reports then did not come from the container.
     pub exit_code_unreliable: bool,
+    /// True if the engine would restart the container by itself.
+    pub has_restart_policy: bool,
     /// The engine's error message if the container failed to start.
     pub error: String,
     /// PID of the container's main process, or 0 if it is not running.
@@ -293,6 +295,7 @@ impl ContainerDetails {
             exit_code: 0,
             oom_killed: false,
             exit_code_unreliable: false,
+            has_restart_policy: false,
             error: String::new(),
             pid: 0,
             ip: None,

@@ -142,6 +142,7 @@ pub(super) fn container_details(
         // `Unknown` and exit code 255.
         exit_code_unreliable: container_state == ContainerState::Exited
             && status.reason == "Unknown",
+        has_restart_policy: false,
         error: truncate(error, MAX_ENGINE_MESSAGE_BYTES).to_owned(),
         pid: if is_running { info.pid } else { 0 },
         ip: ip.filter(|ip| is_running && !ip.is_empty()),

@@ -40,7 +40,7 @@ use std::sync::{Arc, Once};
 use parking_lot::Mutex;
 
 use self::annotations::Annotations;
-use self::client::Client;
+use self::client::{Client, Rpc};
 use self::create_gate::CreateGate;
 use self::log_watcher::LogWatcher;
 use self::ports::PortReservations;
@@ -80,6 +80,17 @@ pub struct Containerd {
 /// not bargee's. It is needed because containerd's events contain only the container ID.
 #[derive(Debug, Default)]
 struct OwnerCache(Mutex<BTreeMap<String, Option<Uid>>>);
+
+/// Returns the data directory of the containerd on `socket`. Works without the CRI, which Docker's
+/// packages disable.
+pub(super) fn data_directory(socket: PathBuf, timeouts: Timeouts) -> Option<PathBuf> {
+    let method = "/containerd.services.introspection.v1.Introspection/Plugins";
+    let rpc = Rpc::read("list containerd plugins", "", method);
+    let wire::containerd::PluginsResponse { plugins } =
+        Client::new(socket, timeouts).request(&rpc, &()).ok()?;
+    let content = plugins.iter().find(|plugin| plugin.kind == "io.containerd.content.v1")?;
+    Path::new(content.exports.get("root")?).parent().map(Path::to_owned)
+}
 
 impl Containerd {
     /// Creates a client for the containerd on `socket`, without connecting. Container logs and

@@ -86,6 +86,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
         exit_code: i32::try_from(state.exit_code).unwrap_or(i32::MAX),
         oom_killed: state.oom_killed,
         exit_code_unreliable: false,
+        has_restart_policy: container.host_config.restart_policy.restarts(),
         error: wire::normalize_message(&state.error),
         pid: state.pid,
         ip: address(&container.network_settings),

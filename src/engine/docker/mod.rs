@@ -10,6 +10,7 @@ mod events;
 mod exec;
 mod features;
 mod health;
+mod image_store;
 mod inventory;
 mod json_file;
 mod lines;
@@ -20,6 +21,7 @@ mod podman;
 mod published_ports;
 mod pull;
 mod resources;
+mod restart_policy;
 mod security;
 mod stale_state;
 #[cfg(test)]
@@ -81,6 +83,8 @@ pub struct Docker {
     cancel_set: CancelSet,
     /// The data directory that the engine last reported, or an empty path.
     pub(super) data_root: Mutex<PathBuf>,
+    /// The directory that held the engine's images at that time, or an empty path.
+    pub(super) image_directory: Mutex<PathBuf>,
 }
 
 impl Docker {
@@ -94,6 +98,7 @@ impl Docker {
             events: Mutex::default(),
             cancel_set: CancelSet::default(),
             data_root: Mutex::default(),
+            image_directory: Mutex::default(),
         }
     }
 
@@ -125,6 +130,8 @@ impl Docker {
                 let info: Option<wire::Info> = reply.json(&request).ok();
                 if let Some(info) = &info {
                     *self.data_root.lock() = PathBuf::from(&info.docker_root_dir);
+                    let image_directory = self.find_image_directory(info);
+                    *self.image_directory.lock() = image_directory;
                 }
                 Ok(info.and_then(|info| match self.transport.flavor {
                     Flavor::Docker => info.identity(),
@@ -165,7 +172,7 @@ impl Docker {
     pub(super) fn inspect(&self, name_or_id: &str) -> EngineResult<Option<ContainerDetails>> {
         // Wait for Podman to release an exited container's host ports and IP addresses, because
         // once the exit is reported the agent may start another container that needs them.
-        let container = match self.inspect_after_cleanup(name_or_id, podman::awaits_network_cleanup)
+        let container = match self.inspect_after_cleanup(name_or_id, podman::has_network_to_release)
         {
             Err(error) if self.is_damage(&error) => {
                 return damage::details(&self.transport, name_or_id, error).map(Some);
@@ -194,19 +201,24 @@ impl Docker {
         Ok(Environment { variables, secret_names: config.labels.remove(label::SECRETS) })
     }
 
-    /// Inspects a container repeatedly until `awaits_cleanup` says that Podman has cleaned up after
-    /// its exit. The wait is short because it occupies a worker, and a Podman cleanup process that
-    /// was killed never finishes.
+    /// Inspects a container repeatedly until Podman has cleaned up after its exit, if
+    /// `is_worth_waiting` says so. The wait is short because it occupies a worker, and a Podman
+    /// cleanup process that was killed never finishes.
     fn inspect_after_cleanup(
         &self,
         name_or_id: &str,
-        awaits_cleanup: fn(&wire::Container) -> bool,
+        is_worth_waiting: fn(&wire::Container) -> bool,
     ) -> EngineResult<Option<wire::Container>> {
         let deadline_ms = clock::boot_ms() + PODMAN_CLEANUP_MS;
         let mut pause_ms = ENGINE_STATE_LAG_POLL_INTERVAL_MS;
         loop {
             let container = self.transport.inspect(name_or_id)?;
-            let is_pending = container.as_ref().is_some_and(awaits_cleanup);
+            let is_pending = match &container {
+                Some(container) if self.is_podman() && is_worth_waiting(container) => {
+                    podman::awaits_cleanup(&self.transport, container)?
+                }
+                _ => false,
+            };
             if !is_pending || clock::boot_ms() >= deadline_ms {
                 return Ok(container);
             }

@@ -177,7 +177,7 @@ impl Docker {
         if self.is_podman() {
             // Wait until Podman has cleaned up after the container's last exit. A late cleanup
             // would undo the container's initialization and its new resource limits.
-            self.inspect_after_cleanup(id.as_str(), podman::awaits_cleanup)?;
+            self.inspect_after_cleanup(id.as_str(), |_| true)?;
             let target = format!("/libpod{}/init", url::container(id.as_str()));
             let request = ApiRequest::post("initialize container", id.as_str(), target);
             let reply = self.call_restoring_network(&request)?;

@@ -147,6 +147,24 @@ pub(super) struct HostConfig {
     pub network_mode: String,
     #[serde(default, deserialize_with = "lenient")]
     pub log_config: LogConfig,
+    #[serde(default, deserialize_with = "lenient")]
+    pub restart_policy: RestartPolicy,
+}
+
+/// The restart policies with which the engine starts a container by itself.
+pub(super) const RESTARTING_POLICIES: [&str; 3] = ["always", "unless-stopped", "on-failure"];
+
+/// The engine's own restart policy for a container.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct RestartPolicy {
+    name: String,
+}
+
+impl RestartPolicy {
+    pub fn restarts(&self) -> bool {
+        RESTARTING_POLICIES.contains(&self.name.as_str())
+    }
 }
 
 /// A container's log driver and its options.
@@ -279,6 +297,16 @@ pub(super) struct Info {
     pub docker_root_dir: String,
     #[serde(deserialize_with = "lenient")]
     driver_status: Vec<(String, String)>,
+    #[serde(deserialize_with = "lenient")]
+    pub containerd: ContainerdInfo,
+}
+
+/// The containerd that Docker uses.
+#[derive(Deserialize, Debug, Default)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct ContainerdInfo {
+    /// The path of containerd's socket.
+    pub address: String,
 }
 
 impl Info {

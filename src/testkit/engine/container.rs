@@ -142,6 +142,7 @@ impl FakeContainer {
             exit_code: self.exit_code,
             oom_killed: false,
             exit_code_unreliable: false,
+            has_restart_policy: false,
             error: String::new(),
             pid: self.pid(),
             ip: None,

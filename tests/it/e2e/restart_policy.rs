@@ -153,3 +153,36 @@ fn gives_up_after_five_failed_start_attempts() {
     assert_eq!((running.failure_count, running.restart_count), (0, 0));
     until("one container", || (agent.containers().len() == 1).then_some(()));
 }
+
+// Debian 12's Podman cannot change a restart policy. `testbed::engine_versions` has newer ones.
+#[test]
+#[ignore = "test.sh --full docker"]
+fn restart_policy_of_the_engine_is_reset() {
+    let mut agent = Agent::on(shared());
+    agent.deploy(&[Manifest::service("web").with("resources.memory", "64Mi")]);
+    agent.until_running(&["web"]);
+    let before = agent.container("web");
+    let set_policy = |agent: &Agent| {
+        let body = serde_json::json!({"RestartPolicy": {"Name": "always"}});
+        agent.docker().post(&format!("/containers/{}/update", before.id), &body);
+    };
+    let until_reset = |agent: &Agent| {
+        until("the policy to be reset", || {
+            let now = agent.container("web").inspect;
+            (now["HostConfig"] == before.inspect["HostConfig"]).then_some(())
+        })
+    };
+    set_policy(&agent);
+    until_reset(&agent);
+
+    agent.sigterm();
+    set_policy(&agent);
+    agent.start();
+    until_reset(&agent);
+    assert_eq!(agent.container("web").inspect["State"]["Pid"], before.inspect["State"]["Pid"]);
+
+    agent.ok(&["stop", "web"]);
+    agent.until_state("web", "Stopped(Ok)");
+    set_policy(&agent);
+    until_reset(&agent);
+}

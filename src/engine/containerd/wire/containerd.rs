@@ -76,6 +76,22 @@ pub struct ServerResponse {
     pub uuid: String,
 }
 
+/// The plugins that containerd has loaded (`services.introspection.v1`).
+#[derive(Clone, PartialEq, Message)]
+pub struct PluginsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub plugins: Vec<Plugin>,
+}
+
+/// One plugin of containerd, with the settings that it publishes.
+#[derive(Clone, PartialEq, Message)]
+pub struct Plugin {
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    #[prost(btree_map = "string, string", tag = "5")]
+    pub exports: BTreeMap<String, String>,
+}
+
 /// The writes in progress in containerd's content store.
 #[derive(Clone, PartialEq, Message)]
 pub struct ListStatusesResponse {

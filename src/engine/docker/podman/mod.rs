@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use ureq::http::HeaderMap;
 
+use super::transport::{ApiRequest, Transport};
 use super::{attachments, url, wire};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind, EngineResult};
@@ -207,20 +208,28 @@ pub(super) fn parse_state(state: &str) -> Option<ContainerState> {
 
 /// Returns true if the container has exited and the separate `podman container cleanup` process
 /// has not finished. That process changes the state from `stopped` to `exited`.
-pub(super) fn awaits_cleanup(container: &wire::Container) -> bool {
-    container.state.status == "stopped"
+pub(super) fn awaits_cleanup(
+    transport: &Transport,
+    container: &wire::Container,
+) -> EngineResult<bool> {
+    if container.state.status != "exited" {
+        return Ok(container.state.status == "stopped");
+    }
+    // The Docker-compatible API of Podman 5.8 reports both states as `exited`.
+    let target = format!("/libpod{}/json", url::container(&container.id));
+    let reply = transport.call(&ApiRequest::get("inspect container", &container.id, target))?;
+    let native: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    Ok(native["State"]["Status"] == "stopped")
 }
 
-/// Returns true if the container has exited but still has its port forwarding rules, or addresses
-/// on the networks of `spec.networks`.
+/// Returns true if the cleanup after the container's exit deletes port forwarding rules, or
+/// releases addresses on the networks of `spec.networks`.
 ///
-/// If another container is started on the same host port now, the cleanup also deletes the iptables
-/// rules that the two share (netavark 1.4), and the port stays unreachable from the host.
-pub(super) fn awaits_network_cleanup(container: &wire::Container) -> bool {
+/// If another container is started on the same host port before that, the cleanup also deletes the
+/// firewall rules that the two share, and the port stays unreachable from the host.
+pub(super) fn has_network_to_release(container: &wire::Container) -> bool {
     let mut bindings = container.network_settings.ports.values().flatten();
-    awaits_cleanup(container)
-        && (bindings.any(|hosts| !hosts.is_empty())
-            || attachments::listed_networks(container).is_some())
+    bindings.any(|hosts| !hosts.is_empty()) || attachments::listed_networks(container).is_some()
 }
 
 /// Converts the stop signal in an inspect response to a name. Podman always reports the signal as a
@@ -283,18 +292,17 @@ const INSECURE_PULL: &str = "/libpod/images/pull?tlsVerify=false";
 
 /// Returns request paths that make Podman query the registry of `image` without downloading a
 /// layer, with the TLS settings of the pull request `pull_target`. The first path reads the image
-/// manifest. Podman 4.3 ignores `tlsVerify` there, so for an insecure registry a second path lists
-/// the tags.
-pub(super) fn registry_queries(image: &str, pull_target: &str) -> Vec<String> {
+/// manifest. Podman 4.3 ignores `tlsVerify` and credentials there, so the second lists the tags.
+pub(super) fn registry_queries(image: &str, pull_target: &str) -> [String; 2] {
     let host = host_of(image);
     let path = image.strip_prefix(&format!("{host}/")).unwrap_or(image);
     let manifest = format!("/libpod/manifests/{}/json", url::escape(&format!("{host}/{path}")));
-    if !pull_target.starts_with(INSECURE_PULL) {
-        return vec![manifest];
-    }
     let repository = url::escape(&format!("{host}/{}", path_of(image)));
-    let tags = format!("/libpod/images/search?term={repository}&listTags=true&tlsVerify=false");
-    vec![format!("{manifest}?tlsVerify=false"), tags]
+    let tags = format!("/libpod/images/search?term={repository}&listTags=true");
+    if !pull_target.starts_with(INSECURE_PULL) {
+        return [manifest, tags];
+    }
+    [format!("{manifest}?tlsVerify=false"), format!("{tags}&tlsVerify=false")]
 }
 
 /// Returns true if a line from Podman's native pull endpoint says that a layer is being downloaded.

@@ -113,11 +113,18 @@ fn exited_container(status: &str, ports: &str) -> String {
 
 #[test]
 fn inspect_waits_for_the_cleanup_of_published_ports_only() {
-    for (ports, expected_calls) in [(PUBLISHED_PORT, 3), (r#"{"80/tcp":null}"#, 1), ("{}", 1)] {
+    // Podman 5.8 reports `stopped` only in its native API.
+    for (ports, hides_stopped, expected_calls) in [
+        (PUBLISHED_PORT, false, 6),
+        (PUBLISHED_PORT, true, 6),
+        (r#"{"80/tcp":null}"#, false, 1),
+        ("{}", true, 1),
+    ] {
         let calls = AtomicUsize::new(0);
-        let (server, docker) = podman(Flavor::Podman, move |_, stream| {
-            let status =
-                if calls.fetch_add(1, Ordering::SeqCst) < 2 { "stopped" } else { "exited" };
+        let (server, docker) = podman(Flavor::Podman, move |request, stream| {
+            let is_clean = calls.fetch_add(1, Ordering::SeqCst) >= 4;
+            let is_hidden = hides_stopped && !request.line.contains("/libpod/");
+            let status = if is_clean || is_hidden { "exited" } else { "stopped" };
             send_response(stream, 200, &exited_container(status, ports))
         });
         assert_eq!(docker.inspect("c1").unwrap().unwrap().state, ContainerState::Exited);
@@ -140,7 +147,7 @@ fn limits_for_the_next_run_are_set_after_the_cleanup() {
     docker.update_resources_for_next_start(&ContainerId::new("c1"), &limits).unwrap();
     let lines = requests(&server);
     let calls: Vec<_> = lines.iter().filter_map(|line| line.rsplit('/').next()).collect();
-    assert_eq!(calls, ["json", "json", "init", "update"]);
+    assert_eq!(calls, ["json", "json", "json", "init", "update"]);
 }
 
 #[test]
