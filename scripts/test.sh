@@ -35,6 +35,7 @@
 #   scripts       the service files, the installer and scripts/engines.sh
 #   init          the installed service under systemd, sysvinit, OpenRC and busybox init
 #   systemd       Debian 13's systemd and engines in a container: conformance, restarts, a reboot
+#   sid           the same with Debian sid's engines, and Docker's containerd image store
 #   package       the x86_64 release, and its Debian package from installation to purge
 #   vm            Debian 13 under qemu: like `systemd`, plus cgroup v2 limits and power cuts
 #
@@ -47,13 +48,13 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm minimal scripts
-    cluster-full browser crash-full crash-pairs scale init systemd package vm)
+    cluster-full browser crash-full crash-pairs scale init systemd sid package vm)
 ENGINES=(docker podman containerd)
 STORES=(etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    minimal cluster cluster-e2e cluster-full browser crash-full crash-pairs scale systemd vm)
+    minimal cluster cluster-e2e cluster-full browser crash-full crash-pairs scale systemd sid vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -259,6 +260,7 @@ set_up() {
             scripts/build.sh --packages aarch64 armv7
             ;;
         init | systemd | package | vm) scripts/testbed.sh build ;;
+        sid) scripts/testbed.sh build sid ;;
     esac
 }
 
@@ -352,6 +354,11 @@ run_part() {
         systemd)
             for kind in "${ENGINES[@]}"; do
                 BARGEE_TEST_ENGINE=$kind run_marked "systemd $kind" 3 systemd
+            done
+            ;;
+        sid)
+            for kind in "${ENGINES[@]}"; do
+                BARGEE_TEST_BED=sid BARGEE_TEST_ENGINE=$kind run_marked "sid $kind" 3 sid
             done
             ;;
         package)

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Manages Debian 13 guests with systemd, for tests that need a complete device. Run it as root, and
+# Manages Debian guests with systemd, for tests that need a complete device. Run it as root, and
 # only on a test machine: a `container` guest is privileged and shares the host's kernel.
 #
-#   scripts/testbed.sh build                       build the root file system, if it is outdated
-#   scripts/testbed.sh create DIR KIND             create a guest in DIR and boot it
+#   scripts/testbed.sh build [RELEASE]             build the root file system, if it is outdated
+#   scripts/testbed.sh create DIR KIND [RELEASE]   create a guest in DIR and boot it
 #   scripts/testbed.sh engine DIR ENGINE           enable an engine and load the test image
 #   scripts/testbed.sh install DIR BINARY          install bargee with scripts/install.sh
 #   scripts/testbed.sh copy DIR SOURCE TARGET      copy a file or directory into the guest
@@ -17,6 +17,7 @@
 #               and a power cut loses no data.
 #   vm          qemu, with cgroup v2. A power cut loses the guest's page cache. The CPU is emulated,
 #               so it needs no KVM, but takes half a minute to boot.
+# RELEASE is trixie (Debian 13, the default) or sid, which has the newest engines and no `vm`.
 # ENGINE is docker, podman or containerd. The guest's console output is in DIR/console.log.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
@@ -34,15 +35,24 @@ set -euo pipefail
 # shellcheck source=scripts/testbed/vm.sh
 . "$TOP/scripts/testbed/vm.sh"
 
-# Holds the root file system and the disk image that all guests share.
-BED=${CARGO_TARGET_DIR:-$TOP/target}/testbed
-
 # How long a guest may take to boot or to shut down.
 TIMEOUT_S=400
 
 usage() {
     sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$0" >&2
     exit 2
+}
+
+# select_release [RELEASE] : sets RELEASE, and BED to the directory with the root file system and
+# the disk image that all guests of that release share.
+select_release() {
+    RELEASE=${1:-trixie}
+    BED=${CARGO_TARGET_DIR:-$TOP/target}/testbed
+    case $RELEASE in
+        trixie) ;;
+        sid) BED+=-sid ;;
+        *) die "unknown release '$RELEASE': expected trixie or sid" ;;
+    esac
 }
 
 # Runs `build` under a lock, because a second build would delete the first one's files.
@@ -113,6 +123,7 @@ main() {
     local command=${1:-}
     [ "$(id -u)" = 0 ] || die "run as root"
     if [ "$command" = build ]; then
+        select_release "${2:-}"
         build_exclusively
         return
     fi
@@ -121,13 +132,17 @@ main() {
     if [ "$command" = create ]; then
         [[ ${3:-} == container || ${3:-} == vm ]] || usage
         [ -z "$(ls -A "$DIR" 2>/dev/null)" ] || die "$DIR is not empty"
+        select_release "${4:-}"
+        [ "$3-$RELEASE" != vm-sid ] || die "a guest with sid must be a container"
         build_exclusively
         mkdir -p "$DIR"
         echo "$3" >"$DIR/kind"
+        echo "$RELEASE" >"$DIR/release"
     fi
     KIND=$(cat "$DIR/kind" 2>/dev/null) || die "$DIR holds no guest; create one first"
+    select_release "$(cat "$DIR/release")"
     case $command-$# in
-        create-3 | start-2) start ;;
+        create-3 | create-4 | start-2) start ;;
         engine-3) "exec_$KIND" "bash -s -- $3" <"$TOP/scripts/testbed/enable-engine.sh" ;;
         install-3) install_bargee "$3" ;;
         copy-4) copy "$3" "$4" ;;
@@ -140,6 +155,6 @@ main() {
 
 # scripts/testbed/container.sh and vm.sh run this script again inside their namespaces.
 case ${1:-} in
-    enter_container | enter_vm) DIR=$2 && "$1" ;;
+    enter_container | enter_vm) DIR=$2 && select_release "$(cat "$DIR/release")" && "$1" ;;
     *) main "$@" ;;
 esac

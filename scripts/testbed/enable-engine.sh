@@ -7,6 +7,7 @@ set -euo pipefail
 
 # A `container` guest has no cgroup controllers and no AppArmor.
 IN_CONTAINER=$(systemd-detect-virt --quiet --container && echo true || echo false)
+IS_SID=$(grep -q sid /etc/debian_version && echo true || echo false)
 
 configure_containerd() {
     local cri='[plugins."io.containerd.grpc.v1.cri"'
@@ -42,10 +43,23 @@ $cri.containerd.runtimes.runc]
 runtime_type = "io.containerd.runc.v2"
 options = {SystemdCgroup = true}
 END
+    # containerd 2 has no `disable_cgroup`, and gives each sandbox CPU shares, which need a cgroup
+    # controller. Its shim runs runc in the directory with the container's configuration.
+    if $IN_CONTAINER && $IS_SID; then
+        install /dev/stdin /usr/local/sbin/runc <<'END'
+#!/bin/sh
+case " $* " in *' create '*) sed -i 's/"cpu":{"shares":2}/"cpu":{}/' config.json ;; esac
+PATH=/usr/sbin:/usr/bin exec runc "$@"
+END
+    fi
 }
 
 case $1 in
     docker)
+        # Cover the containerd image store, which is the default from Docker 29 on.
+        if $IS_SID; then
+            echo '{"features": {"containerd-snapshotter": true}}' >/etc/docker/daemon.json
+        fi
         systemctl enable --quiet --now containerd docker.socket docker
         docker load --quiet --input busybox.tar
         ;;

@@ -1,14 +1,16 @@
 # shellcheck shell=bash
-# Builds the guests' root file system, as the tree BED/root and the disk image BED/disk.img. Sourced
-# by scripts/testbed.sh.
+# Builds the guests' root file system, as the tree BED/root and, for VMs, the disk image
+# BED/disk.img. Sourced by scripts/testbed.sh.
 
 GUEST_PACKAGES=(
-    linux-image-cloud-amd64 initramfs-tools zstd e2fsprogs
     systemd systemd-sysv udev dbus apparmor dropbear-bin
     docker.io docker-cli containerd containernetworking-plugins
     podman crun netavark aardvark-dns catatonit nftables iptables
     docker-registry skopeo busybox-static procps iproute2 curl ca-certificates
 )
+
+# qemu comes from the guest's distribution, so its version does not depend on the host.
+VM_PACKAGES=(linux-image-cloud-amd64 initramfs-tools zstd e2fsprogs qemu-system-x86 qemu-utils)
 
 # The guest's registry serves 127.0.0.1:5000/layered:1 to layered:REGISTRY_TAGS.
 REGISTRY_TAGS=60
@@ -29,18 +31,23 @@ debian_mirror() {
 
 install_packages() {
     local root=$BED/root
-    debootstrap --variant=minbase trixie "$root" "$(debian_mirror)"
+    debootstrap --variant=minbase "$RELEASE" "$root" "$(debian_mirror)"
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
     printf '%s\n' force-unsafe-io 'path-exclude=/usr/share/doc/*' 'path-exclude=/usr/share/man/*' \
         'path-exclude=/usr/share/locale/*' >"$root/etc/dpkg/dpkg.cfg.d/testbed"
+    cp /etc/hosts "$root/etc/hosts"
+    in_root "apt-get install -y --no-install-recommends ${GUEST_PACKAGES[*]}; apt-get clean"
+}
+
+install_vm_packages() {
+    local root=$BED/root
     # A minimal initrd shortens the boot under emulation.
     mkdir -p "$root/etc/initramfs-tools/conf.d" "$root/usr/share/initramfs-tools/modules.d"
     printf '%s\n' MODULES=list COMPRESS=zstd COMPRESSLEVEL=1 RESUME=none \
         >"$root/etc/initramfs-tools/conf.d/testbed"
     printf '%s\n' virtio_pci virtio_blk ext4 >"$root/usr/share/initramfs-tools/modules.d/testbed"
     echo '/dev/vda / ext4 defaults 0 1' >"$root/etc/fstab"
-    cp /etc/hosts "$root/etc/hosts"
-    in_root "apt-get install -y --no-install-recommends ${GUEST_PACKAGES[*]}; apt-get clean"
+    in_root "apt-get install -y --no-install-recommends ${VM_PACKAGES[*]}; apt-get clean"
 }
 
 configure_services() {
@@ -121,13 +128,16 @@ END
     rm -rf "$dir"
 }
 
-make_disk_image() {
+# Guests have no access to the outside.
+configure_network() {
     local root=$BED/root
-    # Guests have no access to the outside.
     echo testbed >"$root/etc/hostname"
     echo '127.0.0.1 localhost testbed' >"$root/etc/hosts"
     echo 'nameserver 10.0.2.3' >"$root/etc/resolv.conf"
-    mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 -d "$root" "$BED/disk.img" 6G
+}
+
+make_disk_image() {
+    mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 -d "$BED/root" "$BED/disk.img" 6G
 }
 
 # Builds BED, unless it was built by the current version of this file.
@@ -145,12 +155,11 @@ build() {
     mkdir -p "$BED"
     {
         install_packages
+        [ "$RELEASE" = sid ] || install_vm_packages
         configure_services
-        # qemu comes from the guest's distribution, so its version does not depend on the host.
-        in_root 'apt-get install -y --no-install-recommends qemu-system-x86 qemu-utils
-            apt-get clean'
         add_images
-        make_disk_image
+        configure_network
+        [ "$RELEASE" = sid ] || make_disk_image
     } >"$BED/build.log" 2>&1
     echo "$version" >"$BED/version"
 }

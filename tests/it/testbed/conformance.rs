@@ -28,7 +28,7 @@ const NEED_VM: &[&str] = &[
 ];
 
 #[test]
-#[ignore = "test.sh --full systemd vm"]
+#[ignore = "test.sh --full systemd sid vm"]
 fn engine_passes_conformance_suite() {
     let guest = Guest::with_engine();
     // Copy `scripts/` to the same path in the guest as on the host, because that path is compiled

@@ -1,7 +1,8 @@
 //! A guest: a disposable VM or container with systemd, which `scripts/testbed.sh` manages.
 //!
-//! `BARGEE_TEST_BED` selects `container` (the default) or `vm`, and `BARGEE_TEST_ENGINE` the
-//! engine. `BARGEE_BIN` names a binary to install instead of the debug build.
+//! `BARGEE_TEST_BED` selects `container` (the default), `vm` or `sid`, which is a container with
+//! Debian sid. `BARGEE_TEST_ENGINE` selects the engine. `BARGEE_BIN` names a binary to install
+//! instead of the debug build.
 
 use std::env;
 use std::fmt::Debug;
@@ -43,7 +44,11 @@ impl Guest {
     pub fn with_engine() -> Self {
         let directory = tempfile::Builder::new().prefix("bargee-guest-").tempdir().unwrap();
         let guest = Self { directory, engine: Kind::from_env() };
-        guest.script("create", &[if is_vm() { "vm" } else { "container" }]);
+        match env::var("BARGEE_TEST_BED").as_deref() {
+            Ok("vm") => guest.script("create", &["vm"]),
+            Ok("sid") => guest.script("create", &["container", "sid"]),
+            _ => guest.script("create", &["container"]),
+        };
         guest.script("engine", &[guest.engine.name()]);
         guest
     }

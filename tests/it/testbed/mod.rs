@@ -1,7 +1,8 @@
-//! Tests of the installed agent on Debian 13, with systemd and that release's engines. Each test
-//! boots its own guest with `scripts/testbed.sh`.
+//! Tests of the installed agent on Debian 13 or sid, with systemd and that release's engines. Each
+//! test boots its own guest with `scripts/testbed.sh`.
 
 mod conformance;
+mod engine_versions;
 mod guest;
 mod limits;
 mod power_cuts;

@@ -86,7 +86,7 @@ fn engine_disruptions(engine: Kind) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "test.sh --full systemd vm"]
+#[ignore = "test.sh --full systemd sid vm"]
 fn engine_restarts_and_reboots_count_no_restart_and_keep_order() {
     let guest = Guest::with_agent();
     guest.ok(&deploy_command(&manifests()));
