@@ -12,6 +12,7 @@ use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::runtime::Health;
 use crate::domain::spec::Condition;
+use crate::domain::status::reason::kept_update;
 use crate::domain::status::{
     Blocker, NodeStatus, RolloutPhase, RuntimeState, State, StatusReason, UpdateStep,
     WorkloadStatus,
@@ -39,7 +40,7 @@ pub enum DeployReason {
     WaitingForHealth,
     /// The container has run with the generation for less than the minimum uptime.
     WaitingForUptime,
-    /// The container is ready, but the update can still be rolled back.
+    /// The container is ready, but the update can still fail.
     Verifying,
     /// The instance's node has not reported the latest change.
     WaitingForNode,
@@ -51,6 +52,8 @@ pub enum DeployReason {
     Stopped,
     /// The update failed, and the previous generation was restored.
     RolledBack,
+    /// The update failed, and its new version stays.
+    UpdateFailed,
     /// The container has failed for good, is in a crash loop, or was paused outside the agent.
     ContainerFailed,
     /// The engine rejected the container's spec, and the agent gave up.
@@ -78,6 +81,7 @@ impl DeployReason {
             | Self::WaitingForNode => DeployStatus::Progressing,
             Self::Ready | Self::Completed | Self::Stopped => DeployStatus::Succeeded,
             Self::RolledBack
+            | Self::UpdateFailed
             | Self::ContainerFailed
             | Self::SpecRejected
             | Self::CatalogItemFailed
@@ -151,8 +155,14 @@ pub fn min_uptime_at(status: &WorkloadStatus) -> BootInstant {
 /// Returns the result without regard to the workload's dependencies.
 fn own_result(status: &WorkloadStatus, node: &NodeStatus, now: BootInstant) -> DeployResult {
     let rollout = &status.rollout;
-    if let (RolloutPhase::RolledBack, Some((_, error))) = (rollout.phase, &rollout.failed_update) {
-        return DeployReason::RolledBack.because(error);
+    match (rollout.phase, &rollout.failed_update) {
+        (RolloutPhase::RolledBack, Some((_, error))) => {
+            return DeployReason::RolledBack.because(error);
+        }
+        (RolloutPhase::Failed, Some((_, error))) => {
+            return DeployReason::UpdateFailed.because(kept_update(error));
+        }
+        _ => {}
     }
     match status.desired {
         Desired::Stopped => return DeployReason::Stopped.because(""),
@@ -181,7 +191,7 @@ fn running_result(status: &WorkloadStatus, now: BootInstant) -> DeployResult {
     } else if status.rollout.phase == RolloutPhase::Complete {
         DeployReason::Ready.because("")
     } else {
-        DeployReason::Verifying.because("the update can still be rolled back")
+        DeployReason::Verifying.because("the update is being verified")
     }
 }
 

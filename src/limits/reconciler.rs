@@ -31,6 +31,11 @@ pub const START_EVENT_MS: u64 = 5_000;
 /// How long a container must run continuously before its error message and restart backoff are
 /// reset.
 pub const MIN_STABLE_MS: u64 = 30_000;
+/// How long the new container of an update may take to become healthy if it can write to a volume,
+/// unless the manifest sets `update.progressDeadline`. Kubernetes has the same default.
+pub const UPDATE_PROGRESS_DEADLINE_MS: u64 = 600_000;
+/// The smallest value of `update.verifyFor` and `update.progressDeadline`.
+pub const MIN_UPDATE_PERIOD_MS: u64 = 1_000;
 /// How long a workload must run before its deploy has succeeded.
 pub const DEPLOY_MIN_RUNNING_MS: u64 = 5_000;
 /// Delays before a failed update is retried, by attempt. The last delay applies to all further

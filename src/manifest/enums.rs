@@ -1,7 +1,8 @@
 //! Parses manifest fields whose value is one of a fixed set of keywords.
 
 use crate::domain::spec::{
-    CrashLoopPolicy, PullPolicy, RegistryKind, Rerun, RestartPolicy, UpdateStrategy, engine_support,
+    CrashLoopPolicy, OnUpdateFailure, PullPolicy, RegistryKind, Rerun, RestartPolicy,
+    UpdateStrategy, engine_support,
 };
 use crate::yaml::field::{Decoder, Field};
 
@@ -37,6 +38,10 @@ pub const RERUN: &[(&str, Rerun)] = &[("never", Rerun::Never), ("boot", Rerun::B
 /// The allowed values of `spec.update.strategy`.
 pub const UPDATE_STRATEGY: &[(&str, UpdateStrategy)] =
     &[("pull-first", UpdateStrategy::PullFirst), ("remove-first", UpdateStrategy::RemoveFirst)];
+
+/// The allowed values of `spec.update.onFailure`.
+pub const ON_UPDATE_FAILURE: &[(&str, OnUpdateFailure)] =
+    &[("rollback", OnUpdateFailure::Rollback), ("keep", OnUpdateFailure::Keep)];
 
 /// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
 /// namespace.

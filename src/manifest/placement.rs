@@ -12,7 +12,7 @@ use super::workload::render::Object;
 use crate::domain::cluster::desired::{
     BatchSize, FailureAction, Placement, Replicas, RolloutPolicy, WorkloadPolicy,
 };
-use crate::domain::spec::Spec;
+use crate::domain::spec::{OnUpdateFailure, Spec};
 use crate::domain::time::Millis;
 use crate::limits::{MAX_REPLICAS, PROGRESS_DEADLINE_MIN_MS, STOP_AFTER_DISCONNECT_MIN_MS};
 use crate::yaml::field::{Field, Members};
@@ -99,6 +99,19 @@ pub fn check_reschedule_after(field: &Field, fields: &ClusterFields, spec: &Spec
     let replicas = fields.placement.as_ref().and_then(Placement::replicas);
     if let Err(message) = fields.policy.check_reschedule_after(replicas, spec.stop.grace) {
         field.report_at("placement.rescheduleAfter", message);
+        return None;
+    }
+    Some(())
+}
+
+/// Rejects a cluster-wide rollback for a workload that must not be rolled back. `field` is the
+/// workload's `spec`.
+pub fn check_on_failure(field: &Field, fields: &ClusterFields, spec: &Spec) -> Option<()> {
+    if fields.policy.rollout.on_failure == FailureAction::Rollback
+        && spec.update.on_failure == OnUpdateFailure::Keep
+    {
+        let message = "rollback contradicts update.onFailure: keep; use pause";
+        field.report_at("rollout.onFailure", message);
         return None;
     }
     Some(())

@@ -149,7 +149,10 @@ pub const RESTART: Schema =
     Schema { path: "spec.restart", keys: &["policy", "maxRetries", "delay", "maxDelay", "stuck"] };
 
 /// The keys allowed under `spec.update` in a workload manifest.
-pub const UPDATE: Schema = Schema { path: "spec.update", keys: &["strategy"] };
+pub const UPDATE: Schema = Schema {
+    path: "spec.update",
+    keys: &["strategy", "verifyFor", "progressDeadline", "onFailure"],
+};
 
 /// The keys allowed under `spec.stop` in a workload manifest.
 pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] };

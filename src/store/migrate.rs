@@ -90,6 +90,9 @@ const STEPS: &[&str] = &[
          sum TEXT NOT NULL,
          UNIQUE (uid, generation)
      );",
+    // Schema version 14: manifests gained settings under `update` and `restart`, and workload rows
+    // gained the state that keeps an update from being rolled back twice, and that of snapshots.
+    "",
 ];
 
 /// Returns the newest schema version that this build supports.

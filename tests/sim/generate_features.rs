@@ -1,4 +1,4 @@
-//! Adds host ports, tmpfs mounts, the update strategy `remove-first` and a disk that fills up to
+//! Adds host ports, tmpfs mounts, `remove-first`, `onFailure: keep` and a disk that fills up to
 //! simulation scripts. Each of these features is in about a third of all scripts.
 
 use super::random::Random;
@@ -23,6 +23,7 @@ const IMAGES: [Image; 8] = [
 pub fn add_features(seed: u64, actions: &mut Actions) {
     let mut random = Random::new(seed ^ 0xfea7);
     let [ports, tmpfs, remove_first, full_disk] = [(); 4].map(|()| random.one_in(3));
+    let keeps_updates = seed.is_multiple_of(3);
     if ports || remove_first {
         insert(&mut random, actions, apply_together);
     }
@@ -43,6 +44,7 @@ pub fn add_features(seed: u64, actions: &mut Actions) {
             workload.port = if ports { port } else { 0 };
             workload.tmpfs = tmpfs && !random.one_in(4);
             workload.remove_first = remove_first && !random.one_in(4);
+            workload.keeps_updates = keeps_updates && workload.key.is_multiple_of(2);
         }
     };
     for (_, action) in actions {

@@ -429,7 +429,7 @@ detection_tests! {
     detects_removal_that_never_completes: KeepsRemoved, "converge", 0;
     detects_start_while_port_is_in_use: StartsWaiting, "ports", 15;
     detects_removal_of_image_that_was_not_pulled: CollectsAnyImage, "image-gc", 1;
-    detects_removal_of_rollback_image: HidesRollbackManifests, "image-in-use", 25;
+    detects_removal_of_rollback_image: HidesRollbackManifests, "image-in-use", 142;
     detects_hot_loop: RetriesWithoutDelay, "call-rate", 23;
     detects_logged_bug_message: LogsBug, "bug", 0;
 }

@@ -198,6 +198,8 @@ pub struct TestWorkload {
     pub tmpfs: bool,
     /// If true, the workload has the update strategy `remove-first`.
     pub remove_first: bool,
+    /// If true, the workload has `update.onFailure: keep` and a short `update.verifyFor`.
+    pub keeps_updates: bool,
 }
 
 /// The dependencies of a test workload; there are at most two.
@@ -233,6 +235,7 @@ pub const DEFAULTS: TestWorkload = TestWorkload {
     port: 0,
     tmpfs: false,
     remove_first: false,
+    keeps_updates: false,
 };
 
 /// Prints a Rust expression that can be pasted into a test, with only the fields that differ from
@@ -272,6 +275,7 @@ impl fmt::Debug for TestWorkload {
         write_field(self.port != DEFAULTS.port, format!("port: {}", self.port))?;
         write_field(self.tmpfs, "tmpfs: true".to_owned())?;
         write_field(self.remove_first, "remove_first: true".to_owned())?;
+        write_field(self.keeps_updates, "keeps_updates: true".to_owned())?;
         f.write_str("..DEFAULTS }")
     }
 }

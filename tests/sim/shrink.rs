@@ -66,7 +66,7 @@ impl Shrinker<'_> {
     /// Resets each workload field in action `n` to its default, if the simulation script still
     /// fails that way.
     fn reset_workload_fields(&mut self, script: &mut Script, n: usize) {
-        let resets: [fn(&mut TestWorkload); 16] = [
+        let resets: [fn(&mut TestWorkload); 17] = [
             |workload| workload.version = DEFAULTS.version,
             |workload| workload.policy = DEFAULTS.policy,
             |workload| workload.give_up = DEFAULTS.give_up,
@@ -83,6 +83,7 @@ impl Shrinker<'_> {
             |workload| workload.port = DEFAULTS.port,
             |workload| workload.tmpfs = DEFAULTS.tmpfs,
             |workload| workload.remove_first = DEFAULTS.remove_first,
+            |workload| workload.keeps_updates = DEFAULTS.keeps_updates,
         ];
         for change in resets {
             let mut smaller = script.clone();

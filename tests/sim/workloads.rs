@@ -63,7 +63,11 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
         spec.security_context_mut().tmpfs.push(tmpfs);
     }
     if workload.remove_first {
-        spec.update_strategy = UpdateStrategy::RemoveFirst;
+        spec.update.strategy = UpdateStrategy::RemoveFirst;
+    }
+    if workload.keeps_updates {
+        spec.update.on_failure = bargee::domain::spec::OnUpdateFailure::Keep;
+        spec.update.verify_for = Some(Millis(10_000));
     }
     spec.schedule = u32::from(workload.schedule);
     // Derive the memory limit from the test workload's metadata label, so that changing the label

@@ -52,7 +52,8 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
             Reason::Unhealthy
         }
         Detail::Updating(..) => Reason::Updating,
-        Detail::Verifying { .. } => Reason::VerifyingRollout,
+        Detail::Verifying { .. } | Detail::AwaitingHealth { .. } => Reason::VerifyingRollout,
+        Detail::UpdateKept { .. } => Reason::UpdateFailed,
         Detail::RolledBack { .. } | Detail::JobUpdateFailed { .. } => Reason::RolledBack,
         Detail::Restarting { exit, .. } if status.next_attempt.is_some() => {
             exit_reason(exit).unwrap_or(Reason::CrashLoopBackOff)

@@ -14,7 +14,7 @@ use crate::domain::ids::Source;
 use crate::domain::message::Message;
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::node::CONNECTING_MESSAGE;
-use crate::domain::status::{NodeStatus, PullProgress, WorkloadStatus};
+use crate::domain::status::{NodeStatus, PullProgress, RolloutPhase, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::{limits, manifest};
 
@@ -182,6 +182,7 @@ pub fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::Failed
         generation: *generation,
         message: visible_text(error, role),
         will_retry: status.rollout.will_retry,
+        kept: status.rollout.phase == RolloutPhase::Failed,
         output: output.map(str::to_owned).collect(),
         output_pending: status.rollout.output_pending,
     })

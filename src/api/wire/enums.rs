@@ -99,13 +99,15 @@ api_enum! {
         /// No container of this generation has started yet, or a rebuild is in progress. A stopped
         /// workload stays in this phase until it is started.
         Progressing,
-        /// The new container has started, and is rolled back if it fails within 30 seconds.
+        /// The new container has started, and has not yet run for `update.verifyFor`.
         Verifying,
         /// The generation has started and can no longer be rolled back. A first deploy is complete
         /// as soon as its container starts.
         Complete,
         /// The update failed; see `failedUpdate`. A retry begins again at `Progressing`.
         RolledBack,
+        /// The update failed, and its new version stays; see `failedUpdate`.
+        Failed,
     }
 }
 
@@ -119,8 +121,8 @@ api_enum! {
     DeployReason from deploy_result::DeployReason {
         Pending, WaitingForHealth, WaitingForUptime, Verifying, WaitingForNode,
         Ready, Completed, Stopped,
-        RolledBack, ContainerFailed, SpecRejected, CatalogItemFailed, DependencyBlocked, Removing,
-        NotScheduled, RejectedByNode,
+        RolledBack, UpdateFailed, ContainerFailed, SpecRejected, CatalogItemFailed,
+        DependencyBlocked, Removing, NotScheduled, RejectedByNode,
     }
 }
 

@@ -101,7 +101,7 @@ impl Workload {
                 format!("the container is restarted {when}")
             }
             Reason::VerifyingRollout => {
-                "the update is rolled back if the container fails".to_owned()
+                "the update completes unless the container fails".to_owned()
             }
             _ => String::new(),
         }
@@ -228,6 +228,7 @@ fn is_failure(reason: Reason) -> bool {
         | SpecRejected
         | Unhealthy
         | RolledBack
+        | UpdateFailed
         | CrashLoopBackOff
         | BackoffLimitExceeded
         | OomKilled

@@ -314,6 +314,9 @@ pub struct FailedUpdate {
     /// with `start` or a newer generation causes another attempt.
     #[serde(default)]
     pub will_retry: bool,
+    /// Whether the new version stays instead of being rolled back.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub kept: bool,
     /// The last lines of output from the failed container. Omitted for read-only tokens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub output: Vec<String>,

@@ -24,7 +24,7 @@ one, and otherwise for its *.yaml, *.yml and *.json files.
 
 With --wait, a workload is ready when it has run for 5s (and is healthy, if its manifest has a \
 health check), has succeeded, or was stopped by request. An update is ready only when its \
-rollout is complete, which takes 30s; if it is rolled back, the command exits with 1. With \
+rollout is complete, which takes 30s by default; if it fails, the command exits with 1. With \
 --wait-for=running, an update is ready like any other workload, and may be rolled back afterward. \
 The wait fails early if a dependency cannot be met. Models and knowledge bases in the manifests \
 are awaited first, and their download counts toward TIME.
@@ -101,8 +101,7 @@ impl Args {
         if scope.is_cluster() {
             return wait_for_staged_rollouts(cx, &applied.items, wait_for, start_ms, timeout);
         }
-        let timeout = timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
-        wait_for_items(cx, &applied, start_ms, timeout)?;
+        wait_for_items(cx, &applied, start_ms, timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS)))?;
         wait_for_rollouts(cx, &applied.items, wait_for, start_ms, timeout)
     }
 

@@ -15,7 +15,6 @@ use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
 use crate::domain::time::Millis;
-use crate::limits;
 use crate::util::rfc3339;
 use crate::util::text::join_limited;
 
@@ -176,7 +175,6 @@ impl RollbackArgs {
         if scope.is_cluster() {
             return wait_for_staged_rollouts(cx, &applied.items, wait_for, start_ms, timeout);
         }
-        let timeout = timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
         wait_for_rollouts(cx, &applied.items, wait_for, start_ms, timeout)
     }
 }

@@ -189,7 +189,7 @@ fn generation(instance: &Workload) -> String {
     let Workload { generation, observed_generation, .. } = *instance;
     match instance.rollout.phase {
         _ if instance.node.is_empty() || instance.state == State::Unassigned => String::new(),
-        RolloutPhase::RolledBack => format!("{generation} (failed)"),
+        RolloutPhase::RolledBack | RolloutPhase::Failed => format!("{generation} (failed)"),
         _ if observed_generation < generation => format!("{generation} (pending)"),
         _ => generation.to_string(),
     }
@@ -214,6 +214,7 @@ fn message(workload: &Workload) -> String {
     let pull = workload.pull_progress.map(PullProgress::describe).unwrap_or_default();
     let failure = match &workload.failed_update {
         // The status message (`state_info`) mentions a failed update only if nothing else is wrong.
+        Some(_) if workload.reason == Reason::UpdateFailed => String::new(),
         Some(update) if workload.reason != Reason::RolledBack || workload.state_info.is_empty() => {
             format!("generation {} failed: {}", update.generation, update.message)
         }

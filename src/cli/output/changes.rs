@@ -18,7 +18,11 @@ pub(crate) fn describe(change: Change, dry_run: bool) -> String {
 /// Returns the line for an applied workload, such as `shop/web replaced (generation 2)`.
 pub(crate) fn describe_workload(item: &AppliedWorkload, dry_run: bool) -> String {
     let AppliedWorkload { key, change, generation, .. } = item;
-    let failure = item.failed_update.as_ref().map_or("", |_| ", which failed and was rolled back");
+    let failure = match &item.failed_update {
+        Some(update) if update.kept => ", which failed",
+        Some(_) => ", which failed and was rolled back",
+        None => "",
+    };
     format!("{key} {} (generation {generation}{failure})", describe(*change, dry_run))
 }
 

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use super::instance::node_of;
 use super::rollout::{RolloutWatch, WaitFor, WaitState};
 use super::{Blocker, queued_error};
-use crate::api::wire::{AppliedWorkload, DependencyCondition, DeployReason, Substate, Workload};
+use crate::api::wire::{
+    AppliedWorkload, DependencyCondition, DeployReason, Reason, Substate, Workload,
+};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::io::Io;
@@ -17,14 +19,17 @@ use crate::domain::time::Millis;
 use crate::limits;
 
 /// Waits until every applied workload is ready or has failed, or until `timeout` has passed since
-/// `start_ms`.
+/// `start_ms`. Without a `timeout`, the default one starts over while an update is within a longer
+/// period that its manifest allows.
 pub(crate) fn wait_for_rollouts(
     cx: &mut Context,
     applied: &[AppliedWorkload],
     wait_for: WaitFor,
-    start_ms: u64,
-    timeout: Millis,
+    mut start_ms: u64,
+    timeout: Option<Millis>,
 ) -> Result {
+    let is_extensible = timeout.is_none();
+    let timeout = timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS));
     let scope = &Scope::default();
     let mut watches: Vec<_> =
         applied.iter().map(|item| RolloutWatch::new(item, wait_for)).collect();
@@ -41,6 +46,10 @@ pub(crate) fn wait_for_rollouts(
             }
             other => other?,
         };
+        let is_awaited = |it: &Workload| watches.iter().any(|watch| watch.is_for(it));
+        if is_extensible && workloads.iter().any(|it| has_more_time(it) && is_awaited(it)) {
+            start_ms = now_ms;
+        }
         for watch in watches.iter_mut().filter(|watch| !watch.is_finished()) {
             let workload = workloads.iter().find(|workload| watch.is_for(workload));
             if let Some(workload) = workload.filter(|it| it.quiesced) {
@@ -65,6 +74,13 @@ pub(crate) fn wait_for_rollouts(
     drop(display);
     print_changes(cx.io, &watches, &mut printed);
     report_failures(cx, scope, &watches)
+}
+
+/// Returns true if the agent is verifying the workload's update, and has said when that will end.
+fn has_more_time(workload: &Workload) -> bool {
+    workload.reason == Reason::VerifyingRollout
+        && workload.next_attempt_at > 0
+        && !workload.engine_unreachable
 }
 
 /// Fetches, in one API request, the status of the workloads that `deploy --wait` is still waiting

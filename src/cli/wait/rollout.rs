@@ -188,7 +188,10 @@ impl RolloutWatch {
             (_, DeployReason::Stopped) => WaitState::Ready("stopped by request"),
             _ if *generation < own => describe_wait(workload),
             (_, DeployReason::RolledBack) => self.rolled_back(workload, now_ms),
-            (_, DeployReason::Removing | DeployReason::RejectedByNode) => self.failure(message),
+            (
+                _,
+                DeployReason::Removing | DeployReason::RejectedByNode | DeployReason::UpdateFailed,
+            ) => self.failure(message),
             (_, DeployReason::NotScheduled) => self.failure(&describe_failure(workload)),
             _ if self.wait_for == WaitFor::Resized => self.read_resize(workload),
             // The caller ends this wait, because it knows the other workloads of the deploy.

@@ -8,8 +8,8 @@ use crate::domain::message::Message;
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Change, WorkloadAction, Write};
 use crate::domain::record::{
-    AppliedAssignment, AppliedChange, Backoff, Desired, EngineMigration, NextStart, OneOffRun,
-    Retry, WorkloadRecord,
+    AppliedAssignment, AppliedChange, Backoff, Desired, EngineMigration, Fallback, NextStart,
+    OneOffRun, Retry, WorkloadRecord,
 };
 use crate::domain::spec::hash::spec_hash;
 use crate::domain::spec::{ItemKey, Registries, RestartPolicy, WorkloadManifest};
@@ -282,6 +282,8 @@ fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
 /// Applies `bargee start` or `restart`. A succeeded job with the restart policy `never` retries its
 /// failed update instead of running the spec from before that update again.
 fn request_start(record: &mut WorkloadRecord) {
+    // The new version of a failed update that was kept gets a fresh start too.
+    record.errors.failed_update.take_if(|failed| failed.fallback == Fallback::Kept);
     let exit = record.runs.last_exit.as_ref();
     let has_succeeded = exit.is_some_and(|exit| exit.succeeded() && !exit.forces_restart());
     if has_succeeded && record.manifest.spec.restart.policy == RestartPolicy::Never {

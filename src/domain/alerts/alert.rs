@@ -70,7 +70,7 @@ impl Alert {
         match self {
             Self::WorkloadCrashLooping(key) => format!("{key} on {agent} keeps restarting"),
             Self::WorkloadRolledBack(key, generation) => {
-                format!("update of {key} on {agent} to generation {generation} was rolled back")
+                format!("update of {key} on {agent} to generation {generation} failed")
             }
             Self::DiskPressure => format!("disk of {agent} is almost full"),
             Self::NodeDown(node) => format!("node {node} is down"),

@@ -161,7 +161,7 @@ fn payload_has_the_alertmanager_format_and_times_from_the_corrected_clock() {
         "alertname": "BargeeWorkloadRolledBack", "severity": "warning", "node": "n",
         "application": "shop", "workload": "db", "generation": "2",
     });
-    let summary = "update of shop/db on n to generation 2 was rolled back";
+    let summary = "update of shop/db on n to generation 2 failed";
     let expected = json!({
         "version": "4", "groupKey": "n", "receiver": "bargee", "status": "firing",
         "truncatedAlerts": 0, "groupLabels": {}, "commonLabels": labels, "commonAnnotations": {},

@@ -101,6 +101,15 @@ pub struct ParsedWorkload {
     pub manifest: Arc<WorkloadManifest>,
 }
 
+impl ParsedWorkload {
+    /// Returns how long a batch of the workload's rollout may take. A node may use all the time
+    /// that `spec.update` gives it without failing the batch.
+    pub fn batch_deadline(&self) -> Millis {
+        let deadline = self.stored.policy.rollout.progress_deadline;
+        Millis(deadline.0 + self.manifest.spec.extra_update_time().0)
+    }
+}
+
 /// The nodes on which a cluster workload runs: `spec.placement` in its manifest.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]

@@ -109,7 +109,9 @@ impl DependencyGraph {
     /// Returns how the workload's dependencies and dependents currently restrict it.
     pub fn gate(&self, cx: &Cx, workload: &Workload) -> DependencyGate {
         match workload.record().desired {
-            Desired::Running if workload.is_stopped_for_update() => {
+            Desired::Running
+                if workload.is_stopped_for_update() && !workload.must_not_be_interrupted() =>
+            {
                 DependencyGate::StopForDependencyUpdate
             }
             Desired::Running if unmet_dependencies(cx, &self.remote, workload).next().is_some() => {
@@ -126,6 +128,7 @@ impl DependencyGraph {
     /// version waits for dependencies. The old version cannot run once its host port has moved.
     pub fn update_old_revision_active(&self, cx: &mut Cx, uid: &Uid) {
         let now = cx.now();
+        update::wait_for_slow_dependencies(cx, uid);
         if cx.workloads.get_mut(uid).is_some_and(|workload| workload.reconsider_old_revision(now))
             && let Some(workload) = cx.workloads.get(uid)
             && will_start(cx, workload)

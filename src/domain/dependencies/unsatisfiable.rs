@@ -3,7 +3,7 @@
 
 use crate::domain::record::Desired;
 use crate::domain::spec::{Condition, CrashLoopPolicy, HealthCheck, RestartPolicy, Test};
-use crate::domain::status::{RuntimeState, State, WorkloadStatus};
+use crate::domain::status::{RolloutPhase, RuntimeState, State, WorkloadStatus};
 
 impl Condition {
     /// Returns a message with the reason and the fix if the workload `other` will never meet this
@@ -68,7 +68,7 @@ fn has_no_check(status: &WorkloadStatus) -> bool {
 /// If the agent has stopped trying to run the workload, returns the reason and the `bargee`
 /// subcommand that retries it.
 fn terminal_reason(status: &WorkloadStatus) -> Option<(&'static str, &'static str)> {
-    if status.rollout.failed_update.is_some() {
+    if status.rollout.failed_update.is_some() && status.rollout.phase != RolloutPhase::Failed {
         let reason = ("the dependency's update failed and will not be retried", "rebuild");
         return (!status.rollout.will_retry).then_some(reason);
     }

@@ -7,7 +7,9 @@ use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::Desired;
 use crate::domain::spec::{Condition, UnmetDependency};
 use crate::domain::state::Cx;
+use crate::domain::time::Millis;
 use crate::domain::workload::{Slot, Workload};
+use crate::limits;
 
 /// Returns true if `decision` takes down the workload's running container for an update, so that
 /// dependent workloads must be handled first according to their `onUpdate` setting.
@@ -87,6 +89,25 @@ pub(crate) fn release_affected_dependents(cx: &mut Cx, uid: &Uid) {
     for other in workload.take_affected_dependents() {
         cx.update(&other, |workload, _| workload.leave_update_of(uid));
         release_from_update(cx, &other, uid);
+    }
+}
+
+/// Extends the expiring wait of a workload that was stopped for a dependency's update, while that
+/// dependency still has time to become healthy. The workload would otherwise start against
+/// half-migrated data. The extension passes on to indirect dependents.
+pub(super) fn wait_for_slow_dependencies(cx: &mut Cx, uid: &Uid) {
+    let Some(workload) = cx.workloads.get(uid) else { return };
+    if workload.dependencies().wait_expires_at.is_none_or(|at| at > cx.now()) {
+        return;
+    }
+    let keys = workload.record().manifest.spec.depends_on.keys();
+    let waits = keys.filter_map(|key| cx.workloads.by_key(key)).filter_map(|other| {
+        let deadline = other.awaits_health_until();
+        let deadline = deadline.map(|at| at + Millis(limits::DEPENDENTS_WAIT_MS));
+        deadline.or(other.dependencies().wait_expires_at)
+    });
+    if let Some(at) = waits.max() {
+        cx.update(uid, |workload, _| workload.extend_dependency_wait(at));
     }
 }
 

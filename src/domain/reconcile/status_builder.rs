@@ -185,6 +185,8 @@ fn rollout_phase(workload: &Workload) -> RolloutPhase {
         RolloutPhase::Progressing
     } else if workload.update_in_backoff() {
         RolloutPhase::RolledBack
+    } else if workload.kept_update().is_some() {
+        RolloutPhase::Failed
     } else if record.observed_generation < record.generation {
         RolloutPhase::Progressing
     } else if workload.is_verifying_rollout() {
@@ -334,7 +336,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     let record = workload.record();
     let unhealthy = workload.health().and_then(HealthResult::error_message);
     if workload.is_being_stopped() {
-        let cause = match unhealthy.filter(|_| workload.stop_is_for_health()) {
+        let cause = match workload.health_failure().filter(|_| workload.stop_is_for_health()) {
             Some(error) => StopCause::Unhealthy { error, rollback: workload.can_roll_back() },
             None if workload.must_stop_for_disconnect(context.now.instant) => StopCause::Disconnect,
             None if workload.must_stop_for_timeout() => StopCause::Timeout,
@@ -356,14 +358,23 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     if workload.needs_update() || workload.update_catalog_wait().is_some() {
         return summary(State::RunningOk, RuntimeState::Updating, updating(workload, context));
     }
+    if let Some(failed) = workload.kept_update() {
+        return running(StatusReason::UpdateKept { error: failed.reason.clone() });
+    }
+    if let Some(deadline) = workload.awaits_health_until() {
+        return running(StatusReason::AwaitingHealth { unhealthy }).until(Some(deadline));
+    }
     if workload.is_verifying_rollout() {
         let replacement = match workload.is_verifying_rebuild() {
             true => Replacement::Rebuild,
             false => Replacement::Update(record.observed_generation),
         };
-        let (needs_health, period) =
-            (record.manifest.spec.check().is_some(), context.timing.stable);
-        return running(StatusReason::Verifying { replacement, needs_health, period });
+        let spec = &record.manifest.spec;
+        let (needs_health, period) = (spec.check().is_some(), workload.verify_period(context));
+        // Clients that wait for the update need to know if it takes longer than usual.
+        let ends_at = spec.update.verify_for.and(workload.stable_at(context));
+        return running(StatusReason::Verifying { replacement, needs_health, period })
+            .until(ends_at);
     }
     running(StatusReason::Running { unhealthy, crash_looping: record.runs.crash_looping })
 }

@@ -298,6 +298,8 @@ pub struct RunHealth {
     /// True if the container had already been healthy for long enough to count as stable (30 s by
     /// default) before its health status last changed.
     pub was_stable: bool,
+    /// True if the container had been healthy before its health status last changed.
+    pub was_healthy: bool,
 }
 
 impl RunHealth {
@@ -316,7 +318,13 @@ impl RunHealth {
             return Some(same.clone());
         }
         let stable_reached = known.is_some_and(|known| known.is_stable(now, stable));
-        Some(Self { health: result.health, since: now, was_stable: stable_reached })
+        let was_healthy = known.is_some_and(Self::has_been_healthy);
+        Some(Self { health: result.health, since: now, was_stable: stable_reached, was_healthy })
+    }
+
+    /// Returns true if the container has been healthy at any point since it started.
+    pub(crate) fn has_been_healthy(&self) -> bool {
+        self.was_healthy || self.health == Health::Healthy
     }
 
     /// Returns true if the container has been continuously healthy for the duration `stable` at any

@@ -300,6 +300,8 @@ pub struct FailedUpdate {
     pub attempts: u32,
     /// Whether and when the update is attempted again.
     pub retry: Retry,
+    /// Which version the workload has fallen back to.
+    pub fallback: Fallback,
     /// The last lines of output from the failed container.
     pub output: FailureOutput,
     /// True if the update's container exited just before the agent shut down. If the device then
@@ -307,11 +309,28 @@ pub struct FailedUpdate {
     pub maybe_shutdown: bool,
 }
 
+/// Which version a workload falls back to after a failed update.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "camelCase")]
+pub enum Fallback {
+    /// The previous version was restored, or was never stopped.
+    #[default]
+    Previous,
+    /// The previous version was restored after the new one had run, and has not yet run for
+    /// `update.verifyFor`.
+    Unverified,
+    /// The previous version crashed after the rollback. The update is applied again, and is not
+    /// rolled back a second time.
+    Crashed,
+    /// The new version stays, although it has failed.
+    Kept,
+}
+
 /// Whether and when a failed update is retried.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Retry {
     /// The update is retried only on request, because the engine rejected the spec as invalid, or
-    /// the new container ran and failed under the restart policy `never`.
+    /// the new container ran and failed and may not be safe to run again.
     Never,
     /// The update is retried at this time.
     At(BootScopedInstant),

@@ -29,7 +29,7 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         env_files, dotenv_files, ports, expose, mounts, configs, catalog, network, health_check,
         security_context, log,
         // These only affect what the agent does.
-        registry: _, pull: _, restart: _, rerun: _, update_strategy: _, stop: _, depends_on: _,
+        registry: _, pull: _, restart: _, rerun: _, update: _, stop: _, depends_on: _,
         schedule: _,
         // Limits are changed in place.
         resources: _,

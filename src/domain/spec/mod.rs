@@ -11,6 +11,7 @@ pub mod network;
 mod registry;
 pub mod secret_digest;
 pub mod security;
+mod update;
 pub mod workload;
 
 pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, ItemSpec};
@@ -22,8 +23,9 @@ pub use network::{Attachment, HostAddress, Network, NetworkOptions, StaticAddres
 pub use registry::{CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret};
 pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
 pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+pub use update::{OnUpdateFailure, UpdateSpec, UpdateStrategy};
 pub use workload::{
     CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Port, Protocol, PullPolicy,
-    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, StringMap, UpdateStrategy,
-    ValidationError, WorkloadManifest, string_map,
+    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, StringMap, ValidationError,
+    WorkloadManifest, string_map,
 };

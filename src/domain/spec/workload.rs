@@ -14,6 +14,7 @@ use super::health_check::HealthCheck;
 use super::mount::{InlineConfig, MountOptions, VolumeNaming};
 use super::network::Network;
 use super::security::SecurityContext;
+use super::update::UpdateSpec;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::time::Millis;
 use crate::limits;
@@ -110,8 +111,8 @@ pub struct Spec {
     pub restart: RestartSpec,
     /// Whether a job that succeeded runs again after a reboot.
     pub rerun: Rerun,
-    /// How an update to another image replaces the container.
-    pub update_strategy: UpdateStrategy,
+    /// How an update replaces the container, and what happens if it fails.
+    pub update: UpdateSpec,
     /// The signal that stops the container, and the grace period before SIGKILL.
     pub stop: StopSpec,
     /// The container's health check. With `None`, the image's own check applies, and its result is
@@ -331,16 +332,6 @@ pub enum Rerun {
     Boot,
 }
 
-/// How an update to another image replaces a workload's container.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum UpdateStrategy {
-    /// Pull the new image while the old container keeps running.
-    #[default]
-    PullFirst,
-    /// Remove the old container and its image before pulling the new image.
-    RemoveFirst,
-}
-
 /// How a workload's container is stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StopSpec {
@@ -437,7 +428,7 @@ impl Spec {
             network: Network::Bridge,
             restart: RestartSpec::default(),
             rerun: Rerun::default(),
-            update_strategy: UpdateStrategy::default(),
+            update: UpdateSpec::default(),
             stop: StopSpec::default(),
             health_check: None,
             resources: Resources::default(),

@@ -70,6 +70,16 @@ pub enum StatusReason {
         /// How long the new container must stay running, or healthy, to complete the rollout.
         period: Millis,
     },
+    /// The new container is not healthy yet, and is left alone until its progress deadline.
+    AwaitingHealth {
+        /// The health check failure, if the container is unhealthy.
+        unhealthy: Option<Message>,
+    },
+    /// The update failed, and its new version is running because it was not rolled back.
+    UpdateKept {
+        /// Why the update failed.
+        error: Message,
+    },
     /// The update to manifest generation `generation` failed, and the agent rolled the workload
     /// back to its previous manifest.
     RolledBack {
@@ -269,6 +279,8 @@ impl StatusReason {
             Self::Verifying { replacement, needs_health, period } => {
                 verifying(*replacement, *needs_health, *period).into()
             }
+            Self::AwaitingHealth { unhealthy } => awaiting_health(unhealthy.as_ref(), &when),
+            Self::UpdateKept { error } => kept_update(error),
             Self::RolledBack { generation, error, next_attempt, unhealthy } => {
                 let failure = rolled_back(*generation, error, *next_attempt, &when);
                 unhealthy.clone().unwrap_or_default().and(failure)
@@ -372,6 +384,17 @@ fn verifying(replacement: Replacement, needs_health: bool, period: Millis) -> St
         "verifying the rollout: {subject} must {goal} for {period} before the previous container \
          is removed"
     )
+}
+
+fn awaiting_health(unhealthy: Option<&Message>, when: &str) -> Message {
+    let deadline = if when.is_empty() { String::new() } else { format!(" (deadline{when})") };
+    let wait = format!("waiting for the new container to become healthy{deadline}");
+    Message::from(wait).and(unhealthy.cloned().unwrap_or_default())
+}
+
+/// Describes an update that failed with `error` and whose new version stays.
+pub(crate) fn kept_update(error: &Message) -> Message {
+    Message::from("the update failed and was not rolled back: ").then(error)
 }
 
 fn rolled_back(generation: u64, error: &Message, next_attempt: Option<u32>, when: &str) -> Message {

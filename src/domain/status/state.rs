@@ -213,10 +213,12 @@ pub enum Reason {
     Unhealthy,
     /// A new container is being prepared for an update or rebuild.
     Updating,
-    /// The new container is running and can still be rolled back.
+    /// The new container is running, and its update can still fail.
     VerifyingRollout,
     /// The update failed, and the previous generation is running.
     RolledBack,
+    /// The update failed, and its new version is running because it was not rolled back.
+    UpdateFailed,
     /// The container exited and is restarted without delay.
     Restarting,
     /// The container exited and is restarted at `nextAttemptAt`.

@@ -276,6 +276,8 @@ pub enum RolloutPhase {
     Complete,
     /// The update failed, and is not being retried at the moment.
     RolledBack,
+    /// The update failed, and its new version stays.
+    Failed,
 }
 
 /// A change of resource limits that the engine rejected.

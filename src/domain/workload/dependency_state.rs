@@ -87,7 +87,7 @@ pub struct Readiness {
     /// True if the workload needs its own dependencies, because it is running or about to start.
     pub needs_dependencies: bool,
     /// True if the workload is running while its update is still being prepared, so the new
-    /// container cannot start yet.
+    /// container cannot start yet, or if its new container still has time to become healthy.
     pub preparing_update: bool,
 }
 
@@ -115,7 +115,8 @@ impl Readiness {
                 && workload.needs_update()
                 && !is_update_stalled,
             needs_dependencies,
-            preparing_update: workload.is_preparing_update(context),
+            preparing_update: workload.is_preparing_update(context)
+                || workload.must_not_be_interrupted(),
         }
     }
 
@@ -244,6 +245,19 @@ impl Workload {
             || self.is_engine_lost()
             || self.lease_problem(now).is_some();
         self.record.desired == Desired::Running && is_due && !is_failing && !is_waiting
+    }
+
+    /// Returns true if a dependency's update may not stop the running container, because it is new
+    /// and may be migrating its data.
+    pub fn must_not_be_interrupted(&self) -> bool {
+        self.awaits_health_until().is_some()
+            && !self.needs_update()
+            && !self.stop_is_recorded(Slot::Current)
+    }
+
+    /// Makes a workload that was stopped for a dependency's update wait at least until `at`.
+    pub fn extend_dependency_wait(&mut self, at: BootInstant) {
+        self.dependencies.wait_expires_at = self.dependencies.wait_expires_at.max(Some(at));
     }
 
     /// Expires the workload's dependency waits. Returns true if its old revision has exited or the

@@ -5,7 +5,7 @@ use super::Workload;
 use crate::domain::status::reason::crash_loop_description;
 
 use crate::domain::protocol::Level;
-use crate::domain::record::Retry;
+use crate::domain::record::{FailedUpdate, Retry};
 use crate::domain::spec::CrashLoopPolicy;
 use crate::domain::timing::Context;
 
@@ -48,8 +48,16 @@ impl Workload {
     fn failure_log_line(&self, context: Context) -> String {
         let key = &self.record.manifest.key;
         let error = self.record.errors.last.full();
-        let Some(failed) = self.failed_update().filter(|failed| failed.reason.full() == error)
-        else {
+        let generation = self.record.generation;
+        let is_new = |failed: &&FailedUpdate| failed.at_ms == self.record.errors.last_at_ms;
+        if let Some(FailedUpdate { reason, .. }) = self.kept_update().filter(is_new) {
+            let reason = reason.full();
+            return format!(
+                "{key}: update to generation {generation} failed and is kept: {reason}"
+            );
+        }
+        let rolled_back = self.failed_update().filter(|_| self.kept_update().is_none());
+        let Some(failed) = rolled_back.filter(|failed| failed.reason.full() == error) else {
             return format!("{key}: {error}");
         };
         let next = match &failed.retry {
@@ -62,7 +70,6 @@ impl Workload {
             }
             Retry::Now => format!("starting attempt {} now", failed.attempts + 1),
         };
-        let generation = failed.generation;
         format!(
             "{key}: update to generation {generation} failed and was rolled back: {error}; {next}"
         )

@@ -248,7 +248,7 @@ impl Workload {
         let Some(container) = self.container_or_revision(slot) else { return };
         let known = container.run.as_ref().filter(|run| run.started_at_ns == details.started_at_ns);
         let health = known.and_then(|run| run.health.as_ref());
-        let stable = context.timing.stable;
+        let stable = self.stable_period(context);
         let run = Run {
             started_at_ns: details.started_at_ns,
             since: known.map_or(since, |run| run.since.clone()),

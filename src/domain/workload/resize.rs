@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::domain::message::Message;
 use crate::domain::protocol::OperationKind;
-use crate::domain::record::{AppliedResources, ContainerRecord, ResourceUpdate};
+use crate::domain::record::{AppliedResources, ContainerRecord, Fallback, ResourceUpdate};
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind};
 use crate::domain::spec::Resources;
 use crate::domain::status::RejectedResize;
@@ -142,7 +142,8 @@ impl Workload {
         container.resources =
             AppliedResources { limits, resized: true, unconfirmed: None, retry_at: None };
         let uses_desired_spec = slot == Slot::Current && container.spec_hash == desired_hash;
-        if uses_desired_spec && self.failed_update().is_some() && !self.update_in_backoff() {
+        let is_retry = self.fallback() == Some(Fallback::Previous) && !self.update_in_backoff();
+        if uses_desired_spec && is_retry {
             // The engine has now accepted the resource limits that it rejected earlier, so clear
             // the failed update that recorded the rejection.
             self.record.edit().errors.failed_update = None;

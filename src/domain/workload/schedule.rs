@@ -34,6 +34,7 @@ impl Workload {
         self.expire_crash_loop(context);
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
+        self.check_progress(context);
         self.check_stable(context);
         self.watch_new_limits(context);
         self.expire_call_failure(context);
@@ -77,6 +78,7 @@ impl Workload {
             self.update_retry_at(),
             self.resize_retry_at(),
             self.stable_at(context),
+            self.awaits_health_until(),
             self.limits_verified_at(),
             self.crash_loop_ends_at(context),
             self.timeout_at(context),

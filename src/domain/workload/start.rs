@@ -281,6 +281,7 @@ impl Workload {
         backoff.failures = backoff.failures.saturating_add(1);
         backoff.rejections = if is_rejected { backoff.rejections.saturating_add(1) } else { 0 };
         self.record_error(error.to_string(), context);
+        self.keep_after_failed_start(context);
         if !self.finish_failed_one_off(slot, error) {
             self.back_off(context);
         }

@@ -109,7 +109,7 @@ fn container_config(
         // The agent has resolved these into `request.env` and the mounts.
         env: _, env_files: _, dotenv_files: _, configs: _, catalog: _,
         // The agent implements these itself.
-        registry: _, pull: _, platform: _, restart: _, rerun: _, update_strategy: _, depends_on: _,
+        registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,
         schedule: _, health_check: _,
         // The CRI has no list of exposed ports.
         expose: _,

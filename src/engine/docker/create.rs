@@ -24,7 +24,7 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         // The agent has resolved these into `new.env` and the mounts.
         env: _, env_files: _, dotenv_files: _, configs: _, catalog: _,
         // The agent implements these itself.
-        registry: _, pull: _, platform: _, restart: _, rerun: _, update_strategy: _, depends_on: _,
+        registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,
         schedule: _,
     } = &new.manifest.spec;
     let env: Vec<_> = new.env.iter().map(|(name, value)| format!("{name}={value}")).collect();

@@ -131,3 +131,10 @@ fn export_parses_to_the_same_objects() {
     assert_eq!((documents.nodes.len(), documents.registries.len()), (2, 2));
     assert_eq!(for_cluster(&export(&documents), None), Ok(documents));
 }
+
+#[test]
+fn cluster_may_not_roll_back_an_update_that_is_to_be_kept() {
+    let text = workload("  update: {onFailure: keep}\n  rollout: {onFailure: rollback}\n");
+    let errors = for_cluster(&text, Some(&on_node("a"))).err().unwrap();
+    assert!(errors[0].contains("spec.rollout.onFailure: "), "{errors:?}");
+}

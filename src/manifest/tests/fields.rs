@@ -424,6 +424,17 @@ fn update_strategy_is_stored_and_needs_a_pull_policy_that_pulls() {
 }
 
 #[test]
+fn update_settings_are_stored_unless_they_have_their_defaults() {
+    let update = "  update: {verifyFor: 2m, progressDeadline: 1h, onFailure: keep}\n";
+    let manifest = accepted(&workload(update));
+    let periods = (manifest.spec.update.verify_for, manifest.spec.update.progress_deadline);
+    assert_eq!((periods.0.unwrap().0, periods.1.unwrap().0), (120_000, 3_600_000));
+    assert_eq!(parse_stored(&manifest.json), Ok(manifest));
+    let defaults = workload("  update: {verifyFor: 30s, onFailure: rollback}\n");
+    assert_eq!(accepted(&defaults), accepted(&workload("")));
+}
+
+#[test]
 fn validates_sizes_durations_and_counts() {
     let size = "must be a size such as 64Mi, 1Gi, 500k or a number of bytes, found";
     let duration = "must be a duration such as 500ms, 10s, 2m or 1h30m, found";

@@ -11,10 +11,10 @@ use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
     CatalogItem, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources, RestartPolicy,
-    RestartSpec, Spec, StopSpec, StringMap, UpdateStrategy, WorkloadManifest, engine_support,
-    image_ref, string_map,
+    RestartSpec, Spec, StopSpec, StringMap, UpdateSpec, UpdateStrategy, WorkloadManifest,
+    engine_support, image_ref, string_map,
 };
-use crate::limits::{DEFAULT_SCHEDULE, RESTART_DELAY_MIN_MS};
+use crate::limits::{DEFAULT_SCHEDULE, MIN_STABLE_MS, MIN_UPDATE_PERIOD_MS, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
 use crate::manifest::placement::{self, ClusterFields};
 use crate::manifest::quantity::{self, duration, number, size};
@@ -245,7 +245,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         resources: members.or_default("resources", resources),
         log: members.or_default("log", log),
         rerun: members.or_default("rerun", |field| rerun(field, policy)),
-        update_strategy: members.or_default("update", |field| update(field, pull)),
+        update: members.or_default("update", |field| update(field, pull)),
         stop: members.or_default("stop", stop),
         health_check: members.optional("healthCheck", |field| health::health_check(field, policy)),
         schedule: members.or("schedule", DEFAULT_SCHEDULE, number(0..=SCHEDULE_MAX)),
@@ -262,6 +262,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     let spec = networks::depend_on_owner(&members, members.if_valid(spec)?, context)?;
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     placement::check_reschedule_after(field, &cluster_fields, &spec)?;
+    placement::check_on_failure(field, &cluster_fields, &spec)?;
     Some((spec, cluster_fields))
 }
 
@@ -312,13 +313,20 @@ fn rerun(field: &Field, policy: Option<RestartPolicy>) -> Option<Rerun> {
     Some(rerun)
 }
 
-fn update(field: &Field, pull: PullPolicy) -> Option<UpdateStrategy> {
+fn update(field: &Field, pull: PullPolicy) -> Option<UpdateSpec> {
     let members = field.members(&schema::UPDATE)?;
     let strategy = members.or_default("strategy", choice(enums::UPDATE_STRATEGY));
+    let verify_for = members.optional("verifyFor", duration(MIN_UPDATE_PERIOD_MS));
+    let update = UpdateSpec {
+        strategy,
+        verify_for: verify_for.filter(|period| period.0 != MIN_STABLE_MS),
+        progress_deadline: members.optional("progressDeadline", duration(MIN_UPDATE_PERIOD_MS)),
+        on_failure: members.or_default("onFailure", choice(enums::ON_UPDATE_FAILURE)),
+    };
     if strategy == UpdateStrategy::RemoveFirst && pull == PullPolicy::Never {
         return field.reject("the strategy remove-first has to pull images, but pull is never");
     }
-    members.if_valid(strategy)
+    members.if_valid(update)
 }
 
 fn stop(field: &Field) -> Option<StopSpec> {

@@ -11,7 +11,7 @@ use super::{catalog, configs, depends, devices, health, kernel, networks, ports,
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
     Check, EnvFile, HealthCheck, ItemKind, LogSpec, Resources, RestartSpec, SecurityContext, Spec,
-    StopSpec, StringMap, Ulimit, UpdateStrategy,
+    StopSpec, StringMap, Ulimit, UpdateSpec,
 };
 use crate::manifest::enums;
 use crate::util::size::format_size;
@@ -94,7 +94,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
     let Spec {
         image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
         runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
-        restart, rerun, update_strategy, stop, health_check, resources, security_context,
+        restart, rerun, update, stop, health_check, resources, security_context,
         depends_on, schedule, log,
     } = spec;
     let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy } = restart;
@@ -106,10 +106,6 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("stuck", enums::name_of(enums::STUCK, crash_loop_policy));
     let StopSpec { signal, grace } = stop;
     let stop = Object::default().with("signal", signal).with("grace", grace.to_string());
-    // Omit the default update strategy, so that an older agent can still read the stored manifest.
-    let strategy = Some(update_strategy).filter(|one| **one != UpdateStrategy::default());
-    let update = Object::default()
-        .with("strategy", strategy.map(|one| enums::name_of(enums::UPDATE_STRATEGY, one)));
     let LogSpec { driver, max_size_bytes, max_files, options } = log;
     let log = Object::default()
         .with("driver", driver)
@@ -142,12 +138,26 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("resources", resources_json(resources))
         .with("restart", restart)
         .with("rerun", enums::name_of(enums::RERUN, rerun))
-        .with("update", update)
+        .with("update", update_json(update))
         .with("stop", stop)
         .with("healthCheck", health_check.as_ref().map(health_check_json))
         .with("dependsOn", depends::render(depends_on, &key.application))
         .with("schedule", schedule)
         .with("log", log)
+}
+
+/// Renders `spec.update` without its defaults, so that manifests which an older agent has stored
+/// keep their text.
+fn update_json(update: &UpdateSpec) -> Object {
+    let UpdateSpec { strategy, verify_for, progress_deadline, on_failure } = update;
+    let default = UpdateSpec::default();
+    let strategy = Some(strategy).filter(|one| **one != default.strategy);
+    let on_failure = Some(on_failure).filter(|one| **one != default.on_failure);
+    Object::default()
+        .with("strategy", strategy.map(|one| enums::name_of(enums::UPDATE_STRATEGY, one)))
+        .with("verifyFor", verify_for.map(|period| period.to_string()))
+        .with("progressDeadline", progress_deadline.map(|period| period.to_string()))
+        .with("onFailure", on_failure.map(|one| enums::name_of(enums::ON_UPDATE_FAILURE, one)))
 }
 
 fn env_json<'a>(

@@ -17,8 +17,8 @@ use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{
     Backoff, BootScopedInstant, ContainerRecord, Errors, Exit, ExitReason, FailedUpdate,
-    FailureOutput, NextStart, RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run,
-    RunHealth, RunHistory, StopRequest, WorkloadRecord,
+    FailureOutput, Fallback, NextStart, RequestCount, Requests, RestartHistory, Retry,
+    RollbackTarget, Run, RunHealth, RunHistory, StopRequest, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::time::BootInstant;
@@ -226,6 +226,8 @@ struct HealthRow {
     since_ms: u64,
     #[serde(rename = "proved", default, skip_serializing_if = "is_default")]
     was_stable: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    was_healthy: bool,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
@@ -288,6 +290,8 @@ struct FailedUpdateRow {
     retry_at: Option<InstantRow>,
     #[serde(default, skip_serializing_if = "is_default")]
     retries_now: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    fallback: Fallback,
     #[serde(default, skip_serializing_if = "is_default")]
     maybe_shutdown: bool,
 }
@@ -508,15 +512,16 @@ impl RunRow {
 
 impl HealthRow {
     fn from_domain(run: &RunHealth) -> Self {
-        let RunHealth { health, since, was_stable } = run;
-        Self { health: health.as_str().into(), since_ms: since.0, was_stable: *was_stable }
+        let RunHealth { health, since, was_stable, was_healthy } = *run;
+        Self { health: health.as_str().into(), since_ms: since.0, was_stable, was_healthy }
     }
 
     /// Decodes a container's stored health status. Returns `None` for a value written by a newer
     /// version of bargee, so that the agent asks the engine instead.
     fn into_domain(self) -> Option<RunHealth> {
         let health = Health::parse(&self.health)?;
-        Some(RunHealth { health, since: BootInstant(self.since_ms), was_stable: self.was_stable })
+        let Self { was_stable, was_healthy, .. } = self;
+        Some(RunHealth { health, since: BootInstant(self.since_ms), was_stable, was_healthy })
     }
 }
 
@@ -606,6 +611,7 @@ impl FailedUpdateRow {
                 Retry::Never | Retry::Now => None,
             },
             retries_now: failed.retry == Retry::Now,
+            fallback: failed.fallback,
             maybe_shutdown: failed.maybe_shutdown,
         }
     }
@@ -616,6 +622,7 @@ impl FailedUpdateRow {
             reason: Message::from_stored(self.cause),
             at_ms: self.at_ms,
             attempts: self.attempts,
+            fallback: self.fallback,
             maybe_shutdown: self.maybe_shutdown,
             retry: match self.retry_at {
                 Some(at) => Retry::At(at.into_domain()),

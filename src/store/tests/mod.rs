@@ -17,7 +17,7 @@ use crate::domain::ids::{
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
     AppliedResources, Backoff, BootScopedInstant, ContainerRecord, Desired, Entry as JournalEntry,
-    Errors, Exit, ExitReason, FailedUpdate, FailureOutput, Intent, NextStart, OneOffRun,
+    Errors, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback, Intent, NextStart, OneOffRun,
     RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, Seq,
     StopRequest, WorkloadRecord,
 };
@@ -271,6 +271,7 @@ fn full_record(number: u64) -> WorkloadRecord {
                 at_ms: 12,
                 attempts: 2,
                 retry: Retry::At(boot_scoped_instant()),
+                fallback: Fallback::Crashed,
                 maybe_shutdown: false,
             })),
         },
@@ -316,6 +317,7 @@ fn container_record(number: u64) -> ContainerRecord {
                 health: Health::Unhealthy,
                 since: BootInstant(7),
                 was_stable: true,
+                was_healthy: true,
             }),
         }),
         stable: true,

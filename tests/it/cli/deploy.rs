@@ -283,6 +283,19 @@ fn default_timeout_covers_a_slow_pull_and_the_verification() {
 }
 
 #[test]
+fn default_timeout_covers_a_migration_and_a_kept_update_fails() {
+    assert_snapshot!(deploy_web("deploy -f - --wait", |now| modified(verifying(), |status| {
+        if now < 300_000 {
+            status.reason = StatusReason::AwaitingHealth { unhealthy: None };
+            status.next_attempt = Some(bargee::domain::time::BootInstant(u64::from(u32::MAX)));
+        } else {
+            status.rollout.phase = RolloutPhase::Failed;
+            status.rollout.failed_update = Some((2, "exited with code 1".into()));
+        }
+    })));
+}
+
+#[test]
 fn wait_times_out_during_a_pull() {
     assert_snapshot!(deploy_web("deploy -f - --wait=90s", |_| pulling(0)));
 }

@@ -10,6 +10,7 @@ mod containerd;
 mod control_plane;
 pub mod convergence;
 mod create;
+mod data_migration;
 mod dependencies;
 mod drain;
 mod engine_detection;

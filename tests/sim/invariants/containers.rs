@@ -7,6 +7,7 @@ use bargee::domain::ids::{ContainerId, OperationId, Uid};
 use bargee::domain::protocol::{Effect, Operation, OperationKind, Signal};
 use bargee::domain::record::{ContainerRecord, Desired, Entry, WorkloadRecord};
 use bargee::domain::runtime::{ContainerState, Health};
+use bargee::domain::spec::OnUpdateFailure;
 use bargee::domain::spec::hash::spec_hash;
 use bargee::domain::status::State;
 use bargee::testkit::FakeContainer;
@@ -174,9 +175,14 @@ impl World {
                 cause == ExitCause::Signal && !self.engine.missing_network.contains(&container.id)
             }
         };
+        // With `onFailure: keep`, a replacement that has run stays even if it fails.
+        let manifest = self.store.durable.records.get(uid).map(|record| &record.manifest);
+        let is_kept = manifest.is_some_and(|it| it.spec.update.on_failure == OnUpdateFailure::Keep);
         let replacement_is_stable = self.engine.runs.iter().any(|(id, other)| {
             let is_later = *id != container.id && other.started_at >= run.started_at;
-            is_later && self.engine.owners.get(id) == Some(uid) && other.is_stable_at(self.now)
+            is_later
+                && self.engine.owners.get(id) == Some(uid)
+                && (is_kept || other.is_stable_at(self.now))
         });
         let is_duplicate =
             |other: &FakeContainer| other.owner() == Some(uid) && other.id != container.id;

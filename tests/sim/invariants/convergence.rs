@@ -150,9 +150,10 @@ impl World {
     }
 
     /// Returns true if the workload's update failed, and may never be retried because the engine
-    /// rejected it as invalid or the restart policy is `never`.
+    /// rejected it as invalid or the new version may run only once.
     pub fn update_failed_for_good(&self, status: &WorkloadStatus) -> bool {
-        let is_run_once = status.manifest.spec.restart.policy == RestartPolicy::Never;
+        let spec = &status.manifest.spec;
+        let is_run_once = spec.restart.policy == RestartPolicy::Never || spec.has_writable_mount();
         status.rollout.failed_update.as_ref().is_some_and(|(g, _)| *g == status.generation)
             && (self.may_have_been_rejected(&status.manifest.spec.image)
                 || is_run_once && !status.rollout.will_retry)

@@ -16,7 +16,7 @@ use crate::domain::message::Message;
 use crate::domain::report::{DependencyStatus, Details, FailedUpdate, InstanceStatus, LastExit};
 use crate::domain::status::node::CONNECTING_MESSAGE;
 use crate::domain::status::{
-    NodeStatus, RejectedResize, Replacement, State, StatusReason, WorkloadStatus,
+    NodeStatus, RejectedResize, Replacement, RolloutPhase, State, StatusReason, WorkloadStatus,
 };
 use crate::domain::time::Now;
 
@@ -195,6 +195,7 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
             generation: update.generation,
             message: visible_text(&update.message.join(), role),
             will_retry: update.will_retry,
+            kept: details.rollout_phase == Some(RolloutPhase::Failed),
             output: if role == Role::Admin { update.output } else { Vec::new() },
             output_pending: update.output_pending,
         }),
@@ -236,7 +237,7 @@ mod tests {
     use crate::domain::record::{AppliedAssignment, Exit, ExitReason};
     use crate::domain::runtime::{Health, PullErrorReason};
     use crate::domain::spec::{Condition, Dependency, OnUpdate};
-    use crate::domain::status::{ClusterInstanceStatus, RolloutPhase};
+    use crate::domain::status::ClusterInstanceStatus;
     use crate::domain::time::BootInstant;
 
     const NOW: Now = Now { instant: BootInstant(0), wall_ms: 0 };

@@ -48,7 +48,10 @@ fn from_update_state(item: &wire::Workload, update: Option<&UpdateState>) -> Dep
             DeployReason::Completed.because("")
         }
         Some(UpdateState::Verified) => DeployReason::Ready.because(""),
-        Some(UpdateState::Failed(error)) => match item.failed_update {
+        Some(UpdateState::Failed(error)) => match &item.failed_update {
+            Some(update) if update.kept => {
+                DeployReason::UpdateFailed.because(untrusted::text(error))
+            }
             Some(_) => DeployReason::RolledBack.because(untrusted::text(error)),
             None => DeployReason::ContainerFailed.because(untrusted::text(error)),
         },

@@ -62,7 +62,7 @@ pub fn rollout_with_instances(
         message,
         can_resume: status.can_resume,
         batch: status.batch,
-        progress_deadline_ms: workload.stored.policy.rollout.progress_deadline.0,
+        progress_deadline_ms: workload.batch_deadline().0,
         total: counts.total,
         updated: counts.updated,
         updating: counts.updating,

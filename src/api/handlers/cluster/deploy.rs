@@ -55,7 +55,12 @@ fn failed_update(coordinator: &Coordinator, key: &str) -> Option<wire::FailedUpd
     let found = coordinator.read(|view| find_instances(view, &target, Role::Admin)).ok()?.ok()?;
     let mut instances = found.items.into_iter();
     instances
-        .find(|instance| instance.rollout.phase == wire::RolloutPhase::RolledBack)?
+        .find(|instance| {
+            matches!(
+                instance.rollout.phase,
+                wire::RolloutPhase::RolledBack | wire::RolloutPhase::Failed
+            )
+        })?
         .failed_update
 }
 

@@ -139,7 +139,7 @@ fn plan_step(
         return None;
     };
     let (generation, number) = (stored.generation, batch.as_ref().map_or(0, |batch| batch.number));
-    let (stage, timeout) = ((generation, number), stored.policy.rollout.progress_deadline);
+    let (stage, timeout) = ((generation, number), workload.batch_deadline());
     let previous = previous.filter(|wait| wait.stage == stage);
     let has_expired = |wait: &Wait| wait.since + timeout <= now.instant;
     let is_overdue = previous.as_ref().is_some_and(|wait| wait.can_time_out() && has_expired(wait));

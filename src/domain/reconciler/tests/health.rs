@@ -314,14 +314,16 @@ fn unhealthy_result_of_new_run_is_a_new_failure() {
 
 #[test]
 fn health_of_exited_container_is_ignored() {
-    let known = RunHealth { health: Healthy, since: BootInstant(1), was_stable: false };
+    let known =
+        RunHealth { health: Healthy, since: BootInstant(1), was_stable: false, was_healthy: false };
     let mut container = healthy_world().engine.model.containers.into_values().next().unwrap();
     container.health = Some(Unhealthy);
     let stable = crate::domain::timing::Timing::DEFAULT.stable;
     let follow = |container: &FakeContainer| {
         RunHealth::after_inspect(Some(&known), &container.details(), BootInstant(9), stable)
     };
-    let unhealthy = RunHealth { health: Unhealthy, since: BootInstant(9), was_stable: false };
+    let unhealthy =
+        RunHealth { health: Unhealthy, since: BootInstant(9), was_healthy: true, ..known };
     assert_eq!(follow(&container), Some(unhealthy));
     container.state = ContainerState::Exited;
     assert_eq!(follow(&container), Some(known.clone()));

@@ -21,7 +21,7 @@ fn worlds() -> [World; 2] {
 fn update(world: &mut World) {
     world.apply(&[&workload("web", |spec| {
         spec.image = "image:2".to_owned();
-        spec.update_strategy = UpdateStrategy::RemoveFirst;
+        spec.update.strategy = UpdateStrategy::RemoveFirst;
     })]);
 }
 
@@ -71,7 +71,7 @@ fn old_container_keeps_running_if_the_new_image_may_not_be_pulled() {
     for mut world in worlds() {
         world.apply(&[&workload("web", |spec| {
             (spec.image, spec.pull) = ("image:2".to_owned(), PullPolicy::Never);
-            spec.update_strategy = UpdateStrategy::RemoveFirst;
+            spec.update.strategy = UpdateStrategy::RemoveFirst;
         })]);
         assert_eq!(take_steps(&mut world), [""; 0]);
         assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });

@@ -179,8 +179,9 @@ impl Workload {
     /// Records the health check failure just before an unhealthy container is stopped. The failure
     /// may not be recorded yet if it began while the workload had another desired state.
     pub(super) fn record_unhealthy_stop(&mut self, context: Context) {
-        let message = self.health().and_then(HealthResult::error_message);
-        if let Some(message) = message.filter(|new| *new != self.record.errors.current) {
+        if let Some(message) =
+            self.health_failure().filter(|new| *new != self.record.errors.current)
+        {
             self.record_error(message, context);
         }
     }
@@ -197,7 +198,7 @@ impl Workload {
             return is_for_health && self.may_be_running(Slot::Current);
         }
         let spec = &self.record.manifest.spec;
-        if !self.is_unhealthy() || spec.check().is_none() {
+        if self.health_failure().is_none() {
             return false;
         }
         // Leave an unhealthy container running if the agent has given up on its crash loop, because
@@ -206,7 +207,7 @@ impl Workload {
             && spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
         // While an update is being verified, an unhealthy container is rolled back regardless of
         // its restart settings.
-        self.can_roll_back() || spec.restarts_unhealthy() && !gave_up
+        self.can_roll_back() || self.is_unhealthy() && spec.restarts_unhealthy() && !gave_up
     }
 
     /// Returns true if the current container is being stopped because it is unhealthy, and not

@@ -188,6 +188,7 @@ impl Workload {
                     self.record.edit().errors.exit = Some(Box::new(exit.clone()));
                 }
             }
+            self.keep_or_roll_forward(&exit, context);
             if self.record.manifest.spec.restart.max_retries.is_some() {
                 let failed = &mut self.record.edit().runs.failed_runs;
                 *failed = if exit.succeeded() { 0 } else { failed.saturating_add(1) };

@@ -3,7 +3,7 @@
 //! message.
 
 use crate::domain::message::Message;
-use crate::domain::record::Run;
+use crate::domain::record::{Fallback, Run};
 use crate::domain::runtime::ContainerState;
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::Context;
@@ -42,11 +42,21 @@ impl Workload {
         let not_yet_stable = self.record.current.as_ref().is_some_and(|current| !current.stable);
         // A container that keeps running after a stop request does not become stable.
         let is_stopping = self.stop_is_recorded(Slot::Current);
-        let counts = (not_yet_stable || self.has_failures_to_clear())
-            && !self.awaits_probe_result(context)
-            && !is_stopping;
+        let counts =
+            (not_yet_stable || self.has_failures_to_clear() || self.is_verifying_rollback())
+                && !self.awaits_probe_result(context)
+                && !is_stopping;
         let run = self.active_run(context).filter(|_| counts);
-        run.and_then(|run| self.ready_since(run)).map(|since| since + context.timing.stable)
+        run.and_then(|run| self.ready_since(run)).map(|since| since + self.stable_period(context))
+    }
+
+    /// Returns how long the current container must be ready to count as stable. That is
+    /// `update.verifyFor` if the outcome of an update or a rollback depends on it.
+    pub(in crate::domain::workload) fn stable_period(&self, context: Context) -> Millis {
+        let is_undecided = self.is_verifying_rollout()
+            || self.is_verifying_rollback()
+            || matches!(self.fallback(), Some(Fallback::Crashed | Fallback::Kept));
+        if is_undecided { self.verify_period(context) } else { context.timing.stable }
     }
 
     /// Returns true if the running container may be marked stable now.
@@ -88,8 +98,8 @@ impl Workload {
 
     /// Returns true if a container that has exited had stayed up and healthy long enough to count
     /// as stable. `run` describes that execution of the container.
-    pub(super) fn was_stable(&self, run: &Run, context: Context) -> bool {
-        let (now, stable) = (context.now, context.timing.stable);
+    pub(in crate::domain::workload) fn was_stable(&self, run: &Run, context: Context) -> bool {
+        let (now, stable) = (context.now, self.stable_period(context));
         match self.relevant_health(run) {
             None => self.run_duration(run, now) >= stable,
             Some(health) => health.is_stable(self.run_end(run, now), stable),

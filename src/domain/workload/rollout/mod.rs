@@ -2,6 +2,8 @@
 //! fails.
 
 pub mod failure_output;
+mod keep;
+mod progress;
 pub(crate) mod rebuild;
 pub mod recreate;
 pub(super) mod remove_first;
@@ -41,6 +43,8 @@ pub struct RolloutState {
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
     pub(super) is_verification_held: bool,
+    /// Whether the new container has missed its progress deadline.
+    progress: progress::ProgressState,
     /// When a cluster workload has run for long enough with its latest resource limits.
     limits_verified_at: Option<BootInstant>,
     /// When the workload's update last failed, if that was since the agent started.

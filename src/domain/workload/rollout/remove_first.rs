@@ -32,7 +32,7 @@ impl Workload {
     /// update does not use the strategy `remove-first`.
     pub fn remove_first_stage(&self) -> Option<&RemoveFirstStage> {
         let spec = &self.record.manifest.spec;
-        let applies = spec.update_strategy == UpdateStrategy::RemoveFirst
+        let applies = spec.update.strategy == UpdateStrategy::RemoveFirst
             && spec.pull != PullPolicy::Never
             && self.old_image().is_some()
             && self.record.next.is_none()
@@ -107,7 +107,7 @@ impl Workload {
     /// update, and the new one in a rollback whose pull has run out of space.
     pub fn pending_image_swap(&self) -> Option<ImageSwap> {
         let spec = &self.record.manifest.spec;
-        if spec.update_strategy != UpdateStrategy::RemoveFirst || self.rollout.is_image_evicted {
+        if spec.update.strategy != UpdateStrategy::RemoveFirst || self.rollout.is_image_evicted {
             return None;
         }
         if self.record.current.is_some() {

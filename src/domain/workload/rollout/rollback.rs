@@ -5,7 +5,8 @@ use std::num::NonZeroU64;
 use crate::domain::ids::ContainerId;
 use crate::domain::message::Message;
 use crate::domain::record::{
-    Backoff, BootScopedInstant, Desired, Exit, ExitReason, FailedUpdate, FailureOutput, Retry,
+    Backoff, BootScopedInstant, Desired, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback,
+    Retry,
 };
 use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
 use crate::domain::spec::{PullPolicy, RestartPolicy};
@@ -23,13 +24,13 @@ pub enum UpdateFailure {
     Rejected(Message),
     /// The update failed for a reason that may pass, so another attempt may succeed.
     Retryable(Message),
-    /// The new container ran and failed. The update is retried unless the restart policy is
-    /// `never`, because a job such as a database migration may not be safe to repeat.
+    /// The new container ran and failed. The update is not retried if the restart policy is `never`
+    /// or the workload has writable data, because a migration may not be safe to repeat.
     RunFailed(Message),
 }
 
 impl UpdateFailure {
-    fn message(&self) -> Message {
+    pub(super) fn message(&self) -> Message {
         let (Self::Rejected(message) | Self::Retryable(message) | Self::RunFailed(message)) = self;
         message.clone()
     }
@@ -47,7 +48,9 @@ impl From<&EngineError> for UpdateFailure {
 impl Workload {
     /// Returns true if a failure of the current container would now trigger a rollback.
     pub fn can_roll_back(&self) -> bool {
-        self.is_verifying_rollout() && self.record.desired == Desired::Running
+        self.is_verifying_rollout()
+            && self.record.desired == Desired::Running
+            && !self.keeps_failed_update()
     }
 
     /// Returns the failed update, if it was an update to the current generation.
@@ -56,10 +59,11 @@ impl Workload {
         failed.filter(|failed| failed.generation == self.record.generation)
     }
 
-    /// Returns true if the update to the current generation failed and is not being retried at the
-    /// moment.
+    /// Returns true if the update to the current generation was rolled back, and is not being
+    /// retried at the moment.
     pub fn update_in_backoff(&self) -> bool {
-        self.failed_update().is_some_and(|failed| failed.retry != Retry::Now)
+        self.failed_update()
+            .is_some_and(|failed| failed.retry != Retry::Now && failed.fallback != Fallback::Kept)
     }
 
     /// Returns when the failed update is retried, if a retry is scheduled.
@@ -146,7 +150,7 @@ impl Workload {
         self.fail_rebuild();
         let failed = self.container_id(Slot::Next).cloned();
         self.retire_slot(Slot::Next);
-        if !self.may_be_running(Slot::Current) {
+        if !self.may_be_running(Slot::Current) && !self.keeps_failed_update() {
             // If the old container itself came from an update that was not stable yet, roll that
             // update back too.
             self.roll_back();
@@ -185,7 +189,7 @@ impl Workload {
         }
         let vanished = || Exit::new(None, None, ExitReason::Vanished);
         let exit = self.details(Slot::Current).map_or_else(vanished, exit_from_details);
-        self.fail_verification(update_failure(&exit, context), context);
+        self.fail_verification(self.exit_failure(&exit, context), context);
     }
 
     /// Records a failed update and schedules its retry. `failed` is the update's container, if one
@@ -241,16 +245,22 @@ impl Workload {
                 _ if self.is_final_run(failure) => Retry::Never,
                 UpdateFailure::Retryable(_) | UpdateFailure::RunFailed(_) => Retry::At(at),
             },
+            fallback: match (self.fallback(), failure) {
+                (Some(Fallback::Crashed), _) => Fallback::Crashed,
+                (_, UpdateFailure::RunFailed(_)) if !self.has_finished() => Fallback::Unverified,
+                _ => Fallback::Previous,
+            },
             output: FailureOutput::for_container(container),
             maybe_shutdown: false,
         }
     }
 
-    /// Returns true if the update's container ran and failed, and the restart policy forbids
-    /// running it again.
+    /// Returns true if the update's container ran and failed, and must not run again unless the
+    /// user asks for it.
     fn is_final_run(&self, failure: &UpdateFailure) -> bool {
         matches!(failure, UpdateFailure::RunFailed(_))
-            && self.record.manifest.spec.restart.policy == RestartPolicy::Never
+            && (self.record.manifest.spec.restart.policy == RestartPolicy::Never
+                || self.has_writable_data())
     }
 
     /// Starts another attempt of a failed update once its backoff has expired. `waited_for_port` is
@@ -341,24 +351,23 @@ impl Workload {
         if exit.code().is_none() {
             self.set_observation(Slot::Current, Observation::Absent);
         }
-        if exit.unhealthy {
-            // The health check failure was recorded before the container was stopped, so reuse that
-            // message.
-            let failure = UpdateFailure::RunFailed(self.record.errors.current.clone());
-            self.fail_verification(failure, context);
-        } else {
+        if !exit.unhealthy {
             self.save_update_exit_undo(context);
-            self.fail_verification(update_failure(exit, context), context);
         }
+        self.fail_verification(self.exit_failure(exit, context), context);
         true
     }
-}
 
-/// Describes why a container exit counts as a failed update.
-pub(super) fn update_failure(exit: &Exit, context: Context) -> UpdateFailure {
-    let mut cause = exit.description();
-    if exit.failure_message().is_none() {
-        cause += &format!(" before it had run for {}", context.timing.stable);
+    /// Describes why a container exit counts as a failed update.
+    pub(super) fn exit_failure(&self, exit: &Exit, context: Context) -> UpdateFailure {
+        if exit.unhealthy {
+            // The health check failure was recorded before the container was stopped.
+            return UpdateFailure::RunFailed(self.record.errors.current.clone());
+        }
+        let mut cause = exit.description();
+        if exit.failure_message().is_none() {
+            cause += &format!(" before it had run for {}", self.verify_period(context));
+        }
+        UpdateFailure::RunFailed(cause.into())
     }
-    UpdateFailure::RunFailed(cause.into())
 }

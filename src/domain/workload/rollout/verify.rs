@@ -1,25 +1,30 @@
 //! Promotes the new container of an update, which makes it the workload's current container, and
 //! verifies that it stays up.
 //!
-//! An update keeps the old container, stopped, until the new one is stable: running for 30 s, and
-//! healthy if the manifest has a health check. A job is also stable once it exits with code 0. If
-//! the new container crashes, fails to start or turns unhealthy before then, the old one is
-//! restored and the update is retried later.
+//! An update keeps the old container, stopped, until the new one is stable: running for
+//! `update.verifyFor`, and healthy if the manifest has a health check. A job is also stable once it
+//! exits with code 0. The update fails if the new container crashes, fails to start or turns
+//! unhealthy before then.
 
 use crate::domain::message::Message;
-use crate::domain::record::RollbackTarget;
+use crate::domain::record::{Fallback, RollbackTarget};
 use crate::domain::runtime::{ContainerDetails, ContainerState, Observation};
 use crate::domain::spec::RestartPolicy;
+use crate::domain::time::Millis;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::exit::exit_from_details;
-use crate::domain::workload::rollout::rollback::update_failure;
 use crate::domain::workload::{Slot, Workload};
 
 impl Workload {
-    /// Returns true if the current container comes from an update that is not stable yet and can
-    /// still be rolled back.
+    /// Returns true if the current container comes from an update that is not stable yet, and
+    /// the previous version is still kept.
     pub fn is_verifying_rollout(&self) -> bool {
         self.record.previous.is_some()
+    }
+
+    /// Returns how long a container must be ready to complete an update or a rollback.
+    pub fn verify_period(&self, context: Context) -> Millis {
+        self.record.manifest.spec.update.verify_for.unwrap_or(context.timing.stable)
     }
 
     /// Returns true if the workload's new, not yet stable container comes from a rebuild of the
@@ -60,7 +65,8 @@ impl Workload {
         if details.state != ContainerState::Exited || details.started_at_ns == 0 {
             return;
         }
-        if details.exit_code == 0 && self.is_job() {
+        let is_kept = self.forbids_rollback() && !self.is_superseded(Slot::Next);
+        if details.exit_code == 0 && self.is_job() || is_kept {
             self.promote();
             self.classify_exit(context);
         } else if self.was_interrupted(context) || !self.was_seen_running(details) {
@@ -68,7 +74,7 @@ impl Workload {
             // failed update, so it is started again.
             self.observed.missed_events = false;
         } else if !self.is_superseded(Slot::Next) {
-            let failure = update_failure(&exit_from_details(details), context);
+            let failure = self.exit_failure(&exit_from_details(details), context);
             self.save_update_exit_undo(context);
             self.fail_update(failure, context);
         }
@@ -113,6 +119,11 @@ impl Workload {
         // Otherwise, after an agent crash, a container that exited in the meantime would look as if
         // it had never worked and would not be kept for rollback.
         current.stable = true;
+        if self.is_verifying_rollback()
+            && let Some(failed) = &mut self.record.edit().errors.failed_update
+        {
+            failed.fallback = Fallback::Previous;
+        }
         if is_desired && self.record.edit().errors.failed_update.take().is_some() {
             self.record.edit().errors.current = Message::default();
         }

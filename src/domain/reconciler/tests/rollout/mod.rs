@@ -13,6 +13,7 @@ mod rebuild;
 mod recreate;
 mod result;
 mod retries;
+mod settings;
 
 const MINUTE: u64 = 60_000;
 

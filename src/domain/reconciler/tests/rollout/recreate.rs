@@ -153,6 +153,7 @@ fn rollback_recreates_container_of_old_revision() {
         assert_eq!(status.next_attempt, Some(BootInstant(world.now + 5 * MINUTE)));
         // After a rollback, the agent replaces each exited container with a new one created from
         // the old manifest, even after an agent restart.
+        world.advance(30_000);
         world.exit("web", 1);
         world.advance(20_000);
         assert_eq!((running_image(&world), running_revision(&world)), ("image:1", before.clone()));

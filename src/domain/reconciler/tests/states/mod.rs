@@ -68,6 +68,8 @@ const RUNNING: &[Row] = &[
     (ALL, "starting an update's new container", |p| updating(p, "start")),
     (ALL, "verifying an update", |p| updating(p, "")),
     (ALL, "verifying a rebuild", rebuilt),
+    (ALL, "an update with a volume is not healthy yet", migrating),
+    (ALWAYS, "a failed update was kept and restarted", update_kept),
     (ALL, "an update failed with a transient error", |p| {
         update_failed(p, EngineErrorKind::Transient)
     }),

@@ -6,7 +6,7 @@ use crate::domain::engine::recovery::RecoveryRateLimit;
 use crate::domain::ids::EngineId;
 use crate::domain::runtime::Health;
 use crate::domain::spec::{
-    Check, Condition, Dependency, HealthCheck, OnUnhealthy, RestartSpec, Test,
+    Check, Condition, Dependency, HealthCheck, OnUnhealthy, OnUpdateFailure, RestartSpec, Test,
 };
 
 pub(super) fn base_manifest(
@@ -300,6 +300,25 @@ pub(super) fn update_failed(policy: RestartPolicy, kind: EngineErrorKind) -> Wor
     let mut world = running(policy);
     world.fail_next(FaultPoint::Create, &[kind]);
     world.apply(&[&updated_manifest(policy)]);
+    world
+}
+
+pub(super) fn migrating(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.apply(&[&base_manifest(policy, |spec| {
+        spec.health_check = Some(HealthCheck::On(Check::new(Test::Shell("probe".to_owned()))));
+        spec.mounts.push(Mount::new(MountSource::Volume("data".to_owned()), "/data"));
+    })]);
+    world
+}
+
+pub(super) fn update_kept(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.apply(&[&base_manifest(policy, |spec| {
+        (spec.image, spec.update.on_failure) = ("image:2".to_owned(), OnUpdateFailure::Keep);
+    })]);
+    world.exit("w", 1);
+    world.advance(10_000);
     world
 }
 

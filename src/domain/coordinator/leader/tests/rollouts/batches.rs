@@ -108,6 +108,16 @@ fn deadline_restarts_with_a_new_leader_and_after_a_pause() {
 }
 
 #[test]
+fn deadline_includes_the_time_that_a_node_gives_the_update() {
+    let slow = "volumes: ['data:/data'], healthCheck: {test: probe}, update: {verifyFor: 5m}";
+    let mut cluster = rolling_out(&format!("{ONE_BY_ONE}, {slow}"));
+    cluster.wait_minutes(24);
+    cluster.assert_rollout("2111", Phase::Progressing, None);
+    cluster.wait_minutes(1);
+    cluster.assert_rollout("2111", Phase::Paused, Some(Reason::DeadlineExceeded));
+}
+
+#[test]
 fn batch_needs_a_verification_from_a_node_that_is_still_reachable() {
     let mut cluster = rolling_out(IN_PAIRS);
     cluster.sync("a");
