@@ -23,6 +23,9 @@ pub use load::clean_path;
 use load::{Loaded, Loader};
 use source_map::SourceMap;
 
+/// The key of a service that holds fields of a native manifest.
+const EXTENSION_KEY: &str = "x-bargee";
+
 /// The files and options that define a Compose project.
 #[derive(Clone, Debug, Default)]
 pub struct Input {

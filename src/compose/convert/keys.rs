@@ -3,6 +3,7 @@
 
 use super::Project;
 use super::values::{is_blank, parse_boolean, scalar};
+use crate::compose::EXTENSION_KEY;
 use crate::yaml::Value;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::did_you_mean;
@@ -40,7 +41,7 @@ impl Project<'_> {
         let Value::Mapping(entries) = &field.node.value else { return None };
         for (entry, (key, value)) in entries.iter().zip(members.all()) {
             let has_key = |names: &str| names.split_whitespace().any(|name| name == key);
-            if has_key(keys.honored) || key.starts_with("x-") {
+            if has_key(keys.honored) || key.starts_with("x-") && key != EXTENSION_KEY {
                 continue;
             }
             if let Some((_, reason)) = keys.ignored.iter().find(|row| has_key(row.0)) {
@@ -89,7 +90,7 @@ pub const SERVICE: Keys = Keys {
         shm_size oom_score_adj devices device_cgroup_rules gpus cpus cpu_quota cpu_period \
         cpu_shares cpuset mem_limit mem_reservation memswap_limit pids_limit volumes volumes_from \
         tmpfs secrets configs ports expose network_mode networks links mac_address hostname \
-        domainname extra_hosts dns dns_search dns_opt",
+        domainname extra_hosts dns dns_search dns_opt x-bargee",
     ignored: &[
         ("attach", "bargee deploy does not show the output of containers"),
         ("develop", "it only applies to docker compose watch"),
@@ -125,14 +126,20 @@ pub const ULIMIT: Keys = Keys::honored("soft hard");
 pub const DEVICE: Keys = Keys::honored("source target permissions");
 
 pub const DEPLOY: Keys = Keys {
-    honored: "replicas resources restart_policy",
-    ignored: &[("mode endpoint_mode labels placement update_config rollback_config", SWARM)],
+    honored: "replicas resources restart_policy update_config",
+    ignored: &[("mode endpoint_mode labels placement rollback_config", SWARM)],
     unsupported: &[],
 };
 
 pub const RESTART_POLICY: Keys = Keys {
     honored: "condition max_attempts",
     ignored: &[("delay window", SWARM)],
+    unsupported: &[],
+};
+
+pub const UPDATE_CONFIG: Keys = Keys {
+    honored: "monitor failure_action",
+    ignored: &[("parallelism delay max_failure_ratio order", SWARM)],
     unsupported: &[],
 };
 
@@ -242,6 +249,7 @@ pub const ALL: &[Keys] = &[
     DEVICE,
     DEPLOY,
     RESTART_POLICY,
+    UPDATE_CONFIG,
     RESOURCES,
     LIMITS,
     RESERVATIONS,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::output::{ManifestValue, Pair};
 use super::values::{self, given, integer, is_true, items, positive, read, text, text_at};
 use super::{Project, Service, Services, keys, optional_section};
-use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS};
+use crate::limits::{HEALTH_RETRIES_MAX, MIN_HEALTH_PERIOD_MS, MIN_UPDATE_PERIOD_MS};
 use crate::util::text::digits;
 use crate::yaml::field::{Field, Members};
 
@@ -33,6 +33,10 @@ pub fn fields(
     ];
     vec![
         ("restart", Some(restart)),
+        (
+            "update",
+            deploy.and_then(|deploy| read(deploy, "update_config", |it| update(project, it))),
+        ),
         ("stop", ManifestValue::mapping(field, stop)),
         ("healthCheck", read(members, "healthcheck", |field| health_check(project, field, policy))),
         ("dependsOn", depends_on(project, services, service)),
@@ -82,6 +86,25 @@ fn with_retries(
         policy,
         ManifestValue::mapping(field, [("policy", Some(name)), ("maxRetries", retries)])?,
     ))
+}
+
+/// Converts `deploy.update_config`. Swarm's `pause` and `continue` both keep the new version.
+fn update(project: &Project, field: &Field) -> Option<ManifestValue> {
+    let members = project.section(field, &keys::UPDATE_CONFIG)?;
+    // For Docker, a duration of zero selects the default.
+    let verify_for = read(&members, "monitor", |field| {
+        let ms = values::duration_ms(field).filter(|ms| *ms > 0)?;
+        values::duration(project, field, ms, MIN_UPDATE_PERIOD_MS)
+    });
+    let on_failure = read(&members, "failure_action", |field| {
+        let action = field.parse_opt("rollback, pause or continue", |text| match text {
+            "rollback" => Some("rollback"),
+            "pause" | "continue" => Some("keep"),
+            _ => None,
+        })?;
+        Some(ManifestValue::text(field, action))
+    });
+    ManifestValue::mapping(field, [("verifyFor", verify_for), ("onFailure", on_failure)])
 }
 
 fn health_check(project: &Project, field: &Field, restart_policy: &str) -> Option<ManifestValue> {

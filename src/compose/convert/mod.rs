@@ -16,6 +16,7 @@ use crate::yaml::Diagnostics;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::did_you_mean;
 
+mod extension;
 mod files;
 mod keys;
 mod lifecycle;

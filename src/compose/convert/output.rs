@@ -91,6 +91,46 @@ impl ManifestValue {
         self.with(Content::Mapping(entries(pairs)))
     }
 
+    /// Merges the native fields `later` into this value, as Compose merges an override file:
+    /// mappings by key, and lists by appending, except for commands. `path` leads from `spec` to
+    /// this value.
+    pub fn merged_with(&self, later: &Self, path: &[&str]) -> Self {
+        let (earlier, later) = (self.in_long_form(path), later.in_long_form(path));
+        let is_command = matches!(path, ["command" | "entrypoint"] | ["healthCheck", "test"]);
+        match (&*earlier.content, &*later.content) {
+            (Content::Mapping(entries), Content::Mapping(overrides)) => {
+                let mut entries = entries.clone();
+                for (key, value) in overrides {
+                    match entries.iter_mut().find(|(existing, _)| existing == key) {
+                        Some((_, existing)) => {
+                            *existing =
+                                existing.merged_with(value, &[path, &[key.as_str()]].concat())
+                        }
+                        None => entries.push((key.clone(), value.clone())),
+                    }
+                }
+                // An error in the spec as a whole belongs to the service.
+                let origin = if path.is_empty() { &earlier } else { &later };
+                origin.with(Content::Mapping(entries))
+            }
+            (Content::List(items), Content::List(more)) if !is_command => {
+                later.with(Content::List([items.as_slice(), more.as_slice()].concat()))
+            }
+            _ => later.clone(),
+        }
+    }
+
+    /// Expands a short form such as `restart: always` to its mapping, so that it can be merged.
+    fn in_long_form(&self, path: &[&str]) -> Self {
+        let key = match (path, &*self.content) {
+            (_, Content::List(_) | Content::Mapping(_)) => return self.clone(),
+            (["restart"], _) => "policy",
+            (["dependsOn", _], _) => "condition",
+            _ => return self.clone(),
+        };
+        self.with_mapping([(key, Some(self.clone()))])
+    }
+
     fn with(&self, content: Content) -> Self {
         Self { origin: self.origin.clone(), content: Rc::new(content) }
     }

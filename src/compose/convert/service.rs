@@ -3,7 +3,7 @@
 use super::output::{ManifestValue, Pair};
 use super::values::{self, flag, given, is_null, read, string_map, strings, text};
 use super::{Project, Service, Services, keys, optional_section};
-use super::{lifecycle, mounts, networks, ports, resources, security};
+use super::{extension, lifecycle, mounts, networks, ports, resources, security};
 use crate::util::text::must_be;
 use crate::yaml::field::{Field, Members};
 
@@ -29,6 +29,7 @@ pub fn manifests<'a>(
     ]
     .concat();
     let labels = read(members, "labels", string_map);
+    let native = extension::native_fields(members);
     let word = move |word: &str| Some(ManifestValue::text(field, word));
     service.workloads.iter().enumerate().filter_map(move |(replica, name)| {
         let per_replica = [
@@ -39,6 +40,8 @@ pub fn manifests<'a>(
             ("volumes", mounts::volumes(field, &mounts, replica)),
         ];
         let spec = process.iter().cloned().chain(per_replica).chain(rest.iter().cloned());
+        let spec = ManifestValue::mapping(field, spec)?;
+        let spec = native.iter().fold(spec, |spec, native| spec.merged_with(native, &[]));
         let metadata = [
             ("name", word(name.as_str())),
             ("application", word(project.application.as_str())),
@@ -48,7 +51,7 @@ pub fn manifests<'a>(
             ("apiVersion", word("bargee/v1")),
             ("kind", word("Workload")),
             ("metadata", ManifestValue::mapping(field, metadata)),
-            ("spec", ManifestValue::mapping(field, spec)),
+            ("spec", Some(spec)),
         ];
         ManifestValue::mapping(field, manifest)
     })

@@ -52,6 +52,19 @@ fn compose_keys_equal_their_native_fields() {
         ("mem_limit: 512M, shm_size: 1.5 GB", "resources: {memory: 512Mi}, shmSize: 1536Mi"),
         ("mem_limit: 0, memswap_limit: -1, pids_limit: -1, cpus: 0", ""),
         ("cpu_quota: 25000, cpu_period: 75000", "resources: {cpus: 0.333}"),
+        ("deploy: {update_config: {monitor: 0s, failure_action: rollback}}", ""),
+        (
+            "deploy: {update_config: {monitor: 1.5m, failure_action: pause}}",
+            "update: {verifyFor: 90s, onFailure: keep}",
+        ),
+        (
+            "deploy: {update_config: {monitor: 1m}}, x-bargee: {update: {progressDeadline: 1h}}",
+            "update: {verifyFor: 1m, progressDeadline: 1h}",
+        ),
+        (
+            "command: a, dns: [1.1.1.1], x-bargee: {command: [b], dns: [8.8.8.8], entrypoint: []}",
+            "command: [b], dns: [1.1.1.1, 8.8.8.8], entrypoint: []",
+        ),
         ("stop_grace_period: 1.5m", "stop: {grace: 90s}"),
         ("cap_add: [chown, CAP_CHOWN], cap_drop: [CHOWN, all]", "capAdd: [CHOWN], capDrop: [ALL]"),
         ("cap_add: [ALL, KILL], cap_drop: [KILL]", "capAdd: [ALL], capDrop: [KILL]"),
@@ -171,6 +184,36 @@ fn decoder_error_maps_to_the_compose_line_and_field() {
     let (converted, _) = try_convert(compose).unwrap();
     let errors = manifest::parse(&[(String::new(), converted.manifests)], None).unwrap_err();
     assert_eq!(converted.origins.get(errors[0].line), Some((8, "services.web.ports[1]")));
+}
+
+#[test]
+fn native_fields_are_interpolated_merged_and_located() {
+    let read = |native: &str| {
+        let text = format!(
+            "services:\n  web:\n    image: app\n    restart: always\n    x-bargee:\n{native}"
+        );
+        let files = vec![("compose.yaml".to_owned(), text)];
+        let input =
+            crate::compose::Input { files, directory: "/none".into(), ..Default::default() };
+        let project = crate::compose::read(&input).unwrap();
+        let parsed = manifest::parse(&[(String::new(), project.manifests.clone())], None);
+        parsed.map_err(|errors| project.locate(errors[0].clone()))
+    };
+    let parsed = read("      restart: {delay: '${DELAY:-2s}'}\n      env: {x-a: b}\n").unwrap();
+    let spec = &parsed.workloads[0].spec;
+    assert_eq!(spec.restart.policy, crate::domain::spec::RestartPolicy::Always);
+    assert_eq!((spec.restart.delay.0, spec.env.len()), (2_000, 1));
+    for (native, line, field) in [
+        (
+            "      update:\n        onFailure: keep\n        verifyFor: soon\n",
+            8,
+            "update.verifyFor",
+        ),
+        ("      schedule: 1\n      updat: {onFailure: keep}\n", 7, "updat"),
+    ] {
+        let error = read(native).err().unwrap();
+        assert_eq!((error.line, error.field), (line, format!("services.web.x-bargee.{field}")));
+    }
 }
 
 #[test]

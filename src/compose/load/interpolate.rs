@@ -1,8 +1,10 @@
-//! Substitutes variables in the values of a Compose file, and drops its `x-` extension keys.
+//! Substitutes variables in the values of a Compose file, and drops the `x-` extension keys of
+//! other tools.
 
 use std::rc::Rc;
 
 use super::{Loader, Scope, field_path, tree};
+use crate::compose::EXTENSION_KEY;
 use crate::yaml::field::join;
 use crate::yaml::{ComposeTag, Entry, Node, Value};
 
@@ -53,9 +55,14 @@ impl Loader<'_> {
             }
             Value::Mapping(entries) => {
                 let has_names =
-                    path.rsplit('.').next().is_some_and(|key| NAMED_ENTRIES.contains(&key));
+                    path.rsplit('.').next().is_some_and(|key| NAMED_ENTRIES.contains(&key))
+                        || path.split('.').any(|key| key == EXTENSION_KEY);
+                let is_kept = |entry: &&Entry| match entry.key.as_str() {
+                    EXTENSION_KEY => !path.is_empty(),
+                    key => has_names || !key.starts_with("x-"),
+                };
                 let mut copies = Vec::new();
-                for entry in entries.iter().filter(|one| has_names || !one.key.starts_with("x-")) {
+                for entry in entries.iter().filter(is_kept) {
                     let path = join(path.clone(), &entry.key);
                     let value = Rc::new(self.interpolate(&entry.value, offset, path, scope)?);
                     copies.push(Entry { key: entry.key.clone(), line: entry.line + offset, value });

@@ -9,6 +9,7 @@ use std::mem;
 use std::rc::Rc;
 
 use super::tree;
+use crate::compose::EXTENSION_KEY;
 use crate::yaml::{ComposeTag, Entry, Node, Value};
 
 pub const RESET: Option<ComposeTag> = Some(ComposeTag::Reset);
@@ -40,6 +41,8 @@ fn is_replaced(earlier: &Node, later: &Node, path: &[&str]) -> bool {
     match path {
         ["services", _, "command" | "entrypoint"]
         | ["services", _, "healthcheck", "test"]
+        | ["services", _, EXTENSION_KEY, "command" | "entrypoint"]
+        | ["services", _, EXTENSION_KEY, "healthCheck", "test"]
         | ["services", _, "environment" | "labels" | "ulimits", _] => true,
         // The options of one logging driver mean nothing to another.
         ["services", _, "logging"] => {
