@@ -20,7 +20,7 @@ use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerSummary, EngineError, EngineInfo, EngineResult, Environment,
     ExecCommand, ResourceUser, StoredImage, StoredVolume,
 };
-use crate::domain::spec::{Image, Port, Protocol, Secret};
+use crate::domain::spec::{Image, Port, Protocol, Secret, Spec};
 use crate::domain::status::PullProgress;
 use crate::domain::time::BootInstant;
 use crate::limits::SOCKET_PATH_BYTES;
@@ -205,6 +205,12 @@ impl Engine {
     /// `ContainerNotFound`, or `InvalidResponse` if the engine does not report the environment.
     pub fn environment(&self, id: &ContainerId) -> EngineResult<Environment> {
         dispatch!(self, client => client.environment(id))
+    }
+
+    /// Makes those checks of [`Self::create`] that change nothing, for an update that has to stop
+    /// the old container before it can create the new one.
+    pub fn check_creatable(&self, spec: &Spec) -> EngineResult<()> {
+        dispatch!(self, client => client.check_creatable(spec))
     }
 
     /// Creates a container, after creating its network if that is missing. Each `VOLUME` path of

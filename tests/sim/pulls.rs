@@ -33,6 +33,10 @@ impl World {
             Some(CallFault::Hangs) => (limits::ENGINE_PULL_MS, Some(EngineErrorKind::Timeout)),
         };
         if call_fault != Some(CallFault::Hangs) {
+            if fault.is_none() && !self.engine.model.images.contains(tag_of(&image)) {
+                let progress = PullProgress { done_bytes: 0, total_bytes: 100 };
+                self.deliver_after(agent_id, ms / 2, Event::PullProgress(id, progress));
+            }
             for part in 1..=ms / 20_000 {
                 let progress = PullProgress { done_bytes: part, total_bytes: 100 };
                 self.deliver_after(agent_id, part * 20_000, Event::PullProgress(id, progress));

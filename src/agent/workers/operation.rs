@@ -260,6 +260,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         }
         OperationKind::Preflight(manifest, ports) => {
             check_preconditions(context, &manifest.spec, ports)?;
+            engine.check_creatable(&manifest.spec)?;
             let image = manifest.spec.image.as_str();
             if engine.has_image(image)? {
                 return Ok(OperationResult::PreflightOk);
@@ -269,6 +270,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         }
         OperationKind::FindRepoDigest(manifest, ports, swap) => {
             check_preconditions(context, &manifest.spec, ports)?;
+            engine.check_creatable(&manifest.spec)?;
             let removable = image_swap::find_removable(context, swap)?;
             Ok(OperationResult::RepoDigest(removable.map(|(_, digest)| digest)))
         }

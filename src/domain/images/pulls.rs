@@ -286,10 +286,14 @@ impl ImageManager {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
         pull.last_progress_at = cx.now();
         let has_changed = mem::replace(&mut pull.progress, new) != new;
+        let has_layers = new.total_bytes > 0 || cx.env.capabilities.pulls_without_sizes;
         for waiter in &pull.waiters {
             match waiter {
                 Waiter::Task(task) if has_changed => tasks.publish_pull_progress(cx, *task, new),
                 Waiter::Task(_) => {}
+                Waiter::Workload(uid) if has_layers => cx.update_and_mark(uid, |workload, _| {
+                    workload.on_image_available();
+                }),
                 Waiter::Workload(uid) => cx.workloads.mark(uid),
             }
         }

@@ -82,7 +82,7 @@ fn plan_remove_first(workload: &Workload, context: Context) -> Option<Decision> 
     let stage = workload.remove_first_stage().filter(|_| workload.has_rollback_candidate(context));
     match stage? {
         RemoveFirstStage::Unchecked => Some(Decision::FindRepoDigest),
-        RemoveFirstStage::Confirming(_) => Some(Decision::Pull),
+        RemoveFirstStage::Confirming(_) | RemoveFirstStage::Probing => Some(Decision::Pull),
         RemoveFirstStage::Confirmed => {
             let stop = plan_stop(workload, Slot::Current, context.now.instant);
             Some(stop.unwrap_or(Decision::RetireForUpdate))

@@ -20,6 +20,9 @@ pub struct Capabilities {
     /// True if the engine looks up device numbers and picks free host ports when it creates a
     /// container, and not again when it restarts the container.
     pub binds_host_at_create: bool,
+    /// True if the engine may download layers without reporting their sizes. On other engines,
+    /// progress without a size does not show that the registry has the image.
+    pub pulls_without_sizes: bool,
 }
 
 /// The engine's description of itself, obtained when the agent connects.

@@ -139,7 +139,7 @@ impl Workload {
         }
         let disk_full = EngineErrorKind::Pull(PullErrorReason::DiskFull);
         if result.as_ref().is_err_and(|error| error.kind == disk_full)
-            && self.request_space_for_rollback(image)
+            && (self.on_image_available() || self.request_space_for_rollback(image))
         {
             return self.leave_pull();
         }
@@ -161,6 +161,7 @@ impl Workload {
             Ok(()) => {
                 pull.pulled_generation = self.record.generation;
                 pull.pulled_rebuild = self.record.requests.rebuild.requested;
+                self.on_new_image_pulled();
             }
             Err(error) if error.kind == EngineErrorKind::Unreachable => {
                 self.on_unknown_result(context)

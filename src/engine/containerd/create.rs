@@ -29,6 +29,16 @@ const CREATE_CONTAINER: &str = "/runtime.v1.RuntimeService/CreateContainer";
 const START_CONTAINER: &str = "/runtime.v1.RuntimeService/StartContainer";
 
 impl Containerd {
+    /// Checks that containerd supports the paths and settings of `spec`. The settings are checked
+    /// only if the image is on the device.
+    pub(crate) fn check_creatable(&self, spec: &Spec) -> EngineResult<()> {
+        paths::check(spec)?;
+        let Some(image) = self.client.image_status(&spec.image)? else { return Ok(()) };
+        let rpc = Rpc::write("create container", &spec.image, RUN_SANDBOX);
+        let problem = unsupported_setting(spec, &image, &self.client.settings()?);
+        problem.map_or(Ok(()), |message| Err(rpc.error(InvalidSpec, message)))
+    }
+
     /// Creates a pod sandbox and a container inside it. See
     /// [`Engine::create`](crate::engine::Engine::create) for the errors.
     pub(crate) fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {

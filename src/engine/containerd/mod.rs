@@ -123,6 +123,7 @@ impl Containerd {
                 recreate_on_restart: true,
                 agent_runs_probes: true,
                 binds_host_at_create: true,
+                pulls_without_sizes: false,
             },
         })
     }

@@ -23,7 +23,7 @@ use crate::domain::runtime::container::label;
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::network::HOST_GATEWAY;
 use crate::domain::spec::network::Subnet;
-use crate::domain::spec::{HostAddress, Network, NetworkOptions};
+use crate::domain::spec::{HostAddress, Network, NetworkOptions, Spec};
 
 /// The oldest version of Podman's native API for which current Podman releases still serve the
 /// network endpoints.
@@ -55,6 +55,16 @@ struct Requester<'a> {
 }
 
 impl Docker {
+    /// Checks that the external networks of `spec` exist.
+    pub(in crate::engine) fn check_creatable(&self, spec: &Spec) -> EngineResult<()> {
+        let check = |name: &str| networks::check_exists(&self.transport, name);
+        if let Network::Named(name) = &spec.network {
+            return check(name);
+        }
+        let external = spec.network.attachments().filter(|(_, attachment)| attachment.external);
+        external.filter_map(|(key, attachment)| attachment.fixed_name(key)).try_for_each(check)
+    }
+
     /// Creates the missing networks of a container that is about to be created.
     pub(super) fn ensure_networks(&self, new: &NewContainer) -> EngineResult<()> {
         if !new.manifest.spec.network.is_customized() {

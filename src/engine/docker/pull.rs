@@ -120,7 +120,7 @@ impl Docker {
                     if timeouts == 1 && !layers.downloaded_any {
                         self.check_rate_limit(&agent, &request, credentials)?;
                     }
-                    if layers.downloading.is_empty() {
+                    if layers.downloaded_any && layers.downloading.is_empty() {
                         on_progress(layers.totals());
                     }
                     continue;

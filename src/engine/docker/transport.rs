@@ -227,6 +227,7 @@ impl Transport {
                 recreate_on_restart: false,
                 agent_runs_probes: self.flavor == Flavor::Podman,
                 binds_host_at_create: self.flavor == Flavor::Podman,
+                pulls_without_sizes: self.flavor == Flavor::Podman,
             },
         })
     }

@@ -68,6 +68,7 @@ impl EngineBehavior {
             recreate_on_restart: self.recreate_on_restart,
             agent_runs_probes: !self.runs_health_checks,
             binds_host_at_create: !is_docker,
+            pulls_without_sizes: false,
         }
     }
 }

@@ -216,11 +216,25 @@ fn remove_first_keeps_one_image_and_rolls_back_by_digest() {
     let old_id = agent.workload("web").image_id;
     let has_image = |agent: &Agent, of: &Registry| agent.ok(&["image", "ls"]).contains(&of.host());
 
+    // An update that cannot succeed removes nothing.
+    let old_container = agent.workload("web").container_id;
+    let mistyped = web(&new, "missing").with("image", new.image("mistyped"));
+    let mut doomed = vec![mistyped];
+    if shared().kind() != Kind::Containerd {
+        doomed.push(web(&new, "missing").with("network", "no-such-network"));
+    }
+    for manifest in doomed {
+        let manifest = manifest.with("update.strategy", "remove-first");
+        agent.deploy_with(&["--wait"], &[manifest]).expect(1, &["deploy"]);
+        let web = agent.workload("web");
+        assert_eq!((web.state, &web.container_id), (wire::State::Running, &old_container));
+    }
+
     new.stall();
     let update = web(&new, "missing").with("update.strategy", "remove-first");
     agent.deploy(&[update.clone().with("command", serde_json::json!(["/no/such/command"]))]);
-    until("the pull of the new image to begin", || (new.requests() > 0).then_some(()));
-    assert!(!has_image(&agent, &old) && agent.containers().is_empty());
+    until("the old image to be removed", || (!has_image(&agent, &old)).then_some(()));
+    assert!(agent.containers().is_empty());
     agent.kill9_and_start();
     new.resume();
     let restored = agent.until("web", "rolled back", |web| web.reason == wire::Reason::RolledBack);

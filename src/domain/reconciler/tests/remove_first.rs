@@ -13,6 +13,7 @@ fn worlds() -> [World; 2] {
         world.apply(&[&workload("web", |_| {})]);
         world.advance(MINUTE);
         world.engine.missing_images.push("image:2".to_owned());
+        world.faults.large_image = Some("image:2");
         world.engine.calls.clear();
         world
     })
@@ -35,8 +36,15 @@ fn take_steps(world: &mut World) -> Vec<String> {
 
 #[test]
 fn rollback_after_an_agent_crash_pulls_the_old_image_by_digest_and_the_retry_succeeds() {
-    let expected =
-        ["pull image:1@d", "SIGTERM", "remove", "evict image:1@d", "pull image:2", "start"];
+    let expected = [
+        "pull image:1@d",
+        "pull image:2",
+        "SIGTERM",
+        "remove",
+        "evict image:1@d",
+        "pull image:2",
+        "start",
+    ];
     for mut world in worlds() {
         update(&mut world);
         assert_eq!(take_steps(&mut world), expected);
@@ -63,6 +71,29 @@ fn old_container_keeps_running_if_its_image_cannot_be_pulled_again() {
         update(&mut world);
         assert_eq!(take_steps(&mut world), ["pull image:1@d", "pull image:2"]);
         assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });
+    }
+}
+
+#[test]
+fn old_container_keeps_running_if_the_registry_lacks_the_new_image() {
+    for mut world in worlds() {
+        world.faults.hanging_calls.push("pull");
+        update(&mut world);
+        world.faults.hanging_calls.clear();
+        world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Pull(PullErrorReason::NotFound)]);
+        world.release_responses();
+        assert_eq!(take_steps(&mut world), ["pull image:1@d", "pull image:2"]);
+        assert_reason!(world.status_of("web"), StatusReason::RolledBack { .. });
+    }
+}
+
+#[test]
+fn old_image_stays_if_the_new_one_arrives_at_once() {
+    for mut world in worlds() {
+        world.faults.large_image = None;
+        update(&mut world);
+        assert_eq!((world.call_count("pull image:2"), world.call_count("evict")), (1, 0));
+        assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Verifying);
     }
 }
 
@@ -103,6 +134,7 @@ fn rollback_keeps_the_new_image_while_the_registry_is_unreachable() {
 fn removed_image_is_pulled_again_even_if_the_pull_policy_is_now_never() {
     for mut world in worlds() {
         update(&mut world);
+        world.engine.calls.clear();
         world.faults.hanging_calls.push("pull");
         world.exit("web", 1);
         world.faults.hanging_calls.clear();

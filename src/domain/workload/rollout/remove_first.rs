@@ -2,9 +2,12 @@
 //! images.
 //!
 //! The agent first pulls the old image by its digest, which downloads nothing but proves that a
-//! rollback could get the image back. It then stores the digest, and removes the old container and
-//! its image before it pulls the new one. A rollback pulls the old image, and removes the new one
-//! only if the disk is too full for that pull, so that an offline device keeps one of the two.
+//! rollback could get the image back. It then begins to pull the new image, and cancels that pull
+//! as soon as layers arrive. No other check of the tag, platform and credentials works on every
+//! engine. Only then does the agent remove the old container and its image, and pull the new one.
+//!
+//! A rollback pulls the old image, and removes the new one only if the disk is too full for that
+//! pull, so that an offline device keeps one of the two.
 //!
 //! Only the digest is persisted. The other steps are repeated after a crash.
 
@@ -20,7 +23,9 @@ pub enum RemoveFirstStage {
     Unchecked,
     /// The old image is being pulled by this reference, to confirm that the registry still has it.
     Confirming(Image),
-    /// The registry still has the old image, so the update may remove the local copy.
+    /// The new image is being pulled, until the registry begins to deliver it.
+    Probing,
+    /// The registry has both images, so the update may remove the local copy of the old one.
     Confirmed,
     /// Removing the old image is unsafe or would not help, so the update keeps it while pulling the
     /// new image.
@@ -92,7 +97,27 @@ impl Workload {
         self.rollout.remove_first = RemoveFirstStage::Declined;
         if is_ok && let Some(current) = self.edit_container(Slot::Current) {
             current.repo_digest = Some(image.name.to_string());
+            self.rollout.remove_first = RemoveFirstStage::Probing;
+        }
+    }
+
+    /// Handles evidence that the registry delivers the image which is being pulled. Returns true if
+    /// the pull served only to find that out, in which case the workload has left it.
+    pub fn on_image_available(&mut self) -> bool {
+        let is_probe =
+            self.is_pulling() && self.remove_first_stage() == Some(&RemoveFirstStage::Probing);
+        if is_probe {
             self.rollout.remove_first = RemoveFirstStage::Confirmed;
+            self.leave_pull();
+        }
+        is_probe
+    }
+
+    /// Handles a completed pull of the new image. If that was quicker than the report of its
+    /// progress, both images fit on the disk and nothing has to be removed.
+    pub(in crate::domain::workload) fn on_new_image_pulled(&mut self) {
+        if self.rollout.remove_first == RemoveFirstStage::Probing {
+            self.rollout.remove_first = RemoveFirstStage::Declined;
         }
     }
 

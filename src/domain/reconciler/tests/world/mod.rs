@@ -135,6 +135,9 @@ pub struct Faults {
     pub reserves_names: bool,
     /// If true, the store neither writes commits nor responds to them.
     pub store_hangs: bool,
+    /// An image that fits on the disk only after another one has been removed. Until then, its pull
+    /// reports progress and then fails.
+    pub large_image: Option<&'static str>,
     /// If true, container list calls are executed, but their results are held back until the test
     /// releases them.
     pub withhold_lists: bool,
@@ -547,7 +550,15 @@ impl World {
         if !self.begin_io(|| format!("pull {image}")) {
             return;
         }
-        let result = self.engine.pull(image);
+        let is_too_large =
+            self.faults.large_image == Some(image) && self.engine.missing_images == [image];
+        let mut result = self.engine.pull(image);
+        if is_too_large && result.is_ok() {
+            self.engine.missing_images.push(image.to_owned());
+            let progress = crate::domain::status::PullProgress { done_bytes: 1, total_bytes: 9 };
+            self.in_flight.events.push_back(Event::PullProgress(pull, progress));
+            result = Err(EngineError::new(EngineErrorKind::Transient, "pull", image, "canceled"));
+        }
         let done = Event::PullDone(pull, result);
         if self.faults.hanging_calls.contains(&"pull") {
             self.in_flight.withheld_responses.push(done);
