@@ -3445,6 +3445,7 @@ components:
         - updated
         - unchanged
         - started
+        - restarted
         - removed
     ClusterAccepted:
       description: >-
@@ -3921,6 +3922,7 @@ components:
         - `ManifestsRejected`: Some files in the manifests directory are invalid or conflict with other workloads.
         - `EngineReplaced`: The engine was replaced and no longer has the workloads' containers.
         - `EngineRestartRequired`: Containers cannot be started until the engine is restarted.
+        - `WorkersStalled`: All threads of one kind, such as those that start containers, are blocked.
         - `EngineMigrationPending`: A migration to another engine has been configured but cannot proceed yet.
         - `OldEngineCleanupPending`: Containers remain on an engine that the agent has migrated away from.
         - `InsufficientCpu`: There are too few CPUs to give the workloads with `cpuBind` their exclusive CPUs.
@@ -3943,6 +3945,7 @@ components:
         - ManifestsRejected
         - EngineReplaced
         - EngineRestartRequired
+        - WorkersStalled
         - EngineMigrationPending
         - OldEngineCleanupPending
         - InsufficientCpu
@@ -4100,6 +4103,7 @@ components:
         - Completed
         - Stopped
         - RolledBack
+        - UpdateFailed
         - ContainerFailed
         - SpecRejected
         - CatalogItemFailed
@@ -4373,6 +4377,9 @@ components:
           type: integer
           format: uint64
           minimum: 0
+        kept:
+          description: Whether the new version stays instead of being rolled back.
+          type: boolean
         message:
           description: Why the workload's update failed.
           type: string
@@ -5103,7 +5110,8 @@ components:
         - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
         - `WaitingForRemoval`: A previous workload with this name or network is still being removed.
         - `WaitingForHostPort`: Another workload has not released a host port yet.
-        - `HostPathUnavailable`: A mount source, device or secret file is missing on the host.
+        - `HostPathUnavailable`: A mount source, device or secret file is missing on the host, or does not respond.
+        - `StaleMount`: A mount source or device was replaced on the host, and the container still has the old one.
         - `VolumeNotFound`: An external volume does not exist.
         - `ForeignContainer`: The workload's container was created by an agent with a different database.
         - `EngineReplaced`: The engine was replaced and does not have the workload's container.
@@ -5120,8 +5128,9 @@ components:
         - `Running`: The container is running.
         - `Unhealthy`: The health check fails, or the container was stopped for that.
         - `Updating`: A new container is being prepared for an update or rebuild.
-        - `VerifyingRollout`: The new container is running and can still be rolled back.
+        - `VerifyingRollout`: The new container is running, and its update can still fail.
         - `RolledBack`: The update failed, and the previous generation is running.
+        - `UpdateFailed`: The update failed, and its new version is running because it was not rolled back.
         - `Restarting`: The container exited and is restarted without delay.
         - `CrashLoopBackOff`: The container exited and is restarted at `nextAttemptAt`.
         - `BackoffLimitExceeded`: The container is in a crash loop, and the agent gave up.
@@ -5149,6 +5158,7 @@ components:
         - WaitingForRemoval
         - WaitingForHostPort
         - HostPathUnavailable
+        - StaleMount
         - VolumeNotFound
         - ForeignContainer
         - EngineReplaced
@@ -5167,6 +5177,7 @@ components:
         - Updating
         - VerifyingRollout
         - RolledBack
+        - UpdateFailed
         - Restarting
         - CrashLoopBackOff
         - BackoffLimitExceeded
@@ -5351,15 +5362,17 @@ components:
         The phase of rolling out a new generation of a workload's spec.
 
         - `Progressing`: No container of this generation has started yet, or a rebuild is in progress. A stopped workload stays in this phase until it is started.
-        - `Verifying`: The new container has started, and is rolled back if it fails within 30 seconds.
+        - `Verifying`: The new container has started, and has not yet run for `update.verifyFor`.
         - `Complete`: The generation has started and can no longer be rolled back. A first deploy is complete as soon as its container starts.
         - `RolledBack`: The update failed; see `failedUpdate`. A retry begins again at `Progressing`.
+        - `Failed`: The update failed, and its new version stays; see `failedUpdate`.
       type: string
       enum:
         - Progressing
         - Verifying
         - Complete
         - RolledBack
+        - Failed
     RolloutReason:
       description: >-
         Why a cluster workload's rollout is paused, rolled back or stuck, or why a

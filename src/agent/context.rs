@@ -15,6 +15,7 @@ use super::engine::detect::EngineHandle;
 use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
 use super::monitor::message::Message;
+use super::pools::PoolActivity;
 use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::StoreRead;
@@ -37,6 +38,7 @@ pub struct AgentContext {
     /// The inbox of the monitor thread, which runs the reconciler.
     pub inbox: Sender<Message>,
     pub store: StoreId,
+    pub pools: Arc<PoolActivity>,
     pub waiting_clients: Arc<WaitingClients>,
     pub secrets: Arc<Secrets>,
     pub credentials: Arc<RegistryCredentials>,

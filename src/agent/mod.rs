@@ -41,6 +41,7 @@ mod inventory;
 mod iofog;
 mod monitor;
 mod panic;
+mod pools;
 mod reload;
 mod server;
 mod shutdown;

@@ -21,6 +21,7 @@ use super::images::journaled_pull::PullJournals;
 use super::iofog::ControllerLink;
 use super::monitor::message::Message;
 use super::monitor::{self, EffectSenders};
+use super::pools::PoolActivity;
 use super::server::backend::AgentBackend;
 use super::server::tokens::Tokens;
 use super::shutdown::threads::Threads;
@@ -118,9 +119,13 @@ pub fn start(
 
     let (batches, writer) = store_writer::start(&context, opened.store, reads)?;
     let (mut others, workers) = (Vec::new(), config.workers.value);
-    let jobs = context.spawn_pool("worker", workers, operation::run, &mut others)?;
-    let starts =
-        context.spawn_pool("start", limits::MAX_CONCURRENT_STARTS, operation::run, &mut others)?;
+    let jobs = context.spawn_pool("worker", workers, operation::run_on_worker, &mut others)?;
+    let starts = context.spawn_pool(
+        "start",
+        limits::MAX_CONCURRENT_STARTS,
+        operation::run_start,
+        &mut others,
+    )?;
     let pulls = context.spawn_pool("pull", limits::PULLERS, puller::run, &mut others)?;
     let (probes, prober) = prober::start(&context)?;
     let (drain_sender, drained) = bounded(1);
@@ -191,6 +196,7 @@ fn create_context(
         status_cache: Arc::new(status_cache),
         inbox,
         store,
+        pools: Arc::new(PoolActivity::new(config.workers.value)),
         waiting_clients: Arc::default(),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),

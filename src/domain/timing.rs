@@ -48,7 +48,8 @@ pub struct Timing {
     pub old_engine_wait: Millis,
     /// Interval between attempts to remove containers from the old engine after a migration.
     pub old_engine_cleanup: Millis,
-    /// How long a message or deadline may wait for the monitor thread before `/health/live` fails.
+    /// How long a message or deadline may wait for the monitor thread before `/health/live` fails,
+    /// and how long a pool of threads may make no progress before `WorkersStalled` is set.
     pub monitor_stall: Millis,
     /// How long the monitor thread may take to handle one event before it logs a warning.
     pub slow_event: Millis,

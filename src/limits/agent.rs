@@ -18,6 +18,15 @@ pub const PULLERS: usize = 2;
 /// Maximum number of concurrent image pulls from one registry, so that a hanging registry cannot
 /// block pulls from the others.
 pub const MAX_PULLS_PER_REGISTRY: usize = PULLERS - 1;
+/// How long the agent waits for a system call on a path that a user supplied.
+pub const HOST_PATH_TIMEOUT_MS: u64 = 5_000;
+/// How long a mount may be silent before that fails an update or a `bargee run` job.
+pub const HOST_PATH_GRACE_MS: u64 = 30_000;
+/// Interval for checking a workload's host paths while the engine creates or starts its container.
+pub const HOST_PATH_WATCH_INTERVAL_MS: u64 = 2_000;
+/// Number of threads stuck on hung mounts at which the agent stops accessing network and FUSE file
+/// systems.
+pub const MAX_HUNG_PATH_CALLS: usize = 128;
 /// The open file limit that the agent requests from the system.
 pub const OPEN_FILES: u32 = 65_536;
 /// Capacity of the message queue of the monitor thread, which runs the reconciler.

@@ -6,6 +6,8 @@ use std::{fs, io};
 
 use nix::sys::statvfs::{FsFlags, statvfs};
 
+use super::path_guard::{self, Guard};
+
 /// The free space and free inodes of a file system, and whether it is writable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
@@ -56,12 +58,24 @@ pub fn used_percent(path: &Path) -> Option<u8> {
 /// are ignored.
 ///
 /// Each directory entry visited decrements `entry_budget`. Returns `None` if the budget runs out or
-/// an entry cannot be read.
+/// an entry cannot be read, for example because its file system does not respond.
 pub fn used_bytes(path: &Path, entry_budget: &mut usize) -> Option<u64> {
+    let (path, mut budget) = (path.to_owned(), *entry_budget);
+    let scan = path_guard::run_guarded(move |guard| {
+        let used = sum_used_bytes(guard, &guard.resolve(&path)?, &mut budget);
+        Ok((used, budget))
+    });
+    let (used, remaining) = scan.ok()?;
+    *entry_budget = remaining;
+    used
+}
+
+fn sum_used_bytes(guard: &Guard, path: &Path, entry_budget: &mut usize) -> Option<u64> {
     const BLOCK: u64 = 512;
     let mut pending_dirs = vec![path.to_owned()];
     let mut used: u64 = 0;
     while let Some(dir) = pending_dirs.pop() {
+        guard.enter(&dir).ok()?;
         let entries = match fs::read_dir(&dir) {
             Err(error) if is_not_found(&error) && dir != path => continue,
             entries => entries.ok()?,
@@ -69,7 +83,12 @@ pub fn used_bytes(path: &Path, entry_budget: &mut usize) -> Option<u64> {
         for entry in entries {
             *entry_budget = entry_budget.checked_sub(1)?;
             // `DirEntry::metadata` does not follow symlinks, so a link counts with its own size.
-            let with_metadata = entry.and_then(|entry| Ok((entry.metadata()?, entry)));
+            let with_metadata = entry.and_then(|entry| {
+                guard.enter(&entry.path())?;
+                let metadata = entry.metadata();
+                guard.enter(&dir)?;
+                Ok((metadata?, entry))
+            });
             let (metadata, entry) = match with_metadata {
                 Err(error) if is_not_found(&error) => continue,
                 result => result.ok()?,

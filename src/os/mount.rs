@@ -30,6 +30,11 @@ const LOCAL_FILE_SYSTEMS: [&str; 14] = [
     "overlay", "squashfs", "erofs",
 ];
 
+/// Returns true if a file system of type `kind` depends on no server.
+pub fn is_local(kind: &str) -> bool {
+    LOCAL_FILE_SYSTEMS.contains(&kind) || matches!(kind, "devtmpfs" | "proc" | "sysfs")
+}
+
 /// Returns whether inotify reports every change on a file system, which is not the case for network
 /// file systems. The argument has the format that [`source`] returns.
 pub fn reports_all_changes(source: &str) -> bool {

@@ -16,9 +16,10 @@ use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, redact}
 use crate::domain::spec::secret_digest::{KEY_BYTES, secret_digest};
 use crate::domain::spec::{Spec, ValidationError, WorkloadManifest};
 use crate::domain::status::RegistryStatus;
+use crate::engine::host::paths::not_responding;
 use crate::limits::SECRET_BYTES;
 use crate::manifest::{self, Documents};
-use crate::os::{atomic_file, open, random};
+use crate::os::{atomic_file, open, path_guard, random};
 use crate::util::dotenv;
 
 /// Holds the key for secret digests, the keyed hashes that detect a changed secret file. The key is
@@ -126,6 +127,12 @@ impl FileValues {
     /// Reads the current values for `spec`. Fails with a `HostPath` error naming the first file
     /// that cannot be used.
     pub fn read(spec: &Spec) -> EngineResult<Self> {
+        for (_, file) in spec.secret_files() {
+            let hang = path_guard::hang_of(&file.path);
+            if let Some(error) = hang.and_then(|it| not_responding("env file", &file.path, &it)) {
+                return Err(error);
+            }
+        }
         let mut dotenv = BTreeMap::new();
         for file in &spec.dotenv_files {
             dotenv.extend(read_dotenv(&file.path).map_err(|error| {
@@ -189,7 +196,11 @@ pub enum SecretFileError {
 
 /// Reads a secret file and strips the trailing newline that editors and `echo` add.
 pub fn read(path: &str) -> Result<String, SecretFileError> {
-    let file = open::file(Path::new(path))?;
+    path_guard::run(path, |path| Ok(read_blocking(path)))?
+}
+
+fn read_blocking(path: &Path) -> Result<String, SecretFileError> {
+    let file = open::file(path)?;
     if !file.metadata()?.is_file() {
         return Err(SecretFileError::NotRegular);
     }

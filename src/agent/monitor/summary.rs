@@ -91,6 +91,8 @@ pub fn trigger(event: &Event) -> &'static str {
         Event::Managed(_) | Event::ControllerConnection(_) => "iofog",
         Event::Identity(_) | Event::Migration(_) | Event::EngineRecoveryDone(_) => "engine",
         Event::ProcessGone(..) => "lost-process",
+        Event::MountsChecked(_) => "mounts",
+        Event::PoolsStalled(_) => "threads",
         Event::ProbeResult(..) => "health-check",
     }
 }

@@ -1,6 +1,7 @@
 //! Implements the API's backend traits on top of the running agent. `Inventory` has its own module.
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use super::tokens::Tokens;
 use crate::agent::iofog::ControllerLink;
 use crate::agent::sources::directory::random_uid;
+use crate::agent::stats::stale_mounts;
 use crate::agent::stats::usage::UsageSamples;
 use crate::agent::{AgentContext, now};
 use crate::api::backend::counters::Counters;
@@ -89,6 +91,17 @@ impl AgentBackend {
             }
             unmanaged.iter().find(|(other, _)| other.overlaps(port)).map(|(_, name)| name.clone())
         })
+    }
+
+    /// Tells the reconciler which of the deployed workloads have stale mounts. The periodic check
+    /// would miss a file that was replaced just before the deploy.
+    fn check_mounts(&self, manifests: &[WorkloadManifest]) {
+        let keys: BTreeSet<_> = manifests.iter().map(|manifest| &manifest.key).collect();
+        let workloads = self.context.status_cache.workloads();
+        let deployed = workloads.iter().filter(|status| keys.contains(&status.manifest.key));
+        if let Some(event) = stale_mounts::check(deployed) {
+            self.context.try_send(event);
+        }
     }
 
     /// Parses and validates the manifest files.
@@ -195,6 +208,7 @@ impl Commands for AgentBackend {
         workloads.splice(..0, control_plane);
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
         let host_listeners = self.find_listeners(&workloads);
+        self.check_mounts(&workloads);
         let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();
         let ApplyOptions { dry_run, prune, start, overcommit } = options;
         let source = Source::Local;

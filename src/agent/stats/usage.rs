@@ -1,5 +1,6 @@
 //! The stats sampler thread. Reads the CPU and memory usage of running workloads from their cgroups
-//! every 10 s, and checks that their processes still exist.
+//! every 10 s. Also checks that their processes still exist, that their mounts are not stale, and
+//! that the agent's other threads make progress.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use parking_lot::RwLock;
 
+use super::stale_mounts;
 use crate::agent::AgentContext;
 use crate::api::backend::Usage;
 use crate::api::backend::usage_history::UsageHistory;
@@ -19,6 +21,7 @@ use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::Event;
 use crate::domain::status::WorkloadStatus;
 use crate::domain::time::BootInstant;
+use crate::limits::SAMPLES_PER_PID_CHECK;
 use crate::os::cgroup::{self, Sampler};
 use crate::os::clock;
 
@@ -61,6 +64,7 @@ pub fn start(
     context.spawn("stats", move |context| {
         let mut sampler = Sampler::new("/proc");
         let mut pid_checker = PidChecker::default();
+        let (mut round, mut stalled) = (0_u64, Vec::new());
         while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
             let statuses = context.status_cache.workloads();
             let latest = sample(&mut sampler, &statuses);
@@ -72,6 +76,17 @@ pub fn start(
                 // full. A later check detects it again.
                 context.try_send(Event::ProcessGone(id, pid));
             }
+            let found = context.pools.stalled(context.timing.monitor_stall);
+            if found != stalled {
+                stalled.clone_from(&found);
+                context.send(Event::PoolsStalled(found));
+            }
+            if round.is_multiple_of(SAMPLES_PER_PID_CHECK)
+                && let Some(event) = stale_mounts::check(statuses.iter())
+            {
+                context.try_send(event);
+            }
+            round += 1;
         }
     })
 }

@@ -6,6 +6,7 @@ pub(crate) mod failure_output;
 mod image_swap;
 pub(crate) mod inline_configs;
 pub(crate) mod operation;
+mod path_watch;
 pub(crate) mod preflight;
 pub(crate) mod prober;
 pub(crate) mod puller;

@@ -5,16 +5,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{catalog, failure_output, image_swap, preflight, restart_policy, volume_cleanup};
+use super::{
+    catalog, failure_output, image_swap, path_watch, preflight, restart_policy, volume_cleanup,
+};
 use crate::agent::AgentContext;
 use crate::agent::attach::Client;
 use crate::agent::credentials::secret_files::FileValues;
 use crate::agent::images::journaled_pull::Puller;
 use crate::agent::inventory::report_disk_usage;
 use crate::agent::panic::catch_panic;
-use crate::domain::ids::{ListId, StoreId, Uid};
+use crate::domain::ids::{ContainerId, ListId, StoreId, Uid};
 use crate::domain::protocol::{
-    Event, NewContainer, Operation, OperationKind, OperationResult, StartLimits,
+    Event, NewContainer, Operation, OperationKind, OperationResult, Pool, StartLimits,
 };
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::label;
@@ -36,7 +38,16 @@ pub enum Job {
 }
 
 /// Runs one job on a worker thread and returns its result as an event.
-pub fn run(context: &AgentContext, job: Job) -> Event {
+pub fn run_on_worker(context: &AgentContext, job: Job) -> Event {
+    context.pools.track(Pool::Workers, || run(context, job))
+}
+
+/// Like [`run_on_worker`], for the threads that start containers.
+pub fn run_start(context: &AgentContext, job: Job) -> Event {
+    context.pools.track(Pool::Starts, || run(context, job))
+}
+
+fn run(context: &AgentContext, job: Job) -> Event {
     let started_at = clock::boot_us();
     let event = match job {
         Job::Operation(Operation { id, kind, .. }) => {
@@ -204,7 +215,17 @@ fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<Operati
         mounts.extend(configs.iter().map(|config| context.inline_configs.bind_mount(config)));
     }
     context.volume_names.record(&new.manifest.spec);
-    context.engine.get()?.create(&new).map(OperationResult::Created)
+    let manifest = Arc::clone(&new.manifest);
+    path_watch::call_engine(context, Some(&manifest.spec), move |engine| engine.create(&new))
+        .map(OperationResult::Created)
+}
+
+fn start(
+    context: &AgentContext,
+    id: ContainerId,
+    manifest: Option<&WorkloadManifest>,
+) -> EngineResult<()> {
+    path_watch::call_engine(context, manifest.map(|it| &it.spec), move |engine| engine.start(&id))
 }
 
 fn waiting_client(
@@ -291,7 +312,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             let client = manifest.as_ref().map(|manifest| waiting_client(context, manifest));
             match client.transpose()?.flatten() {
                 Some(client) => client.start(engine, id)?,
-                None => engine.start(id)?,
+                None => start(context, id.clone(), manifest.as_deref())?,
             }
             let details = engine.inspect(id.as_str())?.ok_or_else(|| {
                 let text = "the container disappeared right after it was started";

@@ -2,19 +2,21 @@
 //! starts, and creates the mount sources that have the option `create`.
 
 use std::fs::{self, DirBuilder};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
 
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::{MountSource, Spec, VolumeNaming};
+use crate::domain::spec::{Mount, MountSource, Spec, VolumeNaming};
 use crate::engine::Engine;
+use crate::engine::host::paths::not_responding;
+use crate::os::path_guard;
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
 /// empty directory, which would hide a missing disk.
 ///
 /// # Errors
 /// A `HostPath` error naming the first path that is missing, or that must be on a mounted file
-/// system but is on the root file system.
+/// system but is on the root file system. See also [`not_responding`].
 pub fn check(spec: &Spec) -> EngineResult<()> {
     // Create missing directories last, because they may belong on a disk that is not mounted yet.
     // The check of another mount then fails first.
@@ -22,14 +24,36 @@ pub fn check(spec: &Spec) -> EngineResult<()> {
     for mount in &spec.mounts {
         match &mount.source {
             MountSource::Host { path, .. } if mount.options.create => to_create.push(path),
-            MountSource::Host { path, mounted } => {
-                check_mount(path, *mounted).map_err(|text| host_path_error("mount", path, text))?;
+            MountSource::Host { path, mounted } => check_mount(path, *mounted)?,
+            MountSource::Volume(_) => {
+                drop(volume_device(mount).map(|path| metadata("mount", path)).transpose()?);
             }
-            MountSource::Volume(_) => {}
         }
     }
     spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))?;
     to_create.into_iter().try_for_each(|path| create_if_missing(path))
+}
+
+/// Returns the host paths that the engine mounts for a container of `spec`.
+pub fn mounted_paths(spec: &Spec) -> impl Iterator<Item = &str> {
+    spec.mounts.iter().filter_map(|mount| match &mount.source {
+        MountSource::Host { path, .. } => Some(path.as_str()),
+        MountSource::Volume(_) => volume_device(mount),
+    })
+}
+
+/// Returns the host path behind a volume with driver options such as `o: bind, device: /srv/data`.
+fn volume_device(mount: &Mount) -> Option<&str> {
+    let device = mount.options.driver_options.get("device")?;
+    // The devices of SMB shares start with two slashes.
+    (device.starts_with('/') && !device.starts_with("//")).then_some(device.as_str())
+}
+
+/// Returns the result of looking up `path`. Fails only if its file system does not respond.
+fn metadata(call: &'static str, path: &str) -> EngineResult<io::Result<fs::Metadata>> {
+    let result = path_guard::metadata(path);
+    let hang = result.as_ref().err().and_then(|error| not_responding(call, path, error));
+    hang.map_or(Ok(result), Err)
 }
 
 /// Checks that a workload's external volumes exist, because the engine would silently create a
@@ -50,35 +74,41 @@ pub fn check_external_volumes(engine: &Engine, spec: &Spec) -> EngineResult<()> 
 
 /// Creates a mount source as a directory, unless a file or directory exists at `path`.
 fn create_if_missing(path: &str) -> EngineResult<()> {
-    if fs::metadata(path).is_ok() {
+    if metadata("mount", path)?.is_ok() {
         return Ok(());
     }
-    let Err(error) = DirBuilder::new().recursive(true).mode(0o755).create(path) else {
-        return Ok(());
-    };
+    let created =
+        path_guard::run(path, |path| DirBuilder::new().recursive(true).mode(0o755).create(path));
+    let Err(error) = created else { return Ok(()) };
     // If the agent may not write there, let the engine create the directory. The agent's systemd
     // unit makes `/home` and `/etc` read-only.
     if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) {
         return Ok(());
     }
-    Err(host_path_error("mount", path, format!("failed to create the mount source: {error}")))
+    Err(not_responding("mount", path, &error).unwrap_or_else(|| {
+        host_path_error("mount", path, format!("failed to create the mount source: {error}"))
+    }))
 }
 
-fn check_mount(path: &str, must_be_mounted: bool) -> Result<(), String> {
-    let meta = fs::metadata(path).map_err(|error| {
-        format!("mount source is not available: {error}; the workload starts once it exists")
+fn check_mount(path: &str, must_be_mounted: bool) -> EngineResult<()> {
+    let failed = |text| host_path_error("mount", path, text);
+    let meta = metadata("mount", path)?.map_err(|error| {
+        failed(format!(
+            "mount source is not available: {error}; the workload starts once it exists"
+        ))
     })?;
-    if must_be_mounted && meta.dev() == fs::metadata("/").map_err(|e| e.to_string())?.dev() {
+    if must_be_mounted && meta.dev() == fs::metadata("/").map_err(|e| failed(e.to_string()))?.dev()
+    {
         let text = "nothing is mounted at the volume's host path (the path is on the root file \
              system); the workload starts once a disk is mounted";
-        return Err(text.to_owned());
+        return Err(failed(text.to_owned()));
     }
     Ok(())
 }
 
 /// Checks that `path` is a device or a directory of devices, following symlinks.
 fn check_device(path: &str) -> EngineResult<()> {
-    let text = match fs::metadata(path).map(|meta| meta.file_type()) {
+    let text = match metadata("device", path)?.map(|meta| meta.file_type()) {
         Ok(kind) if kind.is_char_device() || kind.is_block_device() || kind.is_dir() => {
             return Ok(());
         }

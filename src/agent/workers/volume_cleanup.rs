@@ -6,6 +6,7 @@ use crate::domain::runtime::EngineResult;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
 use crate::domain::runtime::inventory::users_of_volume;
 use crate::engine::Engine;
+use crate::os::path_guard;
 
 /// Deletes each volume of `owner` that `cleanup` selects and that no container uses.
 pub fn run(engine: &Engine, owner: &VolumeOwner, cleanup: VolumeCleanup) -> EngineResult<()> {
@@ -26,7 +27,7 @@ pub fn run(engine: &Engine, owner: &VolumeOwner, cleanup: VolumeCleanup) -> Engi
 /// Returns true only if the directory can be read and has no entries. An agent that does not run as
 /// root usually cannot read the engine's volumes.
 fn is_known_empty(path: &str) -> bool {
-    fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+    path_guard::run(path, |path| Ok(fs::read_dir(path)?.next().is_none())).unwrap_or(false)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use crate::api::wire::{self, Reason, Substate};
 use crate::domain::record::{Exit, ExitReason};
+use crate::domain::runtime::StaleMount;
 use crate::domain::status::{
     Blocker, Pull, PullStage, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
 };
@@ -51,6 +52,8 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Running { .. } | Detail::Stopping { cause: StopCause::Unhealthy { .. }, .. } => {
             Reason::Unhealthy
         }
+        Detail::StaleMount(StaleMount::Replaced(_)) => Reason::StaleMount,
+        Detail::StaleMount(StaleMount::Unavailable { .. }) => Reason::HostPathUnavailable,
         Detail::Updating(..) => Reason::Updating,
         Detail::Verifying { .. } | Detail::AwaitingHealth { .. } => Reason::VerifyingRollout,
         Detail::UpdateKept { .. } => Reason::UpdateFailed,

@@ -150,7 +150,8 @@ api_enum! {
     /// The effect of applying a manifest on a workload or registry.
     #[serde(rename_all = "camelCase")]
     Change from response::Change {
-        Created, Replaced, #[serde(rename = "updated")] UpdatedInPlace, Unchanged, Started, Removed,
+        Created, Replaced, #[serde(rename = "updated")] UpdatedInPlace, Unchanged, Started,
+        Restarted, Removed,
     }
 }
 

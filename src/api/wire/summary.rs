@@ -219,6 +219,7 @@ fn is_failure(reason: Reason) -> bool {
     use Reason::*;
     match reason {
         HostPathUnavailable
+        | StaleMount
         | VolumeNotFound
         | ForeignContainer
         | EngineReplaced

@@ -19,6 +19,7 @@ use crate::domain::protocol::{
 };
 use crate::domain::record::{Desired, OneOffRun, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
+use crate::domain::runtime::StaleMount;
 use crate::domain::spec::{Registries, Registry, RestartPolicy, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::tasks::Tasks;
@@ -94,6 +95,10 @@ impl Validator<'_> {
             if !starts.is_empty() {
                 changes.extend(starts);
                 change = if change == Change::Unchanged { Change::Started } else { change };
+            }
+            if change != Change::Replaced && needs_restart(workload) {
+                changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Restart));
+                change = if change == Change::Unchanged { Change::Restarted } else { change };
             }
             applied.push(Applied { key, uid, generation, change });
         }
@@ -381,6 +386,12 @@ impl Validator<'_> {
         let manifests = changed_manifests(self.cx, changes).into_iter();
         self.resources.check_capacity(self.cx, manifests, overcommit)
     }
+}
+
+/// Returns true if only a restart gives the workload's container what its manifest mounts.
+fn needs_restart(workload: &Workload) -> bool {
+    workload.record().desired == Desired::Running
+        && matches!(workload.stale_mount(), Some(StaleMount::Replaced(_)))
 }
 
 /// Returns the advice for a local request to change an object that belongs to the cluster.

@@ -15,9 +15,11 @@ use crate::limits;
 use start_limiter::StartLimiter;
 
 mod create_request;
+mod stalled_pools;
 mod start_limiter;
 
 pub(crate) use create_request::create_request;
+pub(crate) use stalled_pools::report_stalled_pools;
 
 /// The engine operations in flight for workloads, and the workloads held back by the limit on
 /// concurrent container starts.

@@ -14,7 +14,7 @@ use crate::domain::protocol::managed::ManagedSnapshot;
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
-use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, ProbeResult};
+use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, MountCheck, ProbeResult};
 use crate::domain::status::{
     ClusterConnection, ControllerConnection, PullProgress, TransitionReason,
 };
@@ -53,6 +53,10 @@ pub enum Event {
     /// Two consecutive checks did not find the process with this PID, which the engine reported for
     /// this container.
     ProcessGone(ContainerId, u32),
+    /// The bind mounts and devices of these running containers were compared with the host.
+    MountsChecked(Vec<MountCheck>),
+    /// The pools of threads that make no progress have changed to these.
+    PoolsStalled(Vec<Pool>),
     /// The health probes that the agent runs for this workload produced a different result than
     /// before.
     ProbeResult(Uid, ProbeResult),
@@ -124,6 +128,17 @@ impl Event {
             _ => TransitionReason::Engine,
         }
     }
+}
+
+/// A pool of the agent's threads that all workloads share.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Pool {
+    /// The threads that run engine operations other than starts.
+    Workers,
+    /// The threads that start containers.
+    Starts,
+    /// The thread that reads the manifests directory.
+    ManifestScan,
 }
 
 /// The result of an attempt to remove one unused image.

@@ -14,7 +14,7 @@ pub mod scan;
 pub use commit::{Commit, CommitError, Write};
 pub use create_request::CreateRequest;
 pub use effect::{DrainOutcome, Effect, Level};
-pub use event::{ContainerAction, ContainerEvent, Event, ImageGcStep, MigrationProgress};
+pub use event::{ContainerAction, ContainerEvent, Event, ImageGcStep, MigrationProgress, Pool};
 pub use managed::{ManagedSnapshot, ManagedWorkload};
 pub(crate) use operation::StartLimits;
 pub use operation::{

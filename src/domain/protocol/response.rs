@@ -67,6 +67,9 @@ pub enum Change {
     /// The manifest is unchanged, but the workload's desired state was set back to running, or the
     /// failed download of a model or knowledge base is retried.
     Started,
+    /// The manifest is unchanged, but the workload is restarted because a mount source or device
+    /// was replaced on the host.
+    Restarted,
     /// The workload is being removed.
     Removed,
 }

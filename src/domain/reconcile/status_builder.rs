@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::domain::reconcile::blocker::{Query, find_blocker};
 use crate::domain::record::{Desired, Exit, Retry, Run, WorkloadRecord};
-use crate::domain::runtime::{ContainerState, HealthResult, Observation};
+use crate::domain::runtime::{ContainerState, EngineErrorKind, HealthResult, Observation};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{
     Blocker, ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus,
@@ -239,6 +239,10 @@ fn with_call_failure(
         // The retry is due, but a blocker holds it back.
         return summary;
     }
+    if failure.error.kind == EngineErrorKind::Timeout && workload.awaits_host_path() {
+        // An engine that is stuck on a host path answers no call about the container.
+        return summary;
+    }
     let reason = StatusReason::EngineCallFailing(failure.error.to_string());
     StatusSummary { reason, deadline: failure.retry_at.or(summary.deadline), ..summary }
 }
@@ -375,6 +379,9 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         let ends_at = spec.update.verify_for.and(workload.stable_at(context));
         return running(StatusReason::Verifying { replacement, needs_health, period })
             .until(ends_at);
+    }
+    if let Some(stale) = workload.stale_mount().filter(|_| unhealthy.is_none()) {
+        return running(StatusReason::StaleMount(stale.clone()));
     }
     running(StatusReason::Running { unhealthy, crash_looping: record.runs.crash_looping })
 }

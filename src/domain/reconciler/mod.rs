@@ -26,7 +26,7 @@ use crate::domain::ids::{BootId, EngineId, EngineKind, StoreId, Uid, WorkloadKey
 use crate::domain::images::ImageManager;
 use crate::domain::journal::Journal;
 use crate::domain::mode::NodeMode;
-use crate::domain::operations::Operations;
+use crate::domain::operations::{Operations, report_stalled_pools};
 use crate::domain::persistence::Persistence;
 use crate::domain::ports::PortHandover;
 use crate::domain::protocol::catalog::StoredCatalog;
@@ -35,7 +35,7 @@ use crate::domain::record::{
     AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
 use crate::domain::resources::{Capacity, ResourceManager};
-use crate::domain::runtime::{Capabilities, ImageGcThresholds};
+use crate::domain::runtime::{Capabilities, ImageGcThresholds, MountCheck};
 use crate::domain::sources::Sources;
 use crate::domain::sources::cluster::ClusterSource;
 use crate::domain::sources::directory::DirectorySource;
@@ -245,6 +245,8 @@ impl Reconciler {
             Event::Container(event) => engine.on_container_event(cx, &event),
             Event::MissedContainerEvent(event) => handle_container_event(cx, &event),
             Event::ProcessGone(id, pid) => engine.on_process_gone(cx, &id, pid),
+            Event::MountsChecked(checks) => self.on_mounts_checked(checks),
+            Event::PoolsStalled(pools) => report_stalled_pools(cx, &pools),
             Event::ProbeResult(uid, result) => handle_probe_result(cx, uid, result),
             Event::PeerAgents(stores) => engine.set_peer_agents(stores),
             Event::ListDone(list, result) => {
@@ -319,6 +321,15 @@ impl Reconciler {
         // snapshot stops. Otherwise that workload could start, if the same snapshot also satisfies
         // its dependencies.
         self.sync_sources();
+    }
+
+    fn on_mounts_checked(&mut self, checks: Vec<MountCheck>) {
+        for check in checks {
+            let uid = check.uid.clone();
+            if self.cx.workloads.get_mut(&uid).is_some_and(|it| it.on_mounts_checked(check)) {
+                self.cx.workloads.mark(&uid);
+            }
+        }
     }
 
     fn process_expired_deadlines(&mut self) {

@@ -104,9 +104,11 @@ impl Reconciler {
                 workload.on_host_paths_found()
             }
             (InFlightKind::Preflight(generation), OperationResult::PreflightOk) => {
+                workload.on_host_paths_found();
                 workload.on_preflight_passed(generation)
             }
             (InFlightKind::Preflight(generation), OperationResult::RepoDigest(digest)) => {
+                workload.on_host_paths_found();
                 workload.on_repo_digest_found(generation, digest)
             }
             (InFlightKind::EvictImage, OperationResult::Removed) => workload.on_image_evicted(),

@@ -18,7 +18,7 @@ pub struct EngineError {
     /// If the container's command could not be executed, the exit code that a shell would report,
     /// such as 127. 0 for all other engine errors.
     pub exit_code: i32,
-    /// True if a container did not start because a port, address or device of the host is
+    /// True if a container did not start because a port, address, device or mount of the host is
     /// unavailable, which says nothing about the container's files.
     pub is_host_fault: bool,
 }
@@ -58,6 +58,8 @@ pub enum EngineErrorKind {
     /// A host path to mount does not exist, or is not on a separate file system although the
     /// manifest requires that.
     HostPath,
+    /// A host path is on a file system that has just stopped responding, and may only be slow.
+    HostPathSlow,
     /// An external volume that the manifest mounts does not exist.
     VolumeNotFound,
     /// The code that ran the engine operation panicked. This is a bug in the agent.

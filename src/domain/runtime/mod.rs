@@ -10,6 +10,7 @@ pub mod inventory;
 mod probe;
 mod published_port;
 pub mod redact;
+mod stale_mount;
 mod streams;
 
 pub use capabilities::{Capabilities, EngineInfo};
@@ -21,4 +22,5 @@ pub use inventory::{ImageGcThresholds, ResourceUser, StoredImage, StoredVolume, 
 pub use probe::{Probe, ProbeOutcome, ProbeResult, ProbeTarget};
 pub use published_port::PublishedPort;
 pub use redact::Environment;
+pub use stale_mount::{MountCheck, StaleMount};
 pub use streams::{Attach, ExecCommand, Input, LogItem, Output, Size};

@@ -27,6 +27,8 @@ pub enum ConditionType {
     EngineReplaced,
     /// Containers cannot be started until the engine is restarted.
     EngineRestartRequired,
+    /// All threads of one kind, such as those that start containers, are blocked.
+    WorkersStalled,
     /// A migration to another engine has been configured but cannot proceed yet.
     EngineMigrationPending,
     /// Containers remain on an engine that the agent has migrated away from.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::domain::message::Message;
 use crate::domain::record::Exit;
-use crate::domain::runtime::PullErrorReason;
+use crate::domain::runtime::{PullErrorReason, StaleMount};
 use crate::domain::status::blocker::{Blocker, BlockingDependents, after_dependents};
 use crate::domain::time::Millis;
 use crate::limits;
@@ -59,6 +59,8 @@ pub enum StatusReason {
         /// state.
         crash_looping: bool,
     },
+    /// The container is running, but one of its host paths has changed since it started.
+    StaleMount(StaleMount),
     /// An update or rebuild is preparing the workload's new container.
     Updating(Replacement, UpdateStep),
     /// The new container must run, or be healthy, for `period` to complete the rollout.
@@ -272,6 +274,7 @@ impl StatusReason {
                 let crash_loop = crash_looping.then(still_crash_looping).unwrap_or_default();
                 unhealthy.clone().unwrap_or_default().and(crash_loop)
             }
+            Self::StaleMount(stale) => stale.to_string().into(),
             Self::Updating(Replacement::Rebuild, step) => format!("rebuild: {step}").into(),
             Self::Updating(Replacement::Update(generation), step) => {
                 format!("update to generation {generation}: {step}").into()

@@ -178,8 +178,10 @@ pub enum Reason {
     WaitingForRemoval,
     /// Another workload has not released a host port yet.
     WaitingForHostPort,
-    /// A mount source, device or secret file is missing on the host.
+    /// A mount source, device or secret file is missing on the host, or does not respond.
     HostPathUnavailable,
+    /// A mount source or device was replaced on the host, and the container still has the old one.
+    StaleMount,
     /// An external volume does not exist.
     VolumeNotFound,
     /// The workload's container was created by an agent with a different database.

@@ -32,6 +32,7 @@ pub mod restart;
 mod retire;
 mod rollout;
 mod schedule;
+mod stale_mount;
 mod start;
 mod stop;
 

@@ -5,7 +5,9 @@ use crate::domain::ids::ContainerId;
 use crate::domain::record::{
     Backoff, BootScopedInstant, ContainerRecord, Desired, NextStart, Run, RunHealth,
 };
-use crate::domain::runtime::{ContainerDetails, ContainerState, ContainerSummary, Observation};
+use crate::domain::runtime::{
+    ContainerDetails, ContainerState, ContainerSummary, Observation, StaleMount,
+};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
@@ -41,6 +43,8 @@ pub(super) struct ObservedState {
     /// The times of this agent process's last two requests to start the workload's container,
     /// newest first, in Unix milliseconds.
     pub(super) start_calls_ms: [u64; 2],
+    /// The PID of a run of the current container, and the stale mount that the run has.
+    pub(super) stale_mount: Option<Box<(u32, StaleMount)>>,
     /// Whether the current container is being removed outside the agent.
     external_removal: ExternalRemoval,
 }

@@ -111,6 +111,7 @@ impl Workload {
     pub fn on_create_failed(&mut self, error: &EngineError, context: Context) -> Option<FollowUp> {
         match error.kind {
             kind if kind.is_result_unknown() => {
+                self.block_if_hung_on_host_path(error);
                 // The engine may still complete the container create, even while the container is
                 // inspected.
                 self.mark_create_unconfirmed();
@@ -121,6 +122,7 @@ impl Workload {
             _ if self.is_superseded(Slot::Next) => self.mark_stale(Slot::Next),
             EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
             EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
+            EngineErrorKind::HostPathSlow => self.wait_for_host_path(error, context),
             EngineErrorKind::HostPath | EngineErrorKind::VolumeNotFound => {
                 self.on_host_path_missing(error, context)
             }
@@ -148,6 +150,7 @@ impl Workload {
     /// Handles a missing host path or external volume. A workload normally waits for it to appear.
     /// An update fails instead, because the old revision can keep the service running.
     fn on_host_path_missing(&mut self, error: &EngineError, context: Context) {
+        self.blocked_on = None;
         if self.record.one_off.is_some() && !self.ran_before() {
             return self.fail_before_create(error, context);
         }
@@ -157,6 +160,17 @@ impl Workload {
         if self.can_roll_back() {
             return self.fail_verification(error.into(), context);
         }
+        self.wait_for_host_path(error, context);
+    }
+
+    /// Shows the host path as the reason if an engine call was abandoned because the path hangs.
+    fn block_if_hung_on_host_path(&mut self, error: &EngineError) {
+        if error.kind == EngineErrorKind::Timeout && error.is_host_fault {
+            self.block(Some(Blocker::HostPath(format!("{}: {}", error.object, error.message))));
+        }
+    }
+
+    fn wait_for_host_path(&mut self, error: &EngineError, context: Context) {
         self.release_reserved_name();
         self.block(Some(match error.kind {
             EngineErrorKind::VolumeNotFound => Blocker::Volume(error.object.clone()),
@@ -223,10 +237,14 @@ impl Workload {
     /// such as the current one or its replacement.
     pub fn on_start_failed(&mut self, slot: Slot, error: &EngineError, context: Context) {
         match error.kind {
-            kind if kind.is_result_unknown() => return self.inspect_later(slot, context),
+            kind if kind.is_result_unknown() => {
+                self.block_if_hung_on_host_path(error);
+                return self.inspect_later(slot, context);
+            }
             // The desired state changed during the container start, so the failure must not count
             // against the newer spec.
             _ if self.is_superseded(slot) => return self.mark_stale(slot),
+            EngineErrorKind::HostPathSlow => return self.wait_for_host_path(error, context),
             EngineErrorKind::HostPath => return self.on_host_path_missing(error, context),
             // Host paths are checked before the start call, so they exist now.
             _ => self.on_host_paths_found(),

@@ -48,6 +48,16 @@ fn hanging_starts_are_limited_to_four_and_block_nothing_else() {
 }
 
 #[test]
+fn pool_without_progress_is_a_condition() {
+    let device = Device::with_timing(Timing { stats: SHORT, monitor_stall: SHORT, ..TIMING });
+    device.engine.inject(Route::Start, InjectedFault::Hang);
+    device.deploy(&services(&["a", "b", "c", "d"]));
+    until("the condition", || device.condition("WorkersStalled"));
+    device.engine.clear_faults();
+    until("the condition to end", || device.condition("WorkersStalled").is_none().then_some(()));
+}
+
+#[test]
 fn status_requests_are_not_blocked_by_hanging_exec_and_logs() {
     let device = Device::running(&["web"]);
     device.engine.inject(Route::CreateExec, InjectedFault::Hang);

@@ -21,6 +21,7 @@ mod exec;
 mod health;
 mod health_parity;
 mod history;
+mod host_paths;
 mod host_resources;
 mod image_pull;
 mod images_and_volumes;

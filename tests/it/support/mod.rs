@@ -33,6 +33,7 @@ pub mod fake_backend;
 pub mod frozen;
 pub mod manifest;
 pub mod model_registry;
+pub mod mounts;
 pub mod permits;
 pub mod proxy;
 pub mod pty;

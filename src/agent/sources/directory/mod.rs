@@ -12,7 +12,7 @@ use crate::agent::AgentContext;
 use crate::agent::panic::catch_panic;
 use crate::config::{Config, Origin};
 use crate::domain::ids::{Source, Uid};
-use crate::domain::protocol::{Event, FileState, ManifestDirPath, Scan, ScanResult};
+use crate::domain::protocol::{Event, FileState, ManifestDirPath, Pool, Scan, ScanResult};
 use crate::limits;
 use crate::os::directory_watch::{DirectoryWatch, WakeReason};
 use crate::os::{clock, random};
@@ -93,8 +93,10 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
             last_registries = registries;
             reader.retry_invalid_files();
         }
-        let scan = catch_panic("read the manifests directory", || {
-            Ok(reader.scan(&mut watch, clock::boot_ms()))
+        let scan = context.pools.track(Pool::ManifestScan, || {
+            catch_panic("read the manifests directory", || {
+                Ok(reader.scan(&mut watch, clock::boot_ms()))
+            })
         });
         let result = scan.unwrap_or_else(|error| ScanResult::Unreadable(error.message));
         match scan_to_send(result, &mut last_sent, random_uid) {

@@ -14,6 +14,7 @@ use crate::domain::protocol::FileState;
 use crate::domain::spec::ValidationError;
 use crate::limits::{MANIFEST_DEBOUNCE_MS, MANIFEST_WRITING_MS};
 use crate::manifest;
+use crate::os::path_guard;
 
 /// The time of the latest change notification for each file path, in milliseconds since boot.
 type Notifications = BTreeMap<String, u64>;
@@ -89,7 +90,7 @@ impl Projects {
             let mut paths = default_inputs(&directory);
             let content = load(&directory, parser, &mut |path| {
                 paths.push(path.to_owned());
-                compose::read_file(path)
+                path_guard::run(path, compose::read_file)
             });
             let inputs = fingerprints(paths);
             // If a file changed while it was read, or is newly referenced by the project, it may
@@ -134,7 +135,13 @@ impl TrackedProject {
 /// Returns true if `directory` has a Compose file or cannot be read. An unreadable directory counts
 /// as an invalid project, not a deleted one, so that its workloads are kept.
 fn is_project(directory: &Path) -> bool {
-    !compose::default_files(directory).is_empty() || (directory.is_symlink() && !directory.exists())
+    let is_broken_link = |path: &Path| Ok(path.is_symlink() && !path.exists());
+    !default_files(directory).is_ok_and(|files| files.is_empty())
+        || path_guard::run(directory, is_broken_link).unwrap_or(true)
+}
+
+fn default_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    path_guard::run(directory, |directory| Ok(compose::default_files(directory)))
 }
 
 fn default_inputs(directory: &Path) -> Vec<PathBuf> {
@@ -150,7 +157,11 @@ fn load(directory: &Path, parser: &ManifestParser, read_file: compose::ReadFile<
     let invalid = |errors: Vec<ValidationError>| FileState::Invalid(errors.into());
     // The agent's environment is not passed on, so the project's variables come from `.env` alone.
     let mut input = compose::Input { directory: directory.to_owned(), ..Default::default() };
-    for path in compose::default_files(directory) {
+    let paths = match default_files(directory) {
+        Ok(paths) => paths,
+        Err(error) => return unreadable_file(directory.display().to_string(), &error),
+    };
+    for path in paths {
         let name = path.display().to_string();
         match read_file(&path).map(|bytes| manifest::text(&name, bytes)) {
             Ok(Ok(text)) => input.files.push((name, text)),

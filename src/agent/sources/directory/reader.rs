@@ -20,7 +20,7 @@ use crate::limits::{
 };
 use crate::manifest::{self, Documents};
 use crate::os::directory_watch::{Change, DirectoryWatch};
-use crate::os::{mount, open};
+use crate::os::{mount, open, path_guard};
 
 /// A function that parses manifest files, given as `(name, text)` pairs.
 pub type ManifestParser =
@@ -76,7 +76,7 @@ impl Fingerprint {
     }
 
     pub(super) fn of_path(path: &Path) -> Self {
-        match fs::metadata(path) {
+        match path_guard::metadata(path) {
             Ok(meta) if meta.is_file() => Self::of(&meta),
             Ok(_) => Self::Unknown(ErrorKind::InvalidInput),
             Err(error) => Self::Unknown(error.kind()),
@@ -155,6 +155,11 @@ impl Reader {
     /// Scans the manifests directory and points `watch` at it. While the directory is missing, its
     /// nearest existing ancestor is watched instead.
     pub fn scan(&mut self, watch: &mut DirectoryWatch, now: u64) -> ScanResult {
+        if let Some(error) = path_guard::hang_of(&self.path) {
+            self.notifications_reliable = false;
+            self.reset();
+            return ScanResult::Unreadable(error.to_string());
+        }
         let mut opened = open::directory(&self.path);
         if opened.is_err() {
             watch.watch_files(&BTreeSet::new());
@@ -255,8 +260,10 @@ impl Reader {
         // Use an absolute path, because a Compose project's relative bind mounts are resolved
         // against its directory.
         let root = compose::clean_path(&std::path::absolute(&self.path)?);
-        self.notifications_reliable &=
-            watch.watch_files(&self.projects.files_to_watch(&root, &subdirectories));
+        let mut to_watch = self.projects.files_to_watch(&root, &subdirectories);
+        let wanted = to_watch.len();
+        to_watch.retain(|path| path_guard::hang_of(path).is_none());
+        self.notifications_reliable &= watch.watch_files(&to_watch) && to_watch.len() == wanted;
         self.projects.update(&root, &subdirectories, &self.changed, now);
         self.update_fingerprints(fingerprints, now);
         self.read_stable_files(&directory_path, now);
@@ -309,12 +316,19 @@ impl Reader {
                 continue;
             }
             let display_path = self.path.join(name).display().to_string();
-            match read(&directory_path.join(name), tracked.fingerprint) {
+            let fingerprint = tracked.fingerprint;
+            match path_guard::run(directory_path.join(name), move |path| read(path, fingerprint)) {
                 Ok(Some(bytes)) => tracked.content = Some(parse(display_path, bytes, &self.parser)),
                 // The manifest file changed while it was being read, so restart its debounce
                 // period.
                 Ok(None) => tracked.changed_at_ms = now,
-                Err(error) => tracked.content = Some(unreadable_file(display_path, &error)),
+                Err(error) => {
+                    if error.kind() == ErrorKind::TimedOut {
+                        // Read the file again once its file system responds.
+                        tracked.fingerprint = Fingerprint::Unknown(error.kind());
+                    }
+                    tracked.content = Some(unreadable_file(display_path, &error));
+                }
             }
         }
     }
@@ -328,7 +342,7 @@ fn manifest_fingerprint(directory_path: &Path, name: &OsStr) -> Option<Fingerpri
     if text.starts_with('.') || !extensions.iter().any(|extension| text.ends_with(extension)) {
         return None;
     }
-    match fs::metadata(directory_path.join(name)) {
+    match path_guard::metadata(directory_path.join(name)) {
         Ok(meta) => meta.is_file().then(|| Fingerprint::of(&meta)),
         Err(error) => Some(Fingerprint::Unknown(error.kind())),
     }

@@ -44,6 +44,7 @@ mod engine_migration;
 mod engine_recovery;
 mod field_reports;
 mod health;
+mod host_paths;
 mod host_ports;
 mod idle;
 mod image_gc;

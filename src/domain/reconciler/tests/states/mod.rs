@@ -61,6 +61,7 @@ const RUNNING: &[Row] = &[
     }),
     (ALL, "rejected as invalid five times", |p| start_failed(p, EngineErrorKind::InvalidSpec, 5)),
     (ALL, "running", running),
+    (ALL, "running, but a mount source was replaced", mount_replaced),
     (ALL, "preparing an update", |p| updating(p, "create")),
     (ALL, "an update waits for a dependent", update_blocked_by_dependent),
     (ALL, "preparing a rebuild", rebuilding),

@@ -4,7 +4,7 @@
 use super::*;
 use crate::domain::engine::recovery::RecoveryRateLimit;
 use crate::domain::ids::EngineId;
-use crate::domain::runtime::Health;
+use crate::domain::runtime::{Health, MountCheck, StaleMount};
 use crate::domain::spec::{
     Check, Condition, Dependency, HealthCheck, OnUnhealthy, OnUpdateFailure, RestartSpec, Test,
 };
@@ -54,6 +54,14 @@ pub(super) fn mount_missing(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.fail_next(FaultPoint::Create, &[EngineErrorKind::HostPath]);
     world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
+pub(super) fn mount_replaced(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    let (uid, pid) = (world.status_of("w").uid.clone(), world.status_of("w").container.pid);
+    let stale = Some(StaleMount::Replaced("PATH".to_owned()));
+    world.feed(Event::MountsChecked(vec![MountCheck { uid, pid, stale }]));
     world
 }
 
