@@ -149,7 +149,7 @@ impl Engine {
         }
         Ok(match kind {
             EngineKind::Docker => Self::Docker(Docker::new(Flavor::Docker, socket, timeouts)),
-            EngineKind::Podman => Self::Docker(Docker::new(Flavor::Podman, socket, timeouts)),
+            EngineKind::Podman => Self::Docker(Docker::podman(socket, data_dir, timeouts)),
             EngineKind::Containerd => Self::Containerd(Containerd::new(socket, data_dir, timeouts)),
         })
     }

@@ -258,7 +258,7 @@ impl Docker {
         self.transport.get_json(&ApiRequest::get("list the containers on network", name, target))
     }
 
-    fn post_to_network(
+    pub(super) fn post_to_network(
         &self,
         call: &'static str,
         name: &str,

@@ -37,6 +37,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use parking_lot::Mutex;
+use podman::addresses::LastAddresses;
 use podman::{conmon, damage};
 
 pub use attachments::NetworkLease;
@@ -78,6 +79,8 @@ pub struct Docker {
     transport: Arc<Transport>,
     networks: Networks,
     leases: Leases,
+    /// Empty on Docker, which gives a container the lowest free address.
+    last_addresses: LastAddresses,
     legacy_volumes: LegacyVolumes,
     events: Mutex<EventSlot>,
     cancel_set: CancelSet,
@@ -94,12 +97,19 @@ impl Docker {
             transport: Arc::new(Transport::new(flavor, socket.to_owned(), timeouts)),
             networks: Networks::default(),
             leases: Leases::default(),
+            last_addresses: LastAddresses::default(),
             legacy_volumes: LegacyVolumes::default(),
             events: Mutex::default(),
             cancel_set: CancelSet::default(),
             data_root: Mutex::default(),
             image_directory: Mutex::default(),
         }
+    }
+
+    /// Creates a client for Podman that keeps the workloads' addresses in `data_dir`.
+    pub(super) fn podman(socket: &Path, data_dir: &Path, timeouts: Timeouts) -> Self {
+        let last_addresses = LastAddresses::load(data_dir.join("addresses.json"));
+        Self { last_addresses, ..Self::new(Flavor::Podman, socket, timeouts) }
     }
 
     pub(super) fn kind(&self) -> EngineKind {
@@ -154,6 +164,11 @@ impl Docker {
         match self.transport.call(&request)?.check(&request, &[200], &[]) {
             Ok(reply) => {
                 self.adopt_legacy_volumes(&reply.body);
+                if self.is_podman()
+                    && let Ok(listed) = serde_json::from_slice::<Vec<_>>(&reply.body)
+                {
+                    self.last_addresses.on_listed(&listed);
+                }
                 Ok(convert::list(reply.json(&request)?))
             }
             Err(error) if self.is_damage(&error) => {
@@ -180,6 +195,9 @@ impl Docker {
             other => other?,
         };
         let Some(container) = container else { return Ok(None) };
+        if self.is_podman() {
+            self.last_addresses.on_inspected(&container);
+        }
         let invalid_response =
             |message| EngineError::new(InvalidResponse, "inspect container", name_or_id, message);
         let details = convert::container_details(container).map_err(invalid_response)?;
@@ -273,6 +291,10 @@ impl Docker {
     }
 
     pub(super) fn start(&self, id: &ContainerId) -> EngineResult<()> {
+        if self.is_podman() { self.start_with_last_addresses(id) } else { self.start_container(id) }
+    }
+
+    fn start_container(&self, id: &ContainerId) -> EngineResult<()> {
         let target = format!("{}/start", url::container(id.as_str()));
         let request = ApiRequest::post("start container", id.as_str(), target);
         let mut reply = self.call_restoring_network(&request)?;

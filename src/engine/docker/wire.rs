@@ -51,6 +51,8 @@ pub(super) struct ListedContainer {
     pub status: String,
     #[serde(default, deserialize_with = "labels")]
     pub labels: BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "lenient")]
+    pub network_settings: NetworkSettings,
 }
 
 /// The response of `GET /containers/{id}/json`.
@@ -229,6 +231,8 @@ pub(super) struct Endpoint {
     pub ip_address: String,
     #[serde(default, rename = "GlobalIPv6Address", deserialize_with = "lenient")]
     pub ipv6_address: String,
+    #[serde(default, rename = "MacAddress", deserialize_with = "lenient")]
+    pub mac_address: String,
     #[serde(default, deserialize_with = "lenient")]
     pub aliases: Vec<String>,
 }

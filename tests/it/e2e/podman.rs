@@ -6,11 +6,11 @@ use std::io::Write;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::support::agent::Agent;
 use crate::support::docker_api::DockerApi;
-use crate::support::engine::{Kind, TestEngine, shared_of};
+use crate::support::engine::{IMAGE, Kind, TestEngine, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 use bargee::api::wire;
@@ -135,4 +135,56 @@ fn rejects_podman_socket_when_docker_is_configured() {
     );
     assert!(agent.flushed_log().contains(&message), "{}", agent.log());
     assert!(!agent.status().engine.up);
+}
+
+#[test]
+#[ignore = "test.sh --full podman"]
+fn workload_keeps_its_address_unless_it_is_taken() {
+    let mut agent = Agent::on(shared_of(Kind::Podman));
+    let api = Manifest::service("api").bridged().fast_restart();
+    agent.deploy(&[
+        api.clone(),
+        Manifest::service("proxy").bridged().with("capAdd", json!(["NET_RAW"])),
+    ]);
+    agent.until_running(&["api", "proxy"]);
+    let endpoint = |agent: &Agent| {
+        let id = agent.workload("api").container_id;
+        let networks = agent.find(&id).unwrap().inspect["NetworkSettings"]["Networks"].clone();
+        let (name, endpoint) = networks.as_object().unwrap().iter().next().unwrap();
+        (name.clone(), endpoint["IPAddress"].clone(), endpoint["MacAddress"].clone())
+    };
+    let first = endpoint(&agent);
+
+    agent.signal(&agent.container("api").id, "KILL");
+    agent.until("api", "restarted", |it| it.restart_count == 1 && it.state == wire::State::Running);
+    assert_eq!(endpoint(&agent), first);
+
+    agent.deploy_with(&["--wait"], &[api.with("env.A", "1")]).expect(0, &["deploy"]);
+    assert_eq!(endpoint(&agent), first);
+
+    // Leave the container as an agent does that dies between the disconnect and the connect.
+    agent.ok(&["stop", "api"]);
+    let (id, network) = (agent.workload("api").container_id, format!("/networks/{}", first.0));
+    agent.kill9();
+    agent.docker().post(&format!("{network}/disconnect"), &json!({"Container": id}));
+    agent.start();
+    agent.ok(&["start", "api"]);
+    assert_eq!(endpoint(&agent), first);
+    let answer = agent.ok(&["exec", "proxy", "--", "ping", "-c1", "api"]);
+    assert!(answer.contains(first.1.as_str().unwrap()), "{answer}");
+
+    agent.ok(&["stop", "api", "proxy"]);
+    let taken = json!({"IPAMConfig": {"IPv4Address": first.1}});
+    let other = json!({
+        "Image": IMAGE,
+        "Cmd": ["sleep", "1000"],
+        "HostConfig": {"NetworkMode": first.0},
+        "NetworkingConfig": {"EndpointsConfig": {first.0.as_str(): taken}},
+    });
+    let path = format!("/containers/{}-other", agent.node());
+    agent.docker().post(&format!("/containers/create?name={}-other", agent.node()), &other);
+    agent.docker().post(&format!("{path}/start"), &Value::Null);
+    agent.ok(&["start", "api"]);
+    agent.remove(&format!("{}-other", agent.node()));
+    assert_ne!(endpoint(&agent).1, first.1);
 }

@@ -2,6 +2,7 @@
 //! same client. The behavior described here was observed with Podman 4.3.1 unless another version
 //! is named.
 
+pub(super) mod addresses;
 pub(crate) mod conmon;
 pub(super) mod damage;
 
@@ -16,7 +17,7 @@ use serde_json::Value;
 use ureq::http::HeaderMap;
 
 use super::transport::{ApiRequest, Transport};
-use super::{attachments, url, wire};
+use super::{url, wire};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::runtime::{ContainerState, EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::HealthCheck;
@@ -25,6 +26,7 @@ use crate::domain::spec::image_ref::{host_of, path_of};
 use crate::engine::LogRequest;
 use crate::engine::cancel_set::CancelSet;
 use crate::engine::logs::files::{self, ExitCheck, Follower};
+use crate::os::path_guard;
 use crate::util::signal;
 
 /// The engine that serves the Docker API on the socket. It is configured and never guessed, because
@@ -138,7 +140,7 @@ pub(super) fn resolve_device_paths(body: &mut Value) -> EngineResult<()> {
         let path = device["PathOnHost"].as_str().filter(|path| path.contains(':'));
         let Some(path) = path else { continue };
         let error = |kind, text: String| EngineError::new(kind, "device", path, text);
-        let real = fs::canonicalize(path).map_err(|cause| {
+        let real = path_guard::run(path, |path| fs::canonicalize(path)).map_err(|cause| {
             error(EngineErrorKind::HostPath, format!("device is not available: {cause}"))
         })?;
         let real = real.to_string_lossy().into_owned();
@@ -223,13 +225,13 @@ pub(super) fn awaits_cleanup(
 }
 
 /// Returns true if the cleanup after the container's exit deletes port forwarding rules, or
-/// releases addresses on the networks of `spec.networks`.
+/// releases addresses, which the workload's next container asks for.
 ///
 /// If another container is started on the same host port before that, the cleanup also deletes the
 /// firewall rules that the two share, and the port stays unreachable from the host.
 pub(super) fn has_network_to_release(container: &wire::Container) -> bool {
     let mut bindings = container.network_settings.ports.values().flatten();
-    bindings.any(|hosts| !hosts.is_empty()) || attachments::listed_networks(container).is_some()
+    bindings.any(|hosts| !hosts.is_empty()) || container.host_config.network_mode == "bridge"
 }
 
 /// Converts the stop signal in an inspect response to a name. Podman always reports the signal as a
