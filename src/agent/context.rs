@@ -15,6 +15,7 @@ use super::engine::detect::EngineHandle;
 use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
 use super::monitor::message::Message;
+use super::own_files::OwnFiles;
 use super::pools::PoolActivity;
 use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
@@ -23,11 +24,12 @@ use crate::api::backend::BackendError;
 use crate::catalog::Catalog;
 use crate::domain::ids::StoreId;
 use crate::domain::protocol::{Event, Rejection, Request, Response};
-use crate::domain::spec::ValidationError;
+use crate::domain::spec::{Spec, ValidationError, WorkloadManifest};
 use crate::domain::timing::Timing;
 use crate::limits;
 use crate::manifest::Documents;
 use crate::os::thread;
+use crate::os::writable_mounts::WritableMounts;
 use crate::store::RemovalReserve;
 
 /// The handles that most of the agent's threads need. Cloning is cheap.
@@ -39,6 +41,7 @@ pub struct AgentContext {
     pub inbox: Sender<Message>,
     pub store: StoreId,
     pub pools: Arc<PoolActivity>,
+    pub own_files: Arc<Mutex<OwnFiles>>,
     pub waiting_clients: Arc<WaitingClients>,
     pub secrets: Arc<Secrets>,
     pub credentials: Arc<RegistryCredentials>,
@@ -119,13 +122,46 @@ impl AgentContext {
     }
 
     /// Parses manifest files and validates them against the engine's capabilities, if the engine
-    /// kind is known.
+    /// kind is known. Rejects a workload that could write the agent's own files.
     pub fn parse_manifests(
         &self,
         files: &[(String, String)],
     ) -> Result<Documents, Vec<ValidationError>> {
         let status = self.status_cache.status();
-        self.secrets.parse_manifests(files, status.engine_kind, &status.registries)
+        let (engine, mounts) = (status.engine_kind, self.writable_mounts());
+        let documents = self.secrets.parse_manifests(files, engine, &status.registries, &mounts)?;
+        for manifest in documents.workloads.iter().chain(&documents.control_plane) {
+            self.check_mounts(manifest).map_err(|message| {
+                let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
+                vec![ValidationError::new(file, 0, String::new(), message)]
+            })?;
+        }
+        Ok(documents)
+    }
+
+    /// Fails if the workload's container could write the agent's own files.
+    pub fn check_mounts(&self, manifest: &WorkloadManifest) -> Result<(), String> {
+        let own_files = self.own_files.lock().clone();
+        own_files.check(manifest)
+    }
+
+    /// Returns the host paths that the containers of all workloads can write, including stopped
+    /// containers and those that are kept for a rollback.
+    pub fn writable_mounts(&self) -> WritableMounts {
+        let mut mounts = WritableMounts::with_volumes_in(self.own_files.lock().volumes_dir());
+        for status in self.status_cache.workloads() {
+            for manifest in status.rollout.rollback_manifests.iter().chain([&status.manifest]) {
+                mounts.add(&manifest.key, manifest.spec.untrusted_host_paths());
+            }
+        }
+        mounts
+    }
+
+    /// Like [`Self::writable_mounts`], but includes `spec`, whose status may not be published yet.
+    pub fn writable_mounts_with(&self, spec: &Spec) -> WritableMounts {
+        let mut mounts = self.writable_mounts();
+        mounts.add("this workload", spec.untrusted_host_paths());
+        mounts
     }
 }
 

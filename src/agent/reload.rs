@@ -1,6 +1,7 @@
 //! Reloads the configuration on SIGHUP. Either all settings that can change at run time are
 //! applied, or none are.
 
+use super::own_files::OwnFiles;
 use super::server::backend::AgentBackend;
 use super::sources::directory::Watcher;
 use crate::config::{Config, Origin};
@@ -67,6 +68,7 @@ fn apply(
         let keys = needs_restart.join(", ");
         log::warn!("SIGHUP: restart the agent to apply these settings: {keys}");
     }
+    *backend.context.own_files.lock() = OwnFiles::new(&next);
     *backend.config.lock() = next;
     Ok(())
 }

@@ -21,6 +21,7 @@ use super::images::journaled_pull::PullJournals;
 use super::iofog::ControllerLink;
 use super::monitor::message::Message;
 use super::monitor::{self, EffectSenders};
+use super::own_files::OwnFiles;
 use super::pools::PoolActivity;
 use super::server::backend::AgentBackend;
 use super::server::tokens::Tokens;
@@ -197,6 +198,7 @@ fn create_context(
         inbox,
         store,
         pools: Arc::new(PoolActivity::new(config.workers.value)),
+        own_files: Arc::new(OwnFiles::new(config).into()),
         waiting_clients: Arc::default(),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),

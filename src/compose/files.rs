@@ -6,7 +6,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use crate::limits::BODY_BYTES;
-use crate::os::open;
+use crate::os::links::ResolvedPath;
 
 /// The default names of a Compose file, in Docker Compose's order of preference.
 const MAIN_FILES: [&str; 4] =
@@ -47,9 +47,16 @@ pub fn default_files(directory: &Path) -> Vec<PathBuf> {
 /// Rejects pipes, because one without a writer would block the agent's scan of its manifests
 /// directory forever.
 pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
-    // Check the file type before opening the file, because opening a device can have side effects.
+    read_resolved(path, &ResolvedPath::new(path))
+}
+
+/// Like [`read_file`], but follows only the links that were found when `path` was resolved.
+pub fn read_resolved(path: &Path, resolved: &ResolvedPath) -> io::Result<Vec<u8>> {
     match fs::metadata(path) {
-        Ok(meta) if meta.is_file() => read_bounded(open::file(path)?),
+        Ok(meta) if meta.is_file() => {
+            let changed = || io::Error::other("the file was replaced while it was read");
+            read_bounded(resolved.open_regular_file()?.ok_or_else(changed)?)
+        }
         Ok(_) if path == Path::new("/dev/null") => Ok(Vec::new()),
         Ok(meta) if meta.is_dir() => Err(ErrorKind::IsADirectory.into()),
         Ok(_) => Err(io::Error::other("not a regular file")),
@@ -65,7 +72,9 @@ pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 /// `--env-file <(command)`. Blocks until the writer closes the pipe or exceeds the size limit.
 pub fn read_file_or_pipe(path: &Path, named_by_user: &[PathBuf]) -> io::Result<Vec<u8>> {
     let is_named = named_by_user.iter().any(|named| named.as_path() == path);
-    if is_named && fs::metadata(path).is_ok_and(|meta| meta.file_type().is_fifo()) {
+    // A regular file is opened directly too, because `/dev/stdin` may link to a deleted file.
+    let is_readable = |meta: fs::Metadata| meta.is_file() || meta.file_type().is_fifo();
+    if is_named && fs::metadata(path).is_ok_and(is_readable) {
         return read_bounded(fs::File::open(path)?);
     }
     read_file(path)
@@ -96,6 +105,23 @@ mod tests {
             [ErrorKind::Other, ErrorKind::Other, ErrorKind::Other, ErrorKind::NotFound]
         );
         assert!(read_file(Path::new("/dev/null")).unwrap().is_empty());
+    }
+
+    #[test]
+    fn env_file_is_not_read_through_a_link_that_leaves_a_writable_mount() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        fs::create_dir(path("data")).unwrap();
+        fs::File::create(path("other.env")).unwrap();
+        std::os::unix::fs::symlink("../other.env", path("data/env")).unwrap();
+        let read = |volume: &str| {
+            let service = format!("{{image: i, env_file: data/env, volumes: ['{volume}']}}");
+            let text = format!("name: shop\nservices: {{web: {service}}}");
+            let (files, directory) = (vec![("compose.yaml".to_owned(), text)], path(""));
+            crate::compose::read(&crate::compose::Input { files, directory, ..Default::default() })
+        };
+        assert!(read("./data:/data").unwrap_err()[0].message.contains("is a symbolic link"));
+        read("./data:/data:ro").unwrap();
     }
 
     #[test]

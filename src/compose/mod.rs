@@ -9,6 +9,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::domain::spec::ValidationError;
+use crate::manifest;
+use crate::os::links::ResolvedPath;
+use crate::os::writable_mounts::WritableMounts;
 use crate::util::text::FileLine;
 use crate::yaml::field::Field;
 use crate::yaml::{self, Diagnostics, Value};
@@ -102,9 +105,31 @@ pub fn is_compose(text: &str) -> bool {
 /// Files passed with `--env-file` may be pipes. All other files must be regular files.
 ///
 /// # Errors
-/// Returns the errors in the project's files, each with its file, line and field.
+/// Returns the errors in the project's files, each with its file, line and field. A link that one
+/// of the project's containers could have pointed at another file of the host is an error.
 pub fn read(input: &Input) -> Result<Project, Vec<ValidationError>> {
-    read_with(input, &mut |path: &Path| files::read_file_or_pipe(path, &input.env_files))
+    let mut inputs = Vec::new();
+    let project = read_with(input, &mut |path: &Path| {
+        let resolved = ResolvedPath::new(path);
+        let result = match input.env_files.iter().any(|named| named == path) {
+            true => files::read_file_or_pipe(path, &input.env_files),
+            false => files::read_resolved(path, &resolved),
+        };
+        inputs.push((path.display().to_string(), resolved));
+        result
+    })?;
+    let mut mounts = WritableMounts::default();
+    // The caller reports the errors in the manifests.
+    if let Ok(documents) = manifest::parse(&[(String::new(), project.manifests.clone())], None) {
+        for manifest in &documents.workloads {
+            mounts.add(&manifest.key, manifest.spec.untrusted_host_paths());
+        }
+    }
+    for (name, path) in inputs {
+        let error = |message| vec![ValidationError::new(name, 0, String::new(), message)];
+        mounts.check_links(&path).map_err(error)?;
+    }
+    Ok(project)
 }
 
 /// Like [`read`], but reads the files that the project refers to with `read_file`.

@@ -96,6 +96,8 @@ pub struct Flags {
 /// The agent's complete, validated configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
+    /// The configuration file, which need not exist.
+    pub file: PathBuf,
     /// The name of this node. Defaults to the host name.
     pub node: Setting<String>,
     /// The container engine to use, or `Auto` to detect it.
@@ -319,6 +321,7 @@ pub fn load(
 /// highest precedence comes last.
 #[derive(Default)]
 struct ConfigBuilder {
+    file: Option<PathBuf>,
     values: BTreeMap<&'static str, Vec<(String, Origin)>>,
     errors: Vec<String>,
     warnings: Vec<String>,
@@ -330,6 +333,7 @@ impl ConfigBuilder {
     }
 
     fn add_file(&mut self, path: &Path, required: bool) {
+        self.file = Some(path.to_owned());
         self.add_read_result(path, read(path), required);
     }
 
@@ -440,6 +444,7 @@ impl ConfigBuilder {
         let (image_gc_high_percent, image_gc_low_percent) = self.image_gc_thresholds();
         let access = self.access(&data_dir.value);
         let mut config = Config {
+            file: self.file.take().unwrap_or_else(|| DEFAULT_PATH.into()),
             node,
             engine,
             engine_sockets: sockets,

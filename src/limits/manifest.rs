@@ -76,6 +76,8 @@ pub const MANIFEST_POLL_INTERVAL_MS: u64 = 10_000;
 pub const MANIFEST_WATCHED_POLL_INTERVAL_MS: u64 = 60_000;
 /// Maximum number of rejected manifest files listed in a status condition.
 pub const MAX_MANIFEST_FILES_LISTED: usize = 10;
+/// Maximum number of symbolic links that are followed in one host path, as in Linux.
+pub const MAX_SYMBOLIC_LINKS: usize = 40;
 /// Maximum number of workloads or ignored files listed by name in a message or status field.
 pub const MAX_MANIFEST_NAMES_LISTED: usize = 20;
 

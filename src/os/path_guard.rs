@@ -20,10 +20,9 @@ use parking_lot::Mutex;
 
 use super::mount_table::{Mount, MountTable};
 use super::{clock, mount, thread};
-use crate::limits::{HOST_PATH_GRACE_MS, HOST_PATH_TIMEOUT_MS, MAX_HUNG_PATH_CALLS};
-
-/// The number of symlinks that the kernel follows in one path.
-const MAX_SYMLINKS: usize = 40;
+use crate::limits::{
+    HOST_PATH_GRACE_MS, HOST_PATH_TIMEOUT_MS, MAX_HUNG_PATH_CALLS, MAX_SYMBOLIC_LINKS,
+};
 
 /// The calls that have timed out. A call has returned once its guard is gone.
 static HUNG: Mutex<Vec<(Step, Weak<Guard>)>> = Mutex::new(Vec::new());
@@ -109,7 +108,7 @@ impl Guard {
             self.enter(&real)?;
             if fs::symlink_metadata(&real)?.is_symlink() {
                 links += 1;
-                if links > MAX_SYMLINKS {
+                if links > MAX_SYMBOLIC_LINKS {
                     return Err(Errno::ELOOP.into());
                 }
                 rest = fs::read_link(&real)?.join(rest);

@@ -89,10 +89,17 @@ impl LocalNode for LocalAgent<'_> {
     }
 
     fn assign(&mut self, mut snapshot: AssignmentSnapshot) {
+        let mounts = self.context.writable_mounts();
         for assignment in snapshot.assignments.values_mut() {
+            if let Ok(manifest) = &assignment.manifest
+                && let Err(error) = self.context.check_mounts(manifest)
+            {
+                assignment.manifest = Err(error);
+            }
             if let Ok(manifest) = &mut assignment.manifest
                 && manifest.spec.secret_files().next().is_some()
-                && let Err(error) = self.context.secrets.add_digests(Arc::make_mut(manifest))
+                && let Err(error) =
+                    self.context.secrets.add_digests(Arc::make_mut(manifest), &mounts)
             {
                 assignment.manifest = Err(error);
             }

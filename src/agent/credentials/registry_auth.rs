@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
+use crate::domain::ids::DnsLabel;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
 use crate::domain::spec::{
     CaCertificate, Image, Login, PEM_CERTIFICATE_HEADER, Password, Registries, Registry, Secret,
@@ -17,6 +18,7 @@ use crate::domain::spec::{
 use crate::engine::trust::Trust;
 use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;
+use crate::os::writable_mounts::WritableMounts;
 
 /// The configured image registries as of the last committed change, and the files written to make
 /// the engine trust them.
@@ -69,7 +71,12 @@ impl RegistryCredentials {
     /// A pull error with reason `Auth` if the password file cannot be read, or `Tls` if the trust
     /// settings cannot be applied. A transient error if the Registry resource that `image` refers
     /// to cannot be used. Engine connection errors are passed on.
-    pub fn prepare_pull(&self, engine: &Engine, image: &Image) -> EngineResult<RegistryAuth> {
+    pub fn prepare_pull(
+        &self,
+        engine: &Engine,
+        image: &Image,
+        mounts: &WritableMounts,
+    ) -> EngineResult<RegistryAuth> {
         // First remove the registry certificates and TLS settings that are no longer configured, so
         // that the engine stops trusting those registries. Errors are ignored because
         // `set_registries` logs them.
@@ -80,30 +87,29 @@ impl RegistryCredentials {
             EngineError::new(EngineErrorKind::Transient, "pull", image, mismatch.to_string())
         })?;
         let Some(registry) = registry else { return Ok(RegistryAuth::default()) };
-        self.apply_trust(engine, registry, image)?;
+        self.apply_trust(engine, registry, image, mounts)?;
         let mut auth = RegistryAuth { credentials: None, insecure: registry.insecure };
         let Some(Login { username, password }) = &registry.login else { return Ok(auth) };
-        let password = match password {
-            Password::Text(text) => text.clone(),
-            Password::File(path) => Secret::new(secret_files::read(path).map_err(|error| {
-                let name = &registry.name;
-                let text =
-                    format!("failed to read password file {path} of registry {name}: {error}");
-                EngineError::pull(PullErrorReason::Auth, image, text)
-            })?),
-        };
+        let password = read_password(password, &registry.name, mounts)
+            .map_err(|text| EngineError::pull(PullErrorReason::Auth, image, text))?;
         auth.credentials = Some((username.clone(), password));
         Ok(auth)
     }
 
-    fn apply_trust(&self, engine: &Engine, registry: &Registry, image: &str) -> EngineResult<()> {
+    fn apply_trust(
+        &self,
+        engine: &Engine,
+        registry: &Registry,
+        image: &str,
+        mounts: &WritableMounts,
+    ) -> EngineResult<()> {
         let tls_error =
             |error: TrustError| EngineError::pull(PullErrorReason::Tls, image, error.to_string());
         let text;
         let trust = match &registry.ca {
             Some(CaCertificate::Pem(pem)) => Trust::Ca(pem),
             Some(CaCertificate::File(path)) => {
-                text = read_certificate(path).map_err(tls_error)?;
+                text = read_certificate(path, mounts).map_err(tls_error)?;
                 Trust::Ca(&text)
             }
             None if registry.insecure => Trust::Insecure,
@@ -120,10 +126,27 @@ impl RegistryCredentials {
     }
 }
 
+/// Returns the password of the registry `name`, or a message that says why its file is unusable.
+pub fn read_password(
+    password: &Password,
+    name: &DnsLabel,
+    mounts: &WritableMounts,
+) -> Result<Secret, String> {
+    match password {
+        Password::Text(text) => Ok(text.clone()),
+        Password::File(path) => {
+            secret_files::read(path, mounts).map(Secret::new).map_err(|error| {
+                format!("failed to read password file {path} of registry {name}: {error}")
+            })
+        }
+    }
+}
+
 /// Reads a CA file and checks that it contains a PEM certificate, because engines silently ignore a
 /// file without one.
-fn read_certificate(path: &str) -> Result<String, TrustError> {
-    let text = secret_files::read(path).map_err(|e| TrustError::UnreadableCa(path.into(), e))?;
+fn read_certificate(path: &str, mounts: &WritableMounts) -> Result<String, TrustError> {
+    let text =
+        secret_files::read(path, mounts).map_err(|e| TrustError::UnreadableCa(path.into(), e))?;
     let has_certificate = text.contains(PEM_CERTIFICATE_HEADER);
     has_certificate.then_some(text).ok_or_else(|| TrustError::NoCertificate(path.into()))
 }

@@ -19,7 +19,9 @@ use crate::domain::status::RegistryStatus;
 use crate::engine::host::paths::not_responding;
 use crate::limits::SECRET_BYTES;
 use crate::manifest::{self, Documents};
-use crate::os::{atomic_file, open, path_guard, random};
+use crate::os::links::ResolvedPath;
+use crate::os::writable_mounts::WritableMounts;
+use crate::os::{atomic_file, path_guard, random};
 use crate::util::dotenv;
 
 /// Holds the key for secret digests, the keyed hashes that detect a changed secret file. The key is
@@ -45,10 +47,11 @@ impl Secrets {
         files: &[(String, String)],
         engine: Option<EngineKind>,
         registries: &[RegistryStatus],
+        mounts: &WritableMounts,
     ) -> Result<Documents, Vec<ValidationError>> {
         let mut documents = manifest::parse_with_registries(files, engine, registries)?;
         for manifest in documents.workloads.iter_mut().chain(&mut documents.control_plane) {
-            self.add_digests(manifest).map_err(|message| {
+            self.add_digests(manifest, mounts).map_err(|message| {
                 let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
                 vec![ValidationError::new(file, 0, String::new(), message)]
             })?;
@@ -58,7 +61,11 @@ impl Secrets {
 
     /// Adds a digest of the current contents of each of the manifest's secret files. Fails if the
     /// digest key can be neither read nor created.
-    pub fn add_digests(&self, manifest: &mut WorkloadManifest) -> Result<(), String> {
+    pub fn add_digests(
+        &self,
+        manifest: &mut WorkloadManifest,
+        mounts: &WritableMounts,
+    ) -> Result<(), String> {
         let owner = manifest.key.to_string();
         let digest = |name: &str, value: &str| {
             let key = self.key().map_err(|error| {
@@ -75,13 +82,13 @@ impl Secrets {
         // If a secret file is unreadable, the manifest is still applied, but without a hash of that
         // file. The agent creates the container once the file can be read.
         for (name, file) in &mut manifest.spec.env_files {
-            let Ok(value) = read(&file.path) else { continue };
+            let Ok(value) = read(&file.path, mounts) else { continue };
             file.secret_digest = digest(name, &value)?;
         }
         for file in &mut manifest.spec.dotenv_files {
             // Hash the variables, not the file's text, so that editing a comment in the file does
             // not replace the container.
-            let Ok(variables) = read_dotenv(&file.path) else { continue };
+            let Ok(variables) = read_dotenv(&file.path, mounts) else { continue };
             let entries = variables.iter().map(|(name, value)| format!("{name}={value}\0"));
             file.secret_digest = digest("", &entries.collect::<String>())?;
         }
@@ -126,7 +133,7 @@ pub struct FileValues {
 impl FileValues {
     /// Reads the current values for `spec`. Fails with a `HostPath` error naming the first file
     /// that cannot be used.
-    pub fn read(spec: &Spec) -> EngineResult<Self> {
+    pub fn read(spec: &Spec, mounts: &WritableMounts) -> EngineResult<Self> {
         for (_, file) in spec.secret_files() {
             let hang = path_guard::hang_of(&file.path);
             if let Some(error) = hang.and_then(|it| not_responding("env file", &file.path, &it)) {
@@ -135,7 +142,7 @@ impl FileValues {
         }
         let mut dotenv = BTreeMap::new();
         for file in &spec.dotenv_files {
-            dotenv.extend(read_dotenv(&file.path).map_err(|error| {
+            dotenv.extend(read_dotenv(&file.path, mounts).map_err(|error| {
                 let text = format!(
                     "failed to read the environment file: {error}; the workload starts once the \
                      file is usable"
@@ -143,7 +150,7 @@ impl FileValues {
                 EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
             })?);
         }
-        Ok(Self { dotenv, single: values(spec)? })
+        Ok(Self { dotenv, single: values(spec, mounts)? })
     }
 
     /// Adds the variables to a new container's environment, and lists the names of the secret ones
@@ -160,16 +167,16 @@ impl FileValues {
 }
 
 /// Reads a file with `NAME=value` lines. The error message never contains a value.
-fn read_dotenv(path: &str) -> Result<BTreeMap<String, String>, String> {
-    let text = read(path).map_err(|error| error.to_string())?;
+fn read_dotenv(path: &str, mounts: &WritableMounts) -> Result<BTreeMap<String, String>, String> {
+    let text = read(path, mounts).map_err(|error| error.to_string())?;
     dotenv::parse(&text, &|_| None).map_err(|error| error.to_string())
 }
 
 /// Reads the current values of the variables that `spec` sets with `env.NAME.file`.
-fn values(spec: &Spec) -> EngineResult<BTreeMap<String, String>> {
+fn values(spec: &Spec, mounts: &WritableMounts) -> EngineResult<BTreeMap<String, String>> {
     let mut values = BTreeMap::new();
     for (name, file) in &spec.env_files {
-        let value = read(&file.path).map_err(|error| {
+        let value = read(&file.path, mounts).map_err(|error| {
             let text = format!(
                 "failed to read the file for environment variable {name}: {error}; the \
                  workload starts once the file is usable"
@@ -195,15 +202,14 @@ pub enum SecretFileError {
 }
 
 /// Reads a secret file and strips the trailing newline that editors and `echo` add.
-pub fn read(path: &str) -> Result<String, SecretFileError> {
-    path_guard::run(path, |path| Ok(read_blocking(path)))?
+pub fn read(path: &str, mounts: &WritableMounts) -> Result<String, SecretFileError> {
+    let resolved = ResolvedPath::with_timeout(path)?;
+    mounts.check_no_links(&resolved).map_err(io::Error::other)?;
+    path_guard::run(path, move |_| Ok(read_blocking(&resolved)))?
 }
 
-fn read_blocking(path: &Path) -> Result<String, SecretFileError> {
-    let file = open::file(path)?;
-    if !file.metadata()?.is_file() {
-        return Err(SecretFileError::NotRegular);
-    }
+fn read_blocking(path: &ResolvedPath) -> Result<String, SecretFileError> {
+    let file = path.open_regular_file()?.ok_or(SecretFileError::NotRegular)?;
     let mut bytes = Vec::new();
     if file.take(SECRET_BYTES as u64 + 1).read_to_end(&mut bytes)? > SECRET_BYTES {
         return Err(SecretFileError::TooLarge);
@@ -226,7 +232,7 @@ mod tests {
             path.display()
         );
         secrets
-            .parse_manifests(&[("f.yaml".to_owned(), text)], None, &[])
+            .parse_manifests(&[("f.yaml".to_owned(), text)], None, &[], &Default::default())
             .unwrap()
             .workloads
             .remove(0)
@@ -270,18 +276,18 @@ mod tests {
         let file = directory.path().join("pw");
         let spec = parse_workload(&Secrets::new(directory.path()), &file).spec;
         let assert_error = |part: &str| {
-            let error = values(&spec).unwrap_err();
+            let error = values(&spec, &Default::default()).unwrap_err();
             assert_eq!(error.kind, EngineErrorKind::HostPath);
             assert!(error.to_string().contains(part), "{error}");
         };
         assert_error("failed to read the file for environment variable PW: No such file");
         for (text, value) in [("a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
             write(&file, text);
-            assert_eq!(values(&spec).unwrap()["PW"], value);
+            assert_eq!(values(&spec, &Default::default()).unwrap()["PW"], value);
         }
         write(&file, "hunter2\0");
         assert_error("must be UTF-8 text without NUL");
-        assert!(!values(&spec).unwrap_err().to_string().contains("hunter2"));
+        assert!(!values(&spec, &Default::default()).unwrap_err().to_string().contains("hunter2"));
         write(&file, &"x".repeat(SECRET_BYTES + 1));
         assert_error("is larger than 64 KiB");
         fs::remove_file(&file).unwrap();
@@ -303,8 +309,12 @@ mod tests {
         let text = include_str!("../../../tests/fixtures/spec-hash-manifests.yaml")
             .replace("/srv/secrets/password", password_file.to_str().unwrap());
 
-        let parsed =
-            Secrets::new(data_dir.path()).parse_manifests(&[("fixture".into(), text)], None, &[]);
+        let parsed = Secrets::new(data_dir.path()).parse_manifests(
+            &[("fixture".into(), text)],
+            None,
+            &[],
+            &Default::default(),
+        );
         let workloads = parsed.unwrap().workloads;
         let secret = workloads.iter().find_map(|workload| workload.spec.env_files.get("PASSWORD"));
         assert_eq!(
@@ -316,8 +326,12 @@ mod tests {
         write(&dotenv_file, "A=b\n");
         let text = include_str!("../../../tests/fixtures/release-0.1/manifests.yaml")
             .replace("/tmp/bargee-fixture/web.env", dotenv_file.to_str().unwrap());
-        let parsed =
-            Secrets::new(data_dir.path()).parse_manifests(&[("fixture".into(), text)], None, &[]);
+        let parsed = Secrets::new(data_dir.path()).parse_manifests(
+            &[("fixture".into(), text)],
+            None,
+            &[],
+            &Default::default(),
+        );
         let workloads = parsed.unwrap().workloads;
         let dotenv = workloads.iter().find_map(|workload| workload.spec.dotenv_files.first());
         assert_eq!(

@@ -234,7 +234,8 @@ impl<'a> Puller<'a> {
         report: &mut dyn FnMut(Report),
     ) -> (EngineResult<()>, bool) {
         let mut has_progressed = false;
-        let auth = self.context.credentials.prepare_pull(self.engine, image);
+        let mounts = self.context.writable_mounts();
+        let auth = self.context.credentials.prepare_pull(self.engine, image, &mounts);
         let result = auth.and_then(|auth| {
             self.engine.pull(registry_auth::pull_request(image, &auth), cancel, &mut |progress| {
                 has_progressed = true;

@@ -177,7 +177,12 @@ impl SyncThread<'_> {
         let engine = context.status_cache.status().engine_kind;
         let Conversion { mut snapshot, mut directories, mut warnings, invalid_items } =
             convert(&definitions, files.dir(), engine);
-        for (uid, microservice) in &snapshot.workloads {
+        for (uid, microservice) in &mut snapshot.workloads {
+            if let Ok(manifest) = &microservice.manifest
+                && let Err(error) = context.check_mounts(manifest)
+            {
+                microservice.manifest = Err(error);
+            }
             if microservice.manifest.is_err() && context.status_cache.workload(uid).is_none() {
                 directories.remove(&files.dir().join(CONFIG_DIR).join(uid.as_str()));
             }

@@ -8,6 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use crate::agent::AgentContext;
+use crate::agent::credentials::registry_auth::read_password;
 use crate::agent::panic::catch_panic;
 use crate::catalog::Catalog;
 use crate::domain::ids::{PullId, Uid};
@@ -15,7 +16,8 @@ use crate::domain::protocol::Event;
 use crate::domain::protocol::catalog::{
     CatalogEffect, CatalogEvent, CatalogLayout, ItemPull, LayoutOutcome,
 };
-use crate::domain::spec::{CatalogMounts, Mount, MountSource};
+use crate::domain::runtime::PullErrorReason;
+use crate::domain::spec::{CatalogMounts, Mount, MountSource, Password};
 use crate::domain::status::{ItemError, ItemErrorReason};
 use crate::os::cancel::Cancel;
 
@@ -97,7 +99,19 @@ fn download(context: &AgentContext, id: PullId, pull: &ItemPull, cancel: &Cancel
     // reconciler's inbox full is dropped, because another report or the result follows.
     let mut report =
         |progress| context.try_send(Event::Catalog(CatalogEvent::Progress(id, progress)));
-    CatalogEvent::Pulled(id, context.catalog.pull(pull, &mut report, cancel))
+    let result = with_password_text(context, pull.clone())
+        .and_then(|pull| context.catalog.pull(&pull, &mut report, cancel));
+    CatalogEvent::Pulled(id, result)
+}
+
+/// Replaces the registry's password file with its contents, read as for an image pull.
+fn with_password_text(context: &AgentContext, mut pull: ItemPull) -> Result<ItemPull, ItemError> {
+    if let Some(login) = &mut pull.registry.login {
+        let reason = ItemErrorReason::Pull(PullErrorReason::Auth);
+        let text = read_password(&login.password, &pull.registry.name, &context.writable_mounts());
+        login.password = Password::Text(text.map_err(|message| ItemError { reason, message })?);
+    }
+    Ok(pull)
 }
 
 fn all_mounts_failed(layout: &CatalogLayout, message: &str) -> CatalogEvent {

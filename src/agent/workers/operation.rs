@@ -25,6 +25,7 @@ use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind, Eng
 use crate::domain::spec::{Port, Spec, WorkloadManifest, engine_support};
 use crate::engine::Engine;
 use crate::engine::host::ports;
+use crate::os::writable_mounts::WritableMounts;
 use crate::os::{clock, liveness, log_context};
 use crate::store::Requester;
 
@@ -197,11 +198,12 @@ fn check_preconditions(
         let kind = EngineErrorKind::InvalidSpec;
         return Err(EngineError::new(kind, "create container", support.field, text));
     }
-    preflight::check(spec)?;
+    let mounts = context.writable_mounts_with(spec);
+    preflight::check(spec, &mounts)?;
     preflight::check_external_volumes(engine, spec)?;
     context.inline_configs.write(&spec.configs)?;
     ports::check(ports).map_err(|error| engine.explain_port_conflict(ports, error))?;
-    FileValues::read(spec)
+    FileValues::read(spec, &mounts)
 }
 
 /// Checks the preconditions of a new container, adds the mounts and environment variables that the
@@ -248,9 +250,13 @@ fn add_catalog_mounts(context: &AgentContext, new: &mut NewContainer) {
 
 /// Checks that every host path that a new container for `manifest` would mount exists, including
 /// the directories of its models and knowledge bases.
-fn check_host_paths(context: &AgentContext, manifest: &WorkloadManifest) -> EngineResult<()> {
+fn check_host_paths(
+    context: &AgentContext,
+    manifest: &WorkloadManifest,
+    mounts: &WritableMounts,
+) -> EngineResult<()> {
     if manifest.spec.catalog.is_empty() {
-        return preflight::check(&manifest.spec);
+        return preflight::check(&manifest.spec, mounts);
     }
     let mut spec = manifest.spec.clone();
     let mut workloads = context.status_cache.workloads().into_iter();
@@ -260,7 +266,7 @@ fn check_host_paths(context: &AgentContext, manifest: &WorkloadManifest) -> Engi
     {
         spec.mounts.extend(catalog::bind_mounts(&context.catalog, &owner.uid, &spec.catalog));
     }
-    preflight::check(&spec)
+    preflight::check(&spec, mounts)
 }
 
 fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<OperationResult> {
@@ -274,10 +280,11 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             None => OperationResult::NotFound,
         }),
         OperationKind::CheckPaths(manifest) => {
-            check_host_paths(context, manifest)?;
+            let mounts = context.writable_mounts_with(&manifest.spec);
+            check_host_paths(context, manifest, &mounts)?;
             preflight::check_external_volumes(engine, &manifest.spec)?;
             context.inline_configs.write(&manifest.spec.configs)?;
-            FileValues::read(&manifest.spec).map(|_| OperationResult::HostPathsOk)
+            FileValues::read(&manifest.spec, &mounts).map(|_| OperationResult::HostPathsOk)
         }
         OperationKind::Preflight(manifest, ports) => {
             check_preconditions(context, &manifest.spec, ports)?;
@@ -301,7 +308,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         OperationKind::Create(request) => create(context, request.build()),
         OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
-                preflight::check(&manifest.spec)?;
+                preflight::check(&manifest.spec, &context.writable_mounts_with(&manifest.spec))?;
                 context.inline_configs.write(&manifest.spec.configs)?;
                 context.volume_names.record(&manifest.spec);
             }

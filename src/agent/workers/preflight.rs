@@ -9,15 +9,22 @@ use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{Mount, MountSource, Spec, VolumeNaming};
 use crate::engine::Engine;
 use crate::engine::host::paths::not_responding;
+use crate::os::links::ResolvedPath;
 use crate::os::path_guard;
+use crate::os::writable_mounts::WritableMounts;
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
 /// empty directory, which would hide a missing disk.
 ///
 /// # Errors
-/// A `HostPath` error naming the first path that is missing, or that must be on a mounted file
-/// system but is on the root file system. See also [`not_responding`].
-pub fn check(spec: &Spec) -> EngineResult<()> {
+/// A `HostPath` error naming the first path that is missing, that a container has redirected with a
+/// link, or that must be on a mounted file system but is on the root file system. See also
+/// [`not_responding`].
+pub fn check(spec: &Spec, writable: &WritableMounts) -> EngineResult<()> {
+    mounted_paths(spec).try_for_each(|path| check_links("mount", path, writable))?;
+    for device in &spec.security_context.devices {
+        check_links("device", &device.path, writable)?;
+    }
     // Create missing directories last, because they may belong on a disk that is not mounted yet.
     // The check of another mount then fails first.
     let mut to_create = Vec::new();
@@ -32,6 +39,14 @@ pub fn check(spec: &Spec) -> EngineResult<()> {
     }
     spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))?;
     to_create.into_iter().try_for_each(|path| create_if_missing(path))
+}
+
+fn check_links(call: &'static str, path: &str, writable: &WritableMounts) -> EngineResult<()> {
+    let failed = |text| host_path_error(call, path, text);
+    let resolved = ResolvedPath::with_timeout(path).map_err(|error| {
+        not_responding(call, path, &error).unwrap_or_else(|| failed(error.to_string()))
+    })?;
+    writable.check_links(&resolved).map_err(failed)
 }
 
 /// Returns the host paths that the engine mounts for a container of `spec`.
@@ -138,10 +153,10 @@ mod tests {
         };
         let mounts = vec![mount("a/b", true), mount("file", true), mount("file", false)];
         let spec = Spec { mounts, ..Spec::new("image") };
-        assert_eq!(check(&spec).unwrap_err().kind, EngineErrorKind::HostPath);
+        assert_eq!(check(&spec, &Default::default()).unwrap_err().kind, EngineErrorKind::HostPath);
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
         fs::File::create(root.path().join("file")).unwrap();
-        check(&spec).unwrap();
+        check(&spec, &Default::default()).unwrap();
         assert!(root.path().join("a/b").is_dir() && root.path().join("file").is_file());
     }
 

@@ -258,6 +258,16 @@ impl Mount {
         Self { source, target: target.into(), read_only: false, options: MountOptions::default() }
     }
 
+    /// Returns the host path of a bind mount, or of a named volume with the driver option `bind`.
+    pub fn bound_path(&self) -> Option<&str> {
+        if let MountSource::Host { path, .. } = &self.source {
+            return Some(path.as_str());
+        }
+        let options = &self.options.driver_options;
+        let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
+        options.get("device").filter(|_| is_bind).map(String::as_str)
+    }
+
     /// Returns the engine's name for the mounted volume, or `None` for a bind mount. `prefix` is
     /// the per-application prefix for volume names.
     pub fn volume_name(&self, prefix: &str) -> Option<String> {
@@ -469,6 +479,14 @@ impl Spec {
     pub fn secret_files_mut(&mut self) -> impl Iterator<Item = (String, &mut EnvFile)> {
         let keys: Vec<String> = self.secret_files().map(|(key, _)| key).collect();
         keys.into_iter().zip(self.env_files.values_mut().chain(&mut self.dotenv_files))
+    }
+
+    /// Returns the host paths that the container can write, and whose contents the agent therefore
+    /// must not trust. A privileged container has none, because it controls the device anyway.
+    pub fn untrusted_host_paths(&self) -> impl Iterator<Item = &str> {
+        let is_confined = !self.security_context.privileged;
+        let writable = self.mounts.iter().filter(move |mount| is_confined && !mount.read_only);
+        writable.filter_map(Mount::bound_path)
     }
 
     /// Returns the host paths that must exist before the container starts, each with a flag that is

@@ -13,6 +13,7 @@ mod engine_quirks;
 mod engine_unreachable;
 mod event_stream;
 mod events;
+mod hostile_containers;
 mod hung_mounts;
 mod interrupted_pulls;
 mod invalid_manifests;

@@ -19,6 +19,7 @@ use crate::os::{clock, random};
 
 mod projects;
 mod reader;
+mod writable;
 
 #[cfg(test)]
 mod tests;
@@ -93,6 +94,7 @@ fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch
             last_registries = registries;
             reader.retry_invalid_files();
         }
+        reader.set_writable_mounts(context.writable_mounts());
         let scan = context.pools.track(Pool::ManifestScan, || {
             catch_panic("read the manifests directory", || {
                 Ok(reader.scan(&mut watch, clock::boot_ms()))

@@ -9,12 +9,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::reader::{Fingerprint, ManifestParser, unreadable_file, valid_file};
+use super::writable::reject_if_writable;
 use crate::compose;
 use crate::domain::protocol::FileState;
 use crate::domain::spec::ValidationError;
 use crate::limits::{MANIFEST_DEBOUNCE_MS, MANIFEST_WRITING_MS};
 use crate::manifest;
 use crate::os::path_guard;
+use crate::os::writable_mounts::WritableMounts;
 
 /// The time of the latest change notification for each file path, in milliseconds since boot.
 type Notifications = BTreeMap<String, u64>;
@@ -80,6 +82,7 @@ impl Projects {
         root: &Path,
         writing: &Notifications,
         parser: &ManifestParser,
+        mounts: &WritableMounts,
         now: u64,
     ) {
         for (name, project) in &mut self.0 {
@@ -92,6 +95,7 @@ impl Projects {
                 paths.push(path.to_owned());
                 path_guard::run(path, compose::read_file)
             });
+            let content = reject_if_writable(content, &paths, mounts);
             let inputs = fingerprints(paths);
             // If a file changed while it was read, or is newly referenced by the project, it may
             // have been only partly written. Load the project again after another debounce period.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::projects::Projects;
+use super::writable::reject_if_writable;
 use crate::compose;
 use crate::domain::protocol::{DirectoryListing, FileContents, FileState, ScanResult};
 use crate::domain::spec::ValidationError;
@@ -20,6 +21,7 @@ use crate::limits::{
 };
 use crate::manifest::{self, Documents};
 use crate::os::directory_watch::{Change, DirectoryWatch};
+use crate::os::writable_mounts::WritableMounts;
 use crate::os::{mount, open, path_guard};
 
 /// A function that parses manifest files, given as `(name, text)` pairs.
@@ -35,6 +37,7 @@ pub struct Reader {
     directory: Option<(u64, u64, Arc<str>)>,
     files: BTreeMap<String, TrackedFile>,
     projects: Projects,
+    writable_mounts: WritableMounts,
     /// The time of the latest change notification for each file since the last scan, in
     /// milliseconds on the boot clock. The files of Compose projects have absolute paths, here and
     /// in `writing`.
@@ -93,10 +96,17 @@ impl Reader {
             directory: None,
             files: BTreeMap::new(),
             projects: Projects::default(),
+            writable_mounts: WritableMounts::default(),
             changed: BTreeMap::new(),
             writing: BTreeMap::new(),
             notifications_reliable: false,
         }
+    }
+
+    /// Sets the writable mounts of the existing workloads. A file below one of them is rejected
+    /// when it is read.
+    pub fn set_writable_mounts(&mut self, mounts: WritableMounts) {
+        self.writable_mounts = mounts;
     }
 
     /// Records file change notifications that the kernel delivered at `now`, in milliseconds on the
@@ -267,7 +277,7 @@ impl Reader {
         self.projects.update(&root, &subdirectories, &self.changed, now);
         self.update_fingerprints(fingerprints, now);
         self.read_stable_files(&directory_path, now);
-        self.projects.load_stable(&root, &self.writing, &self.parser, now);
+        self.projects.load_stable(&root, &self.writing, &self.parser, &self.writable_mounts, now);
         ignored.extend(subdirectories.into_iter().filter(|name| !self.projects.contains(name)));
         ignored.sort();
         let files = self.files.iter().map(|(name, tracked)| (name, tracked.content.as_ref()));
@@ -318,7 +328,11 @@ impl Reader {
             let display_path = self.path.join(name).display().to_string();
             let fingerprint = tracked.fingerprint;
             match path_guard::run(directory_path.join(name), move |path| read(path, fingerprint)) {
-                Ok(Some(bytes)) => tracked.content = Some(parse(display_path, bytes, &self.parser)),
+                Ok(Some(bytes)) => {
+                    let state = parse(display_path, bytes, &self.parser);
+                    let (inputs, mounts) = ([self.path.join(name)], &self.writable_mounts);
+                    tracked.content = Some(reject_if_writable(state, &inputs, mounts));
+                }
                 // The manifest file changed while it was being read, so restart its debounce
                 // period.
                 Ok(None) => tracked.changed_at_ms = now,

@@ -8,6 +8,7 @@ use super::*;
 use crate::domain::protocol::DirectoryListing;
 use crate::os::directory_watch::Change;
 use crate::os::mount::{reports_all_changes, source};
+use crate::os::writable_mounts::WritableMounts;
 
 const DEBOUNCE_MS: u64 = limits::MANIFEST_DEBOUNCE_MS;
 
@@ -374,6 +375,54 @@ fn broken_project_is_invalid_until_it_is_repaired() {
     fs::remove_dir_all(fixture.path("shop")).unwrap();
     symlink("/nonexistent/shop", fixture.path("shop")).unwrap();
     assert_eq!(fixture.project_error(), at("shop", 0, ""));
+}
+
+#[test]
+fn project_is_invalid_if_it_mounts_one_of_its_inputs_writable() {
+    let mut fixture = Fixture::with_project();
+    fixture.write("shop/conf/base.yaml", "services: {base: {image: i}}");
+    symlink(".", fixture.path("shop/alias")).unwrap();
+    let mut write = |service: &str, top: &str| {
+        let text = format!("services: {{web: {{image: i, {service}}}}}\n{top}");
+        fixture.write("shop/compose.yaml", &text);
+        fixture.settle();
+        let FileState::Invalid(errors) = fixture.scan_after(0).files["shop"].clone() else {
+            return String::new();
+        };
+        assert!(errors[0].message.contains("shop/web mounts writable"), "{errors:?}");
+        errors[0].file.rsplit('/').next().unwrap().to_owned()
+    };
+    let bind = "volumes: {v: {driver_opts: {type: none, o: bind, device: .}}}";
+    let extends = "volumes: [./conf:/c], extends: {file: conf/base.yaml, service: base}";
+    for (service, top, rejected_file) in [
+        ("volumes: [./data:/data, '.:/code:ro'], env_file: conf/web.env", "", ""),
+        ("volumes: ['.:/code']", "", "compose.yaml"),
+        ("volumes: [./alias:/code]", "", "compose.yaml"),
+        ("volumes: ['v:/code']", bind, "compose.yaml"),
+        ("volumes: [./.env:/e]", "", ".env"),
+        ("volumes: [./compose.override.yaml:/o]", "", "compose.override.yaml"),
+        ("volumes: [./conf:/c], env_file: conf/web.env", "", "web.env"),
+        ("volumes: [./conf:/c]", "include: [conf/base.yaml]", "base.yaml"),
+        (extends, "", "base.yaml"),
+    ] {
+        assert_eq!(write(service, top), rejected_file, "{service}");
+    }
+}
+
+#[test]
+fn files_that_an_existing_workload_can_write_stay_invalid_until_they_change_again() {
+    let mut fixture = Fixture::with_project();
+    let mut mounts = WritableMounts::default();
+    mounts.add("shop/web", fixture.path("shop").to_str().into_iter());
+    fixture.reader.set_writable_mounts(mounts);
+    fixture.write("shop/compose.override.yaml", "services: {web: {pid: host}}");
+    fixture.write("shop/conf/plain.yaml", &manifest("plain"));
+    symlink("shop/conf/plain.yaml", fixture.path("a.yaml")).unwrap();
+    assert_eq!(fixture.settle(), "a.yaml:!0 shop:!0");
+    fixture.reader.set_writable_mounts(WritableMounts::default());
+    assert_eq!(fixture.settle(), "a.yaml:!0 shop:!0");
+    fs::remove_file(fixture.path("shop/compose.override.yaml")).unwrap();
+    assert_eq!(fixture.settle(), "a.yaml:!0 shop:web");
 }
 
 #[test]
