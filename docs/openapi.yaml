@@ -5943,7 +5943,7 @@ components:
           description: The container's IP address.
           type: string
         labels:
-          description: The labels from the manifest.
+          description: The labels from the manifest. Only administrators get them.
           type: object
           additionalProperties:
             type: string

@@ -92,6 +92,7 @@ start_agent() {
     case $(readlink "/proc/${pid:-none}/exe") in *' (deleted)') stop_agent && pid= ;; esac
     if [ -z "$pid" ]; then
         say "starting the agent in ${AGENT_DIR#"$TOP/"}"
+        (umask 027 && : >>"$AGENT_DIR/agent.log")
         setsid "$BARGEE" agent </dev/null >>"$AGENT_DIR/agent.log" 2>&1 &
         pid=$!
         echo "$pid" >"$AGENT_DIR/agent.pid"

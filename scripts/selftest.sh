@@ -172,6 +172,12 @@ rotates_output() {
     init restart && [ -s "$AGENT_DIR/output.1" ] && init stop
 }
 
+output_is_private() {
+    chmod 644 "$AGENT_DIR/output.1" && rm "$AGENT_DIR/output" \
+        && (umask 022 && init start) && init stop \
+        && [ "$(stat -c %a "$AGENT_DIR/output" "$AGENT_DIR/output.1" | sort -u)" = 640 ]
+}
+
 concurrent_starts_run_one_agent() {
     init start &
     init start && wait $! && one_agent && init stop && no_agent
@@ -213,6 +219,7 @@ test_init() {
     check "init, $1: start fails if the agent exits" start_reports_failure
     check "init, $1: no restart after exit code 78" gives_up_after_exit_78
     check "init, $1: output is rotated" rotates_output
+    check "init, $1: other users cannot read the output" output_is_private
     check "init, $1: concurrent starts" concurrent_starts_run_one_agent
     check "init, $1: nothing is inherited from the caller" inherits_nothing_from_caller
     check "init, $1: output is not writable" starts_without_writable_output

@@ -160,6 +160,8 @@ uninstalls() {
 test_installed_service() {
     check "$INIT: copy the installer" copy_installer
     check "$INIT: the agent is ready when the installer returns" installs
+    [ "$INIT" = systemd ] || check "$INIT: other users cannot read the log" \
+        guest 'ls -l /var/log/bargee.log | grep "^-rw-r-----"'
     check "$INIT: a killed agent is restarted" restarts_after_sigkill
     check "$INIT: reinstalling restarts the agent" reinstall_restarts
     check "$INIT: /etc/default/bargee and reload" reads_defaults_and_reloads

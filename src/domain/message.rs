@@ -1,7 +1,8 @@
-//! Messages that may quote the output of a health probe.
+//! Messages that may quote a secret: the output of a health probe, a value from an invalid
+//! manifest, or a container's command.
 //!
-//! A probe can print secrets, so only administrators may see its output. [`Message`] has no
-//! `Display`: code that needs a string must choose between the full and the redacted text.
+//! Only administrators may see these. [`Message`] has no `Display`: code that needs a string must
+//! choose between the full and the redacted text.
 
 use std::ops::Range;
 
@@ -11,13 +12,40 @@ use crate::util::text::truncate;
 /// [`Message::from_stored`] searches stored messages for it.
 const OUTPUT_LABEL: &str = " output=";
 
-/// A one-line status message in which any health probe output is marked as sensitive, so that it
-/// can be redacted.
+/// The texts with which runc and crun start to quote a command that they failed to execute.
+const COMMAND_QUOTES: [&str; 5] =
+    ["exec: \"", "exec: \\", "executable file `", "the path `", "exec container process"];
+
+/// The causes that follow a quoted command, in lowercase.
+const COMMAND_FAILURES: [&str; 7] = [
+    "not found in $path",
+    "no such file or directory",
+    "permission denied",
+    "operation not permitted",
+    "is a directory",
+    "not a directory",
+    "exec format error",
+];
+
+/// Removes the command from the error of a failed start, and keeps the cause. The runtime quotes
+/// only the first word, but a whole command line is often given as one word by mistake.
+pub fn redact_command(text: &str) -> String {
+    let Some(start) = COMMAND_QUOTES.iter().filter_map(|quote| text.find(quote)).min() else {
+        return text.to_owned();
+    };
+    // The command can be quoted twice and can contain anything, so look for the last cause.
+    let lowercase = text[start..].to_ascii_lowercase();
+    let cause = COMMAND_FAILURES.iter().filter_map(|cause| lowercase.rfind(cause)).max();
+    let cause = cause.map(|at| format!(": {}", &text[start + at..])).unwrap_or_default();
+    format!("{}failed to execute the command{cause}", &text[..start])
+}
+
+/// A one-line status message whose sensitive parts are marked, so that they can be redacted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Message {
     text: String,
-    /// The byte ranges of the message that hold health probe output, including its `output=` label,
-    /// in ascending order.
+    /// The byte ranges of the message that only administrators may see, in ascending order. Health
+    /// probe output includes its `output=` label.
     sensitive: Vec<Range<usize>>,
 }
 
@@ -52,12 +80,16 @@ impl Message {
     }
 
     /// Appends the output of a health probe, unless it is empty.
-    pub fn with_probe_output(mut self, output: &str) -> Self {
-        if !output.is_empty() {
-            let start = self.text.len();
-            self.text.extend([OUTPUT_LABEL, output]);
-            self.sensitive.push(start..self.text.len());
-        }
+    pub fn with_probe_output(self, output: &str) -> Self {
+        if output.is_empty() { self } else { self.with_sensitive(&[OUTPUT_LABEL, output].concat()) }
+    }
+
+    /// Appends text that only administrators may see. [`Self::from_stored`] does not recognize it,
+    /// so it must not be used in a message that is stored.
+    pub fn with_sensitive(mut self, text: &str) -> Self {
+        let start = self.text.len();
+        self.text.push_str(text);
+        self.sensitive.push(start..self.text.len());
         self
     }
 
@@ -98,13 +130,13 @@ impl Message {
         &self.text
     }
 
-    /// Returns the message without health probe output, which may contain secrets.
+    /// Returns the message without its sensitive parts and without a quoted command.
     pub fn redacted(&self) -> String {
         let mut text = self.text.clone();
         for part in self.sensitive.iter().rev() {
             text.replace_range(part.clone(), "");
         }
-        text
+        redact_command(&text)
     }
 
     /// Returns the first probe output in the message.
@@ -160,6 +192,26 @@ mod tests {
         assert_eq!(two_probes().full(), "a output=sécret; b; c output=token!");
         assert_eq!(two_probes().redacted(), "a; b; c!");
         assert_eq!(two_probes().probe_output(), Some("sécret"));
+    }
+
+    #[test]
+    fn redaction_removes_a_quoted_command_and_keeps_the_cause() {
+        for (error, cause) in [
+            (r#"exec: "a secret": executable file not found in $PATH"#, ": not found in $PATH"),
+            (
+                r#"exec: "/a \"secret\"": stat /a "secret": no such file or directory: unknown"#,
+                ": no such file or directory: unknown",
+            ),
+            (r#"exec: \"/a secret\": permission denied"#, ": permission denied"),
+            (
+                "executable file `a secret` not found in $PATH: No such file or directory",
+                ": No such file or directory",
+            ),
+            (r#"exec: "a secr"#, ""),
+        ] {
+            let redacted = Message::from(format!("start: {error}")).redacted();
+            assert_eq!(redacted, format!("start: failed to execute the command{cause}"));
+        }
     }
 
     #[test]

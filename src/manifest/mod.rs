@@ -176,7 +176,13 @@ pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
     match (diagnostics.take().into_parts().0.into_iter().next(), manifest) {
         (None, Some(Document::Workload(manifest, _))) => Ok(*manifest),
         (None, _) => Err("the stored manifest does not contain exactly one workload".to_owned()),
-        (Some(diagnostic), _) => Err(validation_error("stored manifest", diagnostic).to_string()),
+        (Some(mut diagnostic), _) => {
+            // Leave out the value, because the error appears in conditions and cluster reports.
+            if let Some(at) = diagnostic.message.find(", found ") {
+                diagnostic.message.truncate(at);
+            }
+            Err(validation_error("stored manifest", diagnostic).to_string())
+        }
     }
 }
 

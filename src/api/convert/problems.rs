@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::api::backend::role::Role;
 use crate::api::cluster::ClusterOptions;
 use crate::api::convert::dependencies::DependencyIndex;
+use crate::api::convert::message::visible_text;
 use crate::api::convert::state::reason;
 use crate::api::convert::workload::{ResponseContext, workload};
 use crate::api::wire::{Health, Problem, ProblemType, Reason, Severity};
@@ -18,7 +19,11 @@ use crate::util::text::count_of;
 const NOTICES: [ConditionType; 2] = [ConditionType::StoreNotice, ConditionType::Draining];
 
 /// Returns the problems of the agent and its container engine that make the status `degraded`.
-pub(super) fn of_node(status: &NodeStatus, cluster: Option<&ClusterOptions>) -> Vec<Problem> {
+pub(super) fn of_node(
+    status: &NodeStatus,
+    cluster: Option<&ClusterOptions>,
+    role: Role,
+) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |kind, subject, message| problems.push(Problem { kind, subject, message });
     let uses_engine = cluster.is_none_or(|cluster| cluster.is_node);
@@ -36,7 +41,11 @@ pub(super) fn of_node(status: &NodeStatus, cluster: Option<&ClusterOptions>) -> 
         add(ProblemType::JournalFailing, String::new(), message);
     }
     for condition in status.conditions.iter().filter(|one| !NOTICES.contains(&one.kind)) {
-        add(ProblemType::Condition, condition.kind.to_string(), condition.message.clone());
+        add(
+            ProblemType::Condition,
+            condition.kind.to_string(),
+            visible_text(&condition.message, role),
+        );
     }
     problems
 }

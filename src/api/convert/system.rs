@@ -1,7 +1,9 @@
 //! Converts the status of the agent, its engine and its registries to JSON types.
 
 use crate::api::backend::StatusReader;
+use crate::api::backend::role::Role;
 use crate::api::cluster::ClusterOptions;
+use crate::api::convert::message::visible_text;
 use crate::api::convert::problems;
 use crate::api::wire;
 use crate::domain::record::Quiesce;
@@ -12,7 +14,11 @@ use crate::domain::status::{
 use crate::domain::time::Now;
 
 /// Builds the JSON status of the agent.
-pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> wire::Status {
+pub fn status(
+    backend: &dyn StatusReader,
+    cluster: Option<&ClusterOptions>,
+    role: Role,
+) -> wire::Status {
     let status = backend.status();
     let identity = backend.identity();
     let mut counts = std::collections::BTreeMap::new();
@@ -27,11 +33,11 @@ pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> w
     let now = backend.now();
     let conditions = status.conditions.iter().map(|condition| wire::Condition {
         kind: condition.kind.to_string(),
-        message: condition.message.clone(),
+        message: visible_text(&condition.message, role),
         since: now.wall_ms.saturating_sub(now.instant.since(condition.since).0),
     });
     let ready = not_ready_reason(&status, cluster).is_none();
-    let mut problems = problems::of_node(&status, cluster);
+    let mut problems = problems::of_node(&status, cluster, role);
     problems.extend(backend.counters().alerts.and_then(problems::of_alerts));
     problems.extend(problems::of_workloads(&workloads, &status, now));
     let health = match (problems.is_empty(), ready) {
@@ -69,7 +75,7 @@ pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> w
         registries: registries(&status.registries, backend.now()),
         manifests: status.manifests.as_deref().map(manifests),
         cluster: cluster.map(|cluster| membership(cluster, &status)),
-        controller: super::controller::status(&status.managed),
+        controller: super::controller::status(&status.managed, role),
         conditions: conditions.collect(),
     }
 }

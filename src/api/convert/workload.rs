@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 use crate::api::backend::Usage;
 use crate::api::backend::role::Role;
 use crate::api::convert::dependencies::{DependencyIndex, to_wall_ms};
-use crate::api::convert::message::visible_text;
+use crate::api::convert::message::{visible_labels, visible_text};
 use crate::api::convert::state::{reason, state_parts};
 use crate::api::route::Filter;
 use crate::api::wire;
@@ -113,7 +113,7 @@ pub fn workload(
         cpu_limit: status.container.limits.cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
         memory_limit: status.container.limits.memory_bytes,
         exit_code: status.container.exit_code,
-        last_exit: last_exit(status),
+        last_exit: last_exit(status, context.role),
         error_message: visible_text(&status.failures.message, context.role),
         last_error: visible_text(&status.failures.last_error, context.role),
         last_error_at: status.failures.last_error_at_ms,
@@ -125,7 +125,7 @@ pub fn workload(
             wire::RejectedResize { generation: resize.generation, message: resize.message }
         }),
         dependencies: context.dependency_index.dependencies(status, context.now),
-        labels: status.manifest.labels.clone().into_iter().collect(),
+        labels: visible_labels(&status.manifest, context.role),
         cluster: None,
         manifest: visible_manifest(&status.manifest, status.source, context.role),
     }
@@ -155,7 +155,7 @@ pub fn visible_manifest(
     RawValue::from_string(json?).ok()
 }
 
-pub(super) fn last_exit(status: &WorkloadStatus) -> Option<wire::LastExit> {
+pub(super) fn last_exit(status: &WorkloadStatus, role: Role) -> Option<wire::LastExit> {
     let exit = status.container.last_exit.as_ref()?;
     let error = exit.failure_message().filter(|_| !exit.interrupted);
     Some(wire::LastExit {
@@ -163,7 +163,7 @@ pub(super) fn last_exit(status: &WorkloadStatus) -> Option<wire::LastExit> {
         oom_killed: exit.oom_killed,
         interrupted: exit.interrupted,
         is_last_error: error.as_deref() == Some(status.failures.last_error.full()),
-        message: exit.description(),
+        message: visible_text(&exit.description().into(), role),
     })
 }
 

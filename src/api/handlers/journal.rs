@@ -1,31 +1,35 @@
 //! API handlers for reading the journal of unfinished container operations.
 
 use crate::api::backend::StatusReader;
+use crate::api::backend::role::Role;
+use crate::api::convert::message::visible_text;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::domain::record::{Entry, Intent, Seq};
 
 /// Lists all entries in the journal of unfinished container operations, in sequence order.
-pub fn list(backend: &dyn StatusReader) -> Reply {
-    Reply::list(backend.journal().iter().map(|entry| to_wire(backend, entry)))
+pub fn list(backend: &dyn StatusReader, role: Role) -> Reply {
+    Reply::list(backend.journal().iter().map(|entry| to_wire(backend, entry, role)))
 }
 
-/// Returns one entry of the journal of unfinished container operations, including its raw text if
-/// it could not be parsed.
-pub fn show(backend: &dyn StatusReader, seq: Seq) -> ApiResult<Reply> {
+/// Returns one entry of the journal of unfinished container operations, including for
+/// administrators its raw text if it could not be parsed.
+pub fn show(backend: &dyn StatusReader, seq: Seq, role: Role) -> ApiResult<Reply> {
     let Some(entry) = backend.journal().into_iter().find(|entry| entry.seq == seq) else {
         let reason = "the journaled operation has finished, or the entry never existed";
         return Err(ApiError::not_found(format!("journal entry {} not found: {reason}", seq.0)));
     };
-    let mut shown = to_wire(backend, &entry);
-    if let Intent::Unreadable { text, .. } = &entry.intent {
+    let mut shown = to_wire(backend, &entry, role);
+    if let Intent::Unreadable { text, .. } = &entry.intent
+        && role == Role::Admin
+    {
         shown.text.clone_from(text);
     }
     Ok(Reply::ok(&shown))
 }
 
-fn to_wire(backend: &dyn StatusReader, entry: &Entry) -> wire::JournalEntry {
+fn to_wire(backend: &dyn StatusReader, entry: &Entry, role: Role) -> wire::JournalEntry {
     let identity = backend.identity();
     let intent = &entry.intent;
     let workload = intent.uid().and_then(|uid| backend.workload(uid));
@@ -44,7 +48,7 @@ fn to_wire(backend: &dyn StatusReader, entry: &Entry) -> wire::JournalEntry {
         replacement_name,
         at: entry.at_ms,
         attempts: entry.attempts,
-        error: entry.error.clone(),
+        error: visible_text(&entry.error.as_str().into(), role),
         claimed: entry.token == identity.token,
         text: String::new(),
     }

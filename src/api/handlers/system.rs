@@ -34,8 +34,8 @@ pub fn metrics(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> 
     Reply { status: 200, content_type: prometheus::CONTENT_TYPE, body, headers: Vec::new() }
 }
 
-pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>) -> Reply {
-    Reply::ok(&system::status(backend, cluster))
+pub fn status(backend: &dyn StatusReader, cluster: Option<&ClusterOptions>, role: Role) -> Reply {
+    Reply::ok(&system::status(backend, cluster, role))
 }
 
 pub fn version(backend: &dyn StatusReader) -> Reply {

@@ -152,7 +152,7 @@ pub struct Workload {
     /// The workload's dependencies and their current states.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dependencies: Vec<Dependency>,
-    /// The labels from the manifest.
+    /// The labels from the manifest. Only administrators get them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
     /// Set in the responses of a coordinator, where the item is one instance of a cluster workload,

@@ -21,6 +21,7 @@ pub use queue::{Delivery, DeliveryStatus, Queue};
 use super::coordinator::rollout::{self, Phase};
 use super::coordinator::view::ClusterView;
 use super::ids::Uid;
+use super::message::redact_command;
 use super::record::Desired;
 use super::status::{ConditionType, NodeStatus, State, StatusReason, WorkloadStatus};
 use super::time::BootInstant;
@@ -87,6 +88,7 @@ impl Alerts {
         };
         if restarts > 0 {
             let exit = status.container.last_exit.as_ref().map(|exit| exit.description());
+            let exit = exit.as_deref().map(redact_command);
             let alert = Alert::WorkloadCrashLooping(status.manifest.key.clone());
             self.debouncer.raise(now, alert, &exit.unwrap_or_default()).add_restarts(restarts);
         }

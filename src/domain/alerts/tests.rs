@@ -192,7 +192,7 @@ fn untrusted_text_is_bounded_and_cannot_mention_users_or_add_lines() {
 fn disk_pressure_fires_only_if_it_lasts() {
     let mut agent = Agent::new();
     for seconds in [59, 61] {
-        agent.node.conditions.set(ConditionType::DiskPressure, "91%".into(), agent.now.instant);
+        agent.node.conditions.set(ConditionType::DiskPressure, "91%", agent.now.instant);
         agent.run(seconds);
         agent.node.conditions.clear(ConditionType::DiskPressure);
         agent.run(1_000 - seconds);

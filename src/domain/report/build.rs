@@ -84,7 +84,7 @@ pub fn node_report(
     });
     let conditions = conditions.map(|condition| ReportedCondition {
         kind: condition.kind.to_string(),
-        message: condition.message.clone(),
+        message: condition.message.redacted(),
     });
     // The cause is left out, so that the report is not written again whenever the cause changes.
     let engine = (!node.engine_up && !node.is_connecting()).then(|| ReportedCondition {

@@ -113,11 +113,12 @@ pub fn last_lines(output: &[u8], secrets: &[&str]) -> String {
     tail(text, limits::FAILED_OUTPUT_BYTES).to_owned()
 }
 
-/// Redacts the volume driver options of `spec` from an engine's error message. Docker quotes them,
-/// including any password, when it fails to mount a volume.
+/// Redacts the options of the volume drivers and the log driver of `spec` from an engine's error
+/// message. Docker quotes them, including any password, when it fails to set up the driver.
 pub fn redact_driver_options(message: &str, spec: Option<&Spec>) -> String {
     let mounts = spec.iter().flat_map(|spec| &spec.mounts);
-    let mut secrets = Vec::new();
+    let log_options = spec.iter().flat_map(|spec| spec.log.options.values());
+    let mut secrets: Vec<&str> = log_options.map(String::as_str).collect();
     for value in mounts.flat_map(|mount| mount.options.driver_options.values()) {
         // The engine may drop or rewrite items of a comma-separated list of mount options.
         secrets.push(value.as_str());
@@ -201,6 +202,9 @@ mod tests {
         let message = error("username=u,password=hunter2");
         assert_eq!(redact_driver_options(&message, Some(&spec)), error("***,***"));
         assert_eq!(redact_driver_options(&message, None), error("username=u,password=***"));
+        let mut spec = Spec::new("image");
+        spec.log.options.insert("splunk-url".to_owned(), "https://u:hunter2@logs".to_owned());
+        assert_eq!(redact_driver_options("bad https://u:hunter2@logs", Some(&spec)), "bad ***");
     }
 
     fn kept(output: &str, secrets: &[&str]) -> String {

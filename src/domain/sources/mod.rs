@@ -9,6 +9,7 @@
 use crate::domain::admission::ChangeSet;
 use crate::domain::catalog::Catalog;
 use crate::domain::ids::Source;
+use crate::domain::message::Message;
 use crate::domain::protocol::Scan;
 use crate::domain::resources::ResourceManager;
 use crate::domain::spec::Registries;
@@ -98,15 +99,20 @@ impl Sources {
 
 /// Sets a source's node condition to `text` and logs that, or clears the condition and logs
 /// `resolved`. Logs nothing if the condition does not change.
-fn update_condition(cx: &mut Cx, kind: ConditionType, text: Option<String>, resolved: &str) {
-    let Some(text) = text else {
+fn update_condition(
+    cx: &mut Cx,
+    kind: ConditionType,
+    text: Option<impl Into<Message>>,
+    resolved: &str,
+) {
+    let Some(text) = text.map(Into::<Message>::into) else {
         if cx.out.conditions.clear(kind) {
             cx.out.info(resolved);
         }
         return;
     };
-    if cx.out.conditions.message(kind) != Some(&text) {
-        cx.out.warn(text.clone());
+    if cx.out.conditions.message(kind) != Some(text.full()) {
+        cx.out.warn(text.full().to_owned());
         cx.set_condition(kind, text);
     }
 }

@@ -520,6 +520,17 @@ impl ValidationError {
         Self { file, line, field, message, conflict: None }
     }
 
+    /// Returns `FILE:LINE`, or only the file if the error concerns the whole file.
+    pub fn location(&self) -> String {
+        if self.line > 0 { format!("{}:{}", self.file, self.line) } else { self.file.clone() }
+    }
+
+    /// Returns the field, if any, and the full message.
+    pub fn details(&self) -> String {
+        let separator = if self.field.is_empty() { "" } else { ": " };
+        format!("{}{separator}{}", self.field, self.full_message())
+    }
+
     /// Returns the message, followed by ` in FILE:LINE` for a conflict.
     pub fn full_message(&self) -> String {
         match &self.conflict {
@@ -531,14 +542,6 @@ impl ValidationError {
 
 impl std::fmt::Display for ValidationError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.file)?;
-        if self.line > 0 {
-            write!(f, ":{}", self.line)?;
-        }
-        if self.field.is_empty() {
-            write!(f, ": {}", self.full_message())
-        } else {
-            write!(f, ": {}: {}", self.field, self.full_message())
-        }
+        write!(f, "{}: {}", self.location(), self.details())
     }
 }

@@ -1,6 +1,7 @@
 //! The state that all components of the reconciler share while they handle an event.
 
 use crate::domain::ids::{BootId, CommitId, StoreId, Uid};
+use crate::domain::message::Message;
 use crate::domain::persistence::{CommitKind, Persistence};
 use crate::domain::protocol::{Effect, Write};
 use crate::domain::runtime::Capabilities;
@@ -117,13 +118,13 @@ impl Cx {
     }
 
     /// Sets a node condition or updates its message. Returns true if the condition is new.
-    pub fn set_condition(&mut self, kind: ConditionType, message: impl Into<String>) -> bool {
-        self.out.conditions.set(kind, message.into(), self.env.now.instant)
+    pub fn set_condition(&mut self, kind: ConditionType, message: impl Into<Message>) -> bool {
+        self.out.conditions.set(kind, message, self.env.now.instant)
     }
 
     /// Sets a node condition, and logs its message as a warning if the condition is new.
     pub fn warn_condition(&mut self, kind: ConditionType, message: String) {
-        if self.set_condition(kind, &message) {
+        if self.set_condition(kind, message.as_str()) {
             self.out.warn(message);
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::domain::message::Message;
 use crate::domain::time::BootInstant;
 
 /// The kinds of node conditions.
@@ -78,7 +79,7 @@ pub struct Condition {
     /// The type of the node condition. A node has at most one condition of each type.
     pub kind: ConditionType,
     /// A description of the problem behind the node condition, with advice for the user.
-    pub message: String,
+    pub message: Message,
     /// When the node condition began. A change of its message does not reset this time.
     pub since: BootInstant,
 }
@@ -89,7 +90,13 @@ pub struct Conditions(BTreeMap<ConditionType, Condition>);
 
 impl Conditions {
     /// Sets a node condition or updates its message. Returns true if the condition is new.
-    pub fn set(&mut self, kind: ConditionType, message: String, now: BootInstant) -> bool {
+    pub fn set(
+        &mut self,
+        kind: ConditionType,
+        message: impl Into<Message>,
+        now: BootInstant,
+    ) -> bool {
+        let message = message.into();
         let since = self.0.get(&kind).map_or(now, |condition| condition.since);
         self.0.insert(kind, Condition { kind, message, since }).is_none()
     }
@@ -99,9 +106,9 @@ impl Conditions {
         self.0.remove(&kind).is_some()
     }
 
-    /// Returns the message of a node condition, or `None` if the condition is not set.
+    /// Returns the full message of a node condition, or `None` if the condition is not set.
     pub fn message(&self, kind: ConditionType) -> Option<&str> {
-        self.0.get(&kind).map(|condition| condition.message.as_str())
+        self.0.get(&kind).map(|condition| condition.message.full())
     }
 
     /// Returns true if the node condition of this type is set.
@@ -123,12 +130,12 @@ mod tests {
     fn since_survives_a_new_message_but_not_a_clear() {
         let (mut conditions, kind) = (Conditions::default(), ConditionType::StoreWriteFailed);
         let since = |conditions: &Conditions| conditions.iter().next().unwrap().since;
-        assert!(conditions.set(kind, "disk full".into(), BootInstant(1)));
-        assert!(!conditions.set(kind, "I/O error".into(), BootInstant(2)));
+        assert!(conditions.set(kind, "disk full", BootInstant(1)));
+        assert!(!conditions.set(kind, "I/O error", BootInstant(2)));
         assert_eq!(conditions.message(kind), Some("I/O error"));
         assert_eq!(since(&conditions), BootInstant(1));
         assert!(conditions.clear(kind));
-        assert!(conditions.set(kind, "disk full".into(), BootInstant(3)));
+        assert!(conditions.set(kind, "disk full", BootInstant(3)));
         assert_eq!(since(&conditions), BootInstant(3));
     }
 }

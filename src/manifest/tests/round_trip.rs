@@ -411,7 +411,7 @@ fn invalid_stored_manifest_is_rejected() {
     assert_eq!(
         parse_stored("{apiVersion: bargee/v1, kind: Pod}"),
         Err("stored manifest:1: kind: must be Workload, Registry, Model, Knowledge, \
-             ControlPlane or Node, found \"Pod\""
+             ControlPlane or Node"
             .to_owned())
     );
 }

@@ -335,7 +335,7 @@ fn system_routes_report_status_version_and_config() {
         state.status.tasks = 3;
         state.status.conditions.set(
             ConditionType::ForeignContainers,
-            "another store".into(),
+            "another store",
             BootInstant(0),
         );
     });

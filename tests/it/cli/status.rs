@@ -41,7 +41,7 @@ fn status_of_a_degraded_agent() {
         }));
         state.status.conditions.set(
             ConditionType::ForeignContainers,
-            "3 containers need adoption".into(),
+            "3 containers need adoption",
             NOW.instant,
         );
     });

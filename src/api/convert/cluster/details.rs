@@ -62,7 +62,7 @@ pub fn cluster_details(
         cpus_milli: container.limits.cpus_milli,
         memory_limit: container.limits.memory_bytes,
         exit_code: container.exit_code,
-        last_exit: last_exit(status).map(|exit| {
+        last_exit: last_exit(status, Role::Admin).map(|exit| {
             let wire::LastExit { code, oom_killed, interrupted, is_last_error, message } = exit;
             LastExit { code, oom_killed, interrupted, is_last_error, message }
         }),
@@ -184,6 +184,7 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
         exit_code: details.exit_code,
         last_exit: details.last_exit.map(|exit| {
             let LastExit { code, oom_killed, interrupted, is_last_error, message } = exit;
+            let message = visible_text(&message.into(), role);
             wire::LastExit { code, oom_killed, interrupted, is_last_error, message }
         }),
         error_message: visible_text(&details.error_message.join(), role),

@@ -7,6 +7,7 @@ use serde_json::value::RawValue;
 use super::details::reported_workload;
 use super::result::instance_result;
 use crate::api::backend::role::Role;
+use crate::api::convert::message::visible_labels;
 use crate::api::wire::{self, DesiredState, Reason, RolloutPhase, RuntimeState, State};
 use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{ParsedWorkload, Placement};
@@ -78,7 +79,7 @@ fn set_desired_state(
     item.created_at = stored.created_at_ms;
     item.has_health_check = manifest.spec.check().is_some();
     item.one_off = stored.one_off.is_some();
-    item.labels = manifest.labels.clone().into_iter().collect();
+    item.labels = visible_labels(manifest, role);
     if role == Role::Admin {
         item.manifest = RawValue::from_string(stored.manifest.clone()).ok();
     }

@@ -51,7 +51,7 @@ pub fn workloads(
         };
         (item, backend.usage_history(&status.uid).unwrap_or_default())
     });
-    dashboard::workloads::render(&system::status(backend, cluster), &list, viewer)
+    dashboard::workloads::render(&system::status(backend, cluster, viewer.role), &list, viewer)
 }
 
 pub fn workload(backend: &dyn Backend, name: &str, viewer: Viewer) -> ApiResult<Markup> {

@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::domain::ids::{Origin, Source, Uid, WorkloadKey};
+use crate::domain::message::Message;
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{DirectoryListing, FileContents, FileState, ScanResult, UniqueName};
 use crate::domain::spec::{CatalogItem, Registries, Registry, ValidationError, WorkloadManifest};
@@ -444,19 +445,23 @@ impl fmt::Display for SuspendReason {
     }
 }
 
-/// Summarizes rejected manifest files in one line, with the first error of each.
-pub fn summarize_rejected(rejected: &BTreeMap<Arc<str>, Vec<ValidationError>>) -> String {
+/// Summarizes rejected manifest files in one line, with the first error of each. Only the file and
+/// line are public, because both the field's name and the explanation can quote a secret.
+pub fn summarize_rejected(rejected: &BTreeMap<Arc<str>, Vec<ValidationError>>) -> Message {
     let first = |errors: &Vec<ValidationError>| {
         let more = match errors.len() {
             0 | 1 => String::new(),
             n => format!(" (and {} more)", n - 1),
         };
-        errors.first().map(|error| format!("{error}{more}"))
+        let error = errors.first()?;
+        let details = format!(": {}", error.details());
+        Some(Message::from(error.location()).with_sensitive(&details).then(more))
     };
     let max = limits::MAX_MANIFEST_FILES_LISTED;
-    let mut lines: Vec<String> = rejected.values().take(max).filter_map(first).collect();
-    if rejected.len() > max {
-        lines.push(format!("and {} more files", rejected.len() - max));
+    let listed = rejected.values().take(max).filter_map(first);
+    let summary = listed.fold(Message::default(), |summary, line| summary.and(line));
+    match rejected.len().saturating_sub(max) {
+        0 => summary,
+        more => summary.and(format!("and {more} more files")),
     }
-    lines.join("; ")
 }

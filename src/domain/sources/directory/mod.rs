@@ -263,10 +263,10 @@ impl DirectorySource {
         });
         if let Err(Rejection::Conflict(text) | Rejection::Manifest(text)) = validation {
             changes.clear();
-            message = format!("{path}: {text}; no changes from the directory were applied");
+            message = format!("{path}: {text}; no changes from the directory were applied").into();
         }
         let text = (!message.is_empty())
-            .then(|| message + "; anything previously applied from these files is unchanged");
+            .then(|| message.and("anything previously applied from these files is unchanged"));
         let resolved = "manifests directory: all files are valid again";
         update_condition(cx, ConditionType::ManifestsRejected, text, resolved);
         changes

@@ -12,6 +12,7 @@ use super::update_condition;
 use crate::domain::admission::{ChangeSet, PendingChange, Requester, summarize_changes};
 use crate::domain::catalog::Catalog;
 use crate::domain::ids::{Source, Uid, format_names};
+use crate::domain::message::Message;
 use crate::domain::protocol::ManagedSnapshot;
 use crate::domain::resources::ResourceManager;
 use crate::domain::spec::Registries;
@@ -156,15 +157,16 @@ impl ManagedSource {
 }
 
 /// Returns the message of the `MicroservicesRejected` condition, or `None` if nothing is rejected.
-fn describe(rejections: &BTreeMap<Uid, ManagedRejection>) -> Option<String> {
+fn describe(rejections: &BTreeMap<Uid, ManagedRejection>) -> Option<Message> {
     let reason =
         |one: &ManagedRejection| format!("{} ({})", quoted(&one.display_name), one.message);
     let reasons: Vec<String> = rejections.values().map(reason).collect();
     (!reasons.is_empty()).then(|| {
-        format!(
-            "rejected {} of the ioFog Controller, leaving any existing containers unchanged: {}",
+        let summary = format!(
+            "rejected {} of the ioFog Controller, leaving any existing containers unchanged",
             count_of(reasons.len(), "microservice", "microservices"),
-            format_names(&reasons)
-        )
+        );
+        // The reasons can quote the invalid values.
+        Message::from(summary).with_sensitive(&format!(": {}", format_names(&reasons)))
     })
 }

@@ -1,6 +1,7 @@
 //! Tells the cluster whether a workload's latest manifest works on this node. A staged rollout
 //! relies on that before it releases the manifest to more nodes.
 
+use crate::domain::message::redact_command;
 use crate::domain::record::{Desired, Exit};
 use crate::domain::report::UpdateState;
 use crate::domain::runtime::Health;
@@ -59,9 +60,8 @@ impl Workload {
         if has_error && (is_invalid || has_crashed && self.current_has_desired_spec()) {
             // The recorded error of an exit has the format for ioFog clients, not for people.
             let exit = record.errors.exit.as_deref();
-            return failed(
-                exit.map_or_else(|| record.errors.current.redacted(), Exit::description),
-            );
+            let describe = |exit: &Exit| redact_command(&exit.description());
+            return failed(exit.map_or_else(|| record.errors.current.redacted(), describe));
         }
         let is_stable = record.current.as_ref().is_some_and(|current| current.stable)
             && self.limits_verified_at().is_none_or(|at| at <= now)

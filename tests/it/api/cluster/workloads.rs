@@ -208,6 +208,7 @@ fn unassigned_instance_never_stands_in_for_the_workload_of_its_name() {
 fn read_only_token_sees_no_manifest_output_or_proxy_token() {
     let cluster = Cluster::with_nodes(&["n1"]);
     let text = manifest("web", "env: {PASSWORD: secret}");
+    let text = text.replace("name: web", "name: web, labels: {auth: secret}");
     cluster.change("POST", "/deploy/microservices:apply?node=n1", &text);
     cluster.change("POST", "/nodes/n1/set", r#"{"pool":"edge"}"#);
     cluster.advertise("n1", "127.0.0.1:1", "secret");
@@ -217,6 +218,7 @@ fn read_only_token_sees_no_manifest_output_or_proxy_token() {
             "stateInfo": probe, "errorMessage": probe, "lastError": probe,
             "failedUpdate": {"generation": 1, "message": probe, "output": ["secret"]},
             "resultReason": "RolledBack", "resultMessage": probe,
+            "lastExit": {"message": "exec: \"secret\": permission denied"},
         });
         report.status.as_mut().unwrap().details = serde_json::from_value(details).unwrap();
     });
@@ -226,7 +228,7 @@ fn read_only_token_sees_no_manifest_output_or_proxy_token() {
         assert!(response.starts_with("HTTP/1.1 200") && !response.contains("secret"), "{response}");
     }
     assert!(cluster.get_read_only("/ms").contains("exitCode=1"));
-    assert_eq!(cluster.get("/ms/web").to_string().matches("secret").count(), 7);
+    assert_eq!(cluster.get("/ms/web").to_string().matches("secret").count(), 10);
     assert!(!cluster.get("/nodes/n1").to_string().contains("secret"));
 }
 

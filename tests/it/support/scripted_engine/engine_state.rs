@@ -274,7 +274,7 @@ impl EngineState {
         }
         let container = self.get(id_or_name)?;
         let (id, program) = (container.id.as_str(), container.details.program_name());
-        let published = if program == "refused" || !self.can_run(&container) {
+        let published = if program.starts_with("refused") || !self.can_run(&container) {
             self.model.fail_start(id);
             Err((400, format!("exec: \"{program}\": executable file not found in $PATH")))
         } else {

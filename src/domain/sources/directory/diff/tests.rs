@@ -307,6 +307,7 @@ fn summary_lists_first_error_of_each_file() {
     };
     let mut rejected = BTreeMap::from([("a.yaml".into(), vec![error(3), error(4)])]);
     assert_eq!(summarize_rejected(&rejected), "/m/a.yaml:3: spec.image: is missing (and 1 more)");
+    assert_eq!(summarize_rejected(&rejected).redacted(), "/m/a.yaml:3 (and 1 more)");
     rejected.extend((0..20).map(|n| (format!("b{n}").into(), vec![error(n)])));
     assert!(summarize_rejected(&rejected).ends_with("; and 11 more files"));
 }
