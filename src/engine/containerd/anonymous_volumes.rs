@@ -89,11 +89,7 @@ impl Containerd {
     /// Returns the directories of the anonymous volumes, or `None` if the agent cannot see
     /// containerd's data directory, for example because the agent runs in a container.
     pub(super) fn anonymous_volume_dirs(&self) -> EngineResult<Option<StateDirs>> {
-        let root = self.client.settings()?.containerd_root_dir;
-        let root = Path::new(&root);
-        let is_visible =
-            root.is_absolute() && root.join("io.containerd.content.v1.content").is_dir();
-        Ok(is_visible.then(|| StateDirs::new(&root.join("bargee"))))
+        Ok(self.client.settings()?.visible_root().map(|root| StateDirs::new(&root.join("bargee"))))
     }
 
     /// Returns the mounts for those anonymous volumes of a new container that already exist.

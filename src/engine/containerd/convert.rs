@@ -1,6 +1,7 @@
 //! Converts containerd's responses to the engine-independent domain types. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -220,7 +221,7 @@ pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Settings {
     /// The path of containerd's data directory.
-    pub containerd_root_dir: String,
+    containerd_root_dir: String,
     /// The image from which containerd creates pod sandboxes. containerd 2 does not report it.
     pub sandbox_image: String,
     pub containerd: RuntimeSettings,
@@ -242,6 +243,13 @@ pub(super) enum CgroupDriver {
 }
 
 impl Settings {
+    /// Returns containerd's data directory, if it is reported and the agent can see it.
+    pub fn visible_root(&self) -> Option<&Path> {
+        // Look for the database, because containerd 2 creates its content store only on first use.
+        let root = Path::new(&self.containerd_root_dir);
+        (root.is_absolute() && root.join("io.containerd.metadata.v1.bolt").is_dir()).then_some(root)
+    }
+
     /// Returns true if containerd applies a container's CDI devices instead of ignoring them.
     pub fn has_cdi(&self) -> bool {
         // If `enable_cdi` is not reported, infer it from the version: containerd 1.6 has no CDI

@@ -1,7 +1,5 @@
 //! Pulls images through containerd's CRI.
 
-use std::path::Path;
-
 use super::Containerd;
 use super::client::{Rpc, decode};
 use super::grpc::connection::TransportError;
@@ -106,8 +104,7 @@ impl Containerd {
 
     /// Returns containerd's data directory, if it is reported and has the expected layout.
     pub(crate) fn image_root(&self) -> Option<String> {
-        let root = self.client.settings().ok()?.containerd_root_dir;
-        Path::new(&root).join("io.containerd.content.v1.content").is_dir().then_some(root)
+        Some(self.client.settings().ok()?.visible_root()?.display().to_string())
     }
 }
 
