@@ -192,9 +192,9 @@ fn create_error_kind(status: &Status) -> EngineErrorKind {
         Code::AlreadyExists => NameConflict,
         // The image was removed between the check that it is present and the container create.
         Code::NotFound => ImageNotFound,
-        // The CRI has no status code for a name conflict, so match the message
+        // The status code of a name conflict differs by version, so match the message
         // (containerd/pkg/registrar).
-        Code::Unknown if status.message.contains("is reserved for") => NameConflict,
+        _ if status.message.contains("is reserved for") => NameConflict,
         // The manifest names a runtime that is not in containerd's configuration.
         Code::Unknown if status.message.contains("no runtime for") => InvalidSpec,
         _ => Transient,
