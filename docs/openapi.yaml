@@ -247,7 +247,9 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/ms/{id}/rebuild:
     post:
-      description: Pulls a workload's image and recreates its container.
+      description: >-
+        Updates a workload to a new generation of the same manifest, pulling its image again. The
+        task ends when the update has been verified or rolled back.
       parameters:
         - name: id
           in: path
@@ -656,6 +658,13 @@ paths:
           in: query
           example: false
           description: Also start stopped and failed workloads, and retry failed updates.
+          schema: {type: boolean}
+        - name: pull
+          in: query
+          example: false
+          description: >-
+            Pull the image of each new container even if it is on the device. To update other
+            workloads too, pull their images first.
           schema: {type: boolean}
         - name: overcommit
           in: query

@@ -129,6 +129,8 @@ fn measure_update(count: usize) -> Result<f64> {
         start: false,
         overcommit: false,
         host_listeners: Vec::new(),
+        image_choice: Default::default(),
+        found: Default::default(),
     };
     let mut costs = Vec::new();
     for _ in 0..3 {
@@ -481,9 +483,9 @@ fn record(n: usize) -> Result<WorkloadRecord> {
         name: ContainerName::new(format!("bargee-w-{n}-0123abcd")),
         id: Some(ContainerId::new(format!("c{n:063}"))),
         generation: 1,
+        legacy_rebuild: 0,
         spec_hash: spec_hash(&manifest),
         run: Some(run),
-        rebuild: 0,
         stable: true,
         manifest: None,
         image: None,

@@ -19,7 +19,7 @@ use super::backend::role::Role;
 use super::error::{ApiError, ApiResult, Code};
 use super::http::query::Query;
 use crate::domain::ids::TaskId;
-use crate::domain::protocol::{Request, WorkloadAction};
+use crate::domain::protocol::{ImageChoice, Request, WorkloadAction};
 use crate::domain::record::{OneOffRun, Seq};
 use crate::domain::spec::ItemKind;
 use crate::domain::time::Millis;
@@ -227,7 +227,9 @@ fn local_route(
         ["v1", "tasks", id] => ("GET", Unary(ShowTask(TaskId(number("task", id)?)))),
         ["v1", "deploy", "microservices:apply"] => {
             let (options, overcommit) = (query::apply(query)?, query.flag("overcommit")?);
-            ("POST", Unary(Apply(ApplyOptions { overcommit, ..options })))
+            let image_choice =
+                if query.flag("pull")? { ImageChoice::Pull } else { ImageChoice::Local };
+            ("POST", Unary(Apply(ApplyOptions { overcommit, image_choice, ..options })))
         }
         ["v1", "deploy", "microservices:run"] => {
             let (one_off, id) = query::run(query)?;

@@ -191,6 +191,12 @@ impl Manifests {
         self.files.iter().map(|(_, text)| text.as_str())
     }
 
+    /// Returns the workloads in the manifests, or none if a manifest is invalid.
+    pub(crate) fn workloads(&self) -> Vec<WorkloadManifest> {
+        let parsed = manifest::parse(&self.files, None).into_iter();
+        parsed.flat_map(|all| all.workloads.into_iter().chain(all.control_plane)).collect()
+    }
+
     /// Validates the manifests locally, without an agent, and prints the errors. If `engine` is
     /// given, also rejects the fields that this container engine does not support.
     pub(crate) fn validate(

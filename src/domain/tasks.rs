@@ -27,8 +27,8 @@ struct OpenTask {
     task: Task,
     /// The workload's failure count when the task was opened. A higher count later fails the task.
     failures: u64,
-    /// For a restart or rebuild task, the number of completed restarts or rebuilds that the
-    /// workload must reach before the task is done.
+    /// For a restart task, the number of completed restarts that the workload must reach before the
+    /// task is done.
     target_count: u64,
     /// The task's message on success, if there is no more specific one.
     done_message: String,
@@ -72,11 +72,8 @@ impl Tasks {
         let Some(open) = self.open.get_mut(&id) else { return id };
         on_done.clone_into(&mut open.done_message);
         if let Some(workload) = cx.workloads.get(uid) {
-            let requests = &workload.record().requests;
-            let counter =
-                if action == TaskAction::Rebuild { &requests.rebuild } else { &requests.restart };
-            (open.failures, open.target_count) =
-                (workload.restart_state().failures, counter.requested);
+            open.failures = workload.restart_state().failures;
+            open.target_count = workload.record().requests.restart.requested;
         } else {
             // The workload was removed while the request was being committed, so nothing else would
             // finish the task.
@@ -208,16 +205,20 @@ fn task_outcome(
 ) -> Option<(TaskState, Message)> {
     let done = Some((TaskState::Done, Message::default()));
     let requests = &workload.record().requests;
+    let is_outdated = workload.record().current.is_some() && !workload.current_has_desired_spec();
     match open.task.action {
         TaskAction::Stop if status.state == State::StoppedOk => done,
         TaskAction::Restart if requests.restart.completed < open.target_count => None,
-        TaskAction::Rebuild if workload.rollout().rebuild_failed >= open.target_count => {
-            Some((TaskState::Failed, status.failures.last_error.clone()))
+        TaskAction::Rebuild if workload.update_in_backoff() || workload.kept_update().is_some() => {
+            workload.failed_update().map(|failed| (TaskState::Failed, failed.reason.clone()))
         }
-        TaskAction::Rebuild if requests.rebuild.completed < open.target_count => None,
+        TaskAction::Rebuild if is_outdated || workload.is_verifying_rollout() => None,
         TaskAction::Start | TaskAction::Restart | TaskAction::Rebuild => match status.state {
             State::RunningOk | State::SucceededOk if open.task.action == TaskAction::Rebuild => {
-                Some((TaskState::Done, workload.rebuild_message(open.target_count).into()))
+                let note = workload.pull_fallback_error().map(|error| {
+                    format!("rebuilt from the local image because the pull failed: {error}")
+                });
+                Some((TaskState::Done, note.unwrap_or_default().into()))
             }
             // The state describes an earlier run, because the requested run was a failed update.
             State::SucceededOk

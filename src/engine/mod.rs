@@ -477,12 +477,11 @@ impl Engine {
         dispatch!(self, client => client.remove_unused_image(image))
     }
 
-    /// Points the tag `image` at the image with this ID again. Does nothing on containerd, where a
-    /// workload's containers are recreated by image ID.
+    /// Points the tag `image` at the image with this ID again.
     pub(crate) fn restore_tag(&self, id: &str, image: &str) -> EngineResult<()> {
         match self {
             Self::Docker(docker) => docker.tag_image(id, image),
-            Self::Containerd(_) => Ok(()),
+            Self::Containerd(containerd) => containerd.restore_tag(id, image),
         }
     }
 

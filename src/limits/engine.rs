@@ -6,6 +6,8 @@ use super::{MAX_CONCURRENT_STARTS, WORKERS};
 pub const ENGINE_CONNECT_MS: u64 = 5_000;
 /// Timeout for read-only engine calls (ping, list, inspect) and for sending signals.
 pub const ENGINE_READ_MS: u64 = 15_000;
+/// How long a deploy waits for the ID of one image before it skips the check for new images.
+pub const DEPLOY_IMAGE_LOOKUP_MS: u64 = 3_000;
 /// Timeout for engine calls that may wait for a slow disk: create, start and remove.
 pub const ENGINE_WRITE_MS: u64 = 120_000;
 /// An image pull that makes no progress for this long is canceled so that another pull can run, and

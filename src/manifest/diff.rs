@@ -1,15 +1,14 @@
 //! Compares two manifests of a workload field by field, for `bargee diff` and `bargee history`.
 //!
-//! A container is replaced when the hash of its workload's spec changes. To find out which changes
-//! cause that, each changed field is applied to the other manifest alone and the hash is compared.
+//! To find out which changes need a new container, each changed field is applied to the other
+//! manifest alone.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use super::parse_stored;
-use crate::domain::ids::SpecHash;
-use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::hash::needs_new_container;
 use crate::domain::spec::{Spec, WorkloadManifest};
 use crate::limits::DIFF_FIELDS_HASHED;
 
@@ -25,7 +24,7 @@ pub struct FieldChange {
     pub old: Value,
     /// The field's value in the newer manifest, with secrets masked. Null if the field is not set.
     pub new: Value,
-    /// True if the change alters the spec hash, so that the container must be replaced.
+    /// True if the change needs a new container.
     pub new_container: bool,
 }
 
@@ -46,12 +45,12 @@ pub fn changed_fields(old: &WorkloadManifest, new: &WorkloadManifest) -> Vec<Fie
     // Each group holds the changes within one top-level field, such as `spec.env`.
     for group in paths.chunk_by(|a, b| a.get(..2) == b.get(..2)) {
         let top_level = group[0].get(..2).filter(|_| group.len() > DIFF_FIELDS_HASHED);
-        let shared = top_level.map(|path| changes_hash(&old_side, &new_side, path));
+        let shared = top_level.map(|path| replaces_container(&old_side, &new_side, path));
         changes.extend(group.iter().map(|path| FieldChange {
             path: format_path(path),
             old: field(&old_side.masked, path).clone(),
             new: field(&new_side.masked, path).clone(),
-            new_container: shared.unwrap_or_else(|| changes_hash(&old_side, &new_side, path)),
+            new_container: shared.unwrap_or_else(|| replaces_container(&old_side, &new_side, path)),
         }));
     }
     for path in changed_secrets(&old.spec, &new.spec) {
@@ -85,8 +84,8 @@ fn changed_secrets(old: &Spec, new: &Spec) -> Vec<String> {
 struct Side {
     json: Value,
     masked: Value,
-    /// The hash of the manifest's spec, computed without the contents of secret files.
-    hash: Option<SpecHash>,
+    /// The manifest without the digests of secret files.
+    parsed: Option<WorkloadManifest>,
 }
 
 impl Side {
@@ -96,13 +95,12 @@ impl Side {
         if let Some(spec) = masked.get_mut("spec") {
             mask_secrets(spec);
         }
-        Self { hash: hash_of(&json), json, masked }
+        Self { parsed: parse(&json), json, masked }
     }
 
-    /// Returns whether copying the field at `path` from the manifest `other` changes this
-    /// manifest's spec hash. Returns `None` if the field's parent is missing or the result is
-    /// invalid.
-    fn changes_hash_with(&self, other: &Self, path: &[Step]) -> Option<bool> {
+    /// Returns this manifest with the field at `path` copied from `other`. Returns `None` if the
+    /// field's parent is missing or the result is invalid.
+    fn with_field_of(&self, other: &Self, path: &[Step]) -> Option<WorkloadManifest> {
         let (last, parents) = path.split_last()?;
         // If only one manifest has the parent mapping, such as `healthCheck`, the caller tests that
         // whole mapping instead.
@@ -119,20 +117,24 @@ impl Side {
             (Step::Key(key), value) => drop(parent.as_object_mut()?.insert(key.to_owned(), value)),
             (Step::Index(index), value) => *parent.get_mut(index)? = value,
         }
-        Some(hash_of(&json)? != *self.hash.as_ref()?)
+        parse(&json)
     }
 }
 
-fn hash_of(json: &Value) -> Option<SpecHash> {
-    parse_stored(&json.to_string()).ok().map(|manifest| spec_hash(&manifest))
+fn parse(json: &Value) -> Option<WorkloadManifest> {
+    parse_stored(&json.to_string()).ok()
 }
 
-/// Returns true if changing the field at `path` alters the spec hash, and so needs a new container.
-/// If changing only that field makes the manifest invalid, its parent field is tested instead.
-fn changes_hash(old: &Side, new: &Side, path: &[Step]) -> bool {
+/// Returns true if changing the field at `path` needs a new container. If changing only that field
+/// makes the manifest invalid, its parent field is tested instead.
+fn replaces_container(old: &Side, new: &Side, path: &[Step]) -> bool {
+    let Some((from, to)) = old.parsed.as_ref().zip(new.parsed.as_ref()) else { return true };
     let mut paths = (1..=path.len()).rev().map(|length| &path[..length]);
-    let test = |path| old.changes_hash_with(new, path).or_else(|| new.changes_hash_with(old, path));
-    old.hash != new.hash && paths.find_map(test).unwrap_or(true)
+    let test = |path| {
+        let applied = old.with_field_of(new, path).map(|it| needs_new_container(from, &it));
+        applied.or_else(|| new.with_field_of(old, path).map(|it| needs_new_container(&it, to)))
+    };
+    needs_new_container(from, to) && paths.find_map(test).unwrap_or(true)
 }
 
 /// Adds the path of each value that differs between `old` and `new` to `found`, prefixed with

@@ -20,7 +20,7 @@ use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, Submissi
 use super::rows::meta;
 use super::rows::registry::{self, RegistryRow};
 use super::{StoredManifestParser, migrate};
-use crate::domain::ids::{Origin, Source, Uid};
+use crate::domain::ids::{Origin, Source, SpecHash, Uid};
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{AppliedAssignment, AppliedChange, Desired, OneOffRun, WorkloadRecord};
@@ -60,6 +60,8 @@ pub struct Entry {
     pub manifest: Arc<str>,
     /// Digests of the environment values that the workload reads from secret files.
     pub secret_digests: SecretDigests,
+    /// The hash of an up-to-date container, if it is not the spec hash of the manifest.
+    pub spec_hash: Option<SpecHash>,
     pub generation: u64,
     pub desired: Desired,
     /// Where the manifest came from, such as the API or the manifests directory.
@@ -80,6 +82,7 @@ impl Entry {
         Self {
             manifest: Arc::clone(&record.manifest.json),
             secret_digests: common::secret_digests(&record.manifest),
+            spec_hash: record.revision.hash.clone(),
             generation: record.generation,
             desired: record.desired,
             source: record.source,
@@ -99,7 +102,9 @@ impl Entry {
     ) -> Result<WorkloadRecord, String> {
         let json = common::as_raw_json(&self.manifest)?;
         let manifest = common::parse_manifest(json, self.secret_digests.clone(), parse)?;
-        let record = WorkloadRecord::new(uid.clone(), self.source, manifest, self.created_at_ms);
+        let mut record =
+            WorkloadRecord::new(uid.clone(), self.source, manifest, self.created_at_ms);
+        record.revision.hash.clone_from(&self.spec_hash);
         let (generation, desired, origin) = (self.generation, self.desired, self.origin.clone());
         let (assignment, one_off) = (self.assignment.clone(), self.one_off);
         Ok(WorkloadRecord { generation, desired, origin, assignment, one_off, ..record })
@@ -330,6 +335,8 @@ struct WorkloadJson<'a> {
     manifest: &'a RawValue,
     #[serde(rename = "seals", default, skip_serializing_if = "BTreeMap::is_empty")]
     secret_digests: SecretDigests,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spec_hash: Option<String>,
 }
 
 impl<'a> WorkloadJson<'a> {
@@ -347,6 +354,7 @@ impl<'a> WorkloadJson<'a> {
             created_at: entry.created_at_ms,
             manifest: common::as_raw_json(&entry.manifest).map_err(io::Error::other)?,
             secret_digests: entry.secret_digests.clone(),
+            spec_hash: entry.spec_hash.as_ref().map(ToString::to_string),
         })
     }
 
@@ -354,6 +362,7 @@ impl<'a> WorkloadJson<'a> {
         let entry = Entry {
             manifest: self.manifest.get().into(),
             secret_digests: self.secret_digests,
+            spec_hash: self.spec_hash.map(SpecHash::new),
             generation: self.generation,
             desired: common::parse_desired(self.desired_state)?,
             source: common::parse_source(&self.submission.source)?,

@@ -181,6 +181,8 @@ impl World {
             start,
             overcommit: false,
             host_listeners: Vec::new(),
+            image_choice: Default::default(),
+            found: Default::default(),
         }));
     }
 

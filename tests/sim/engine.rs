@@ -286,6 +286,7 @@ impl World {
                 }
                 Ok(OperationResult::Removed)
             }
+            OperationKind::UndoUpdate(_) => Ok(OperationResult::Undone),
             OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
             OperationKind::Create(new) => self.create(&new.build()),
             OperationKind::Start(id, manifest, limits) => {

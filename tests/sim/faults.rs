@@ -96,6 +96,7 @@ pub fn call_kind_of(op: &OperationKind) -> CallKind {
         OperationKind::Signal(..) | OperationKind::Resize(..) => CallKind::Signal,
         OperationKind::Remove(_)
         | OperationKind::RemoveVolumes(..)
+        | OperationKind::UndoUpdate(_)
         | OperationKind::EvictImage(_) => CallKind::Remove,
         OperationKind::RemoveNetwork(_) => CallKind::Network,
     }

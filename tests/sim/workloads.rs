@@ -70,8 +70,8 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
         spec.update.verify_for = Some(Millis(10_000));
     }
     spec.schedule = u32::from(workload.schedule);
-    // Derive the memory limit from the test workload's metadata label, so that changing the label
-    // also resizes the container. Some workloads also get an exclusive CPU.
+    // Derive the memory limit from `label`, so that changing it resizes the container. Some
+    // workloads also get an exclusive CPU.
     spec.resources.memory_bytes = Some(u64::from(workload.label) << 20);
     spec.resources.cpus_milli = Some(1_000);
     spec.resources.cpu_bind = workload.label == 1 && workload.version == 1;
@@ -79,7 +79,10 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
     for &TestDependency(other, condition, on_update) in workload.depends_on.iter().flatten() {
         spec.depends_on.insert(key(other), Dependency { condition, on_update });
     }
-    let labels = [("label".to_owned(), workload.label.to_string())].into_iter().collect();
+    // `label` reaches the labels in only one version, so that most changes keep the container.
+    let labels = [("label".to_owned(), (workload.label == 1 && workload.version == 2).to_string())]
+        .into_iter()
+        .collect();
     Arc::new(WorkloadManifest { key: key(workload.key), labels, spec, json: "{}".into() })
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, bounded};
 use parking_lot::Mutex;
 
+use super::outdated;
 use super::tokens::Tokens;
 use crate::agent::iofog::ControllerLink;
 use crate::agent::sources::directory::random_uid;
@@ -27,7 +28,7 @@ use crate::api::wire::{Accepted, MessageResponse, Settings};
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
 use crate::domain::protocol::catalog::CatalogRequest;
-use crate::domain::protocol::{Apply, HostListener, Rejection, Request, Response};
+use crate::domain::protocol::{Apply, Found, HostListener, Rejection, Request, Response};
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::runtime::{Attach, EngineResult, ExecCommand, Size};
@@ -114,9 +115,14 @@ impl AgentBackend {
     /// Sends the reconciler a request to apply manifests, and returns the resulting changes.
     fn send_apply(&self, request: Request) -> BackendResult<Changes> {
         match self.context.send_request(request)? {
-            (Response::Applied(workloads, registries, items), revision) => {
-                Ok(Changes { workloads, registries, items, revision, manifests: Vec::new() })
-            }
+            (Response::Applied(workloads, registries, items), revision) => Ok(Changes {
+                workloads,
+                registries,
+                items,
+                revision,
+                manifests: Vec::new(),
+                found: Found::default(),
+            }),
             (other, _) => Err(unexpected(&other)),
         }
     }
@@ -210,7 +216,8 @@ impl Commands for AgentBackend {
         let host_listeners = self.find_listeners(&workloads);
         self.check_mounts(&workloads);
         let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();
-        let ApplyOptions { dry_run, prune, start, overcommit } = options;
+        let ApplyOptions { dry_run, prune, start, overcommit, image_choice } = options;
+        let found = outdated::find(&self.context, self, &manifests);
         let source = Source::Local;
         let apply = Apply {
             source,
@@ -224,8 +231,10 @@ impl Commands for AgentBackend {
             start,
             overcommit,
             host_listeners,
+            image_choice,
+            found: found.clone(),
         };
-        Ok(Changes { manifests, ..self.send_apply(Request::Apply(apply))? })
+        Ok(Changes { manifests, found, ..self.send_apply(Request::Apply(apply))? })
     }
 
     fn set_resources(

@@ -3,4 +3,5 @@
 pub(crate) mod backend;
 pub(crate) mod inventory;
 pub(crate) mod listeners;
+mod outdated;
 pub(crate) mod tokens;

@@ -13,4 +13,5 @@ pub(crate) mod puller;
 pub(crate) mod queue;
 mod restart_policy;
 pub(crate) mod store_writer;
+mod undo_update;
 mod volume_cleanup;

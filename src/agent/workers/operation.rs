@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{
-    catalog, failure_output, image_swap, path_watch, preflight, restart_policy, volume_cleanup,
+    catalog, failure_output, image_swap, path_watch, preflight, restart_policy, undo_update,
+    volume_cleanup,
 };
 use crate::agent::AgentContext;
 use crate::agent::attach::Client;
@@ -304,6 +305,9 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         }
         OperationKind::EvictImage(swap) => {
             image_swap::evict(context, swap).map(|()| OperationResult::Removed)
+        }
+        OperationKind::UndoUpdate(leftovers) => {
+            undo_update::run(context, leftovers).map(|()| OperationResult::Undone)
         }
         OperationKind::Create(request) => create(context, request.build()),
         OperationKind::Start(id, manifest, update) => {

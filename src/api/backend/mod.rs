@@ -17,7 +17,9 @@ use self::role::Role;
 use self::usage_history::UsageHistory;
 use super::wire::{Accepted, MessageResponse, Settings};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
-use crate::domain::protocol::{Applied, AppliedItem, AppliedRegistry, Rejection, Request};
+use crate::domain::protocol::{
+    Applied, AppliedItem, AppliedRegistry, Found, ImageChoice, Rejection, Request,
+};
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::resources::Capacity;
@@ -186,6 +188,8 @@ pub struct Changes {
     /// The workload manifests parsed from the files of a [`Commands::apply`] request. Empty in the
     /// result of any other request.
     pub manifests: Vec<Arc<WorkloadManifest>>,
+    /// The state of the engine that a [`Commands::apply`] request was compared with.
+    pub found: Found,
 }
 
 /// A workload state transition with its position in the event stream.
@@ -317,6 +321,8 @@ pub struct ApplyOptions {
     pub start: bool,
     /// Allow the workloads' total memory reservation to exceed the device's capacity.
     pub overcommit: bool,
+    /// Which image a workload gets if its tag has moved. Not supported in a cluster.
+    pub image_choice: ImageChoice,
 }
 
 /// One manifest file in an apply request.

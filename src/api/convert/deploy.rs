@@ -1,5 +1,7 @@
 //! Converts the result of applying manifests to its JSON form.
 
+use std::collections::BTreeSet;
+
 use crate::api::backend::role::Role;
 use crate::api::backend::{Changes, StatusReader};
 use crate::api::convert::node::total_usage;
@@ -7,9 +9,10 @@ use crate::api::convert::workload::failed_update;
 use crate::api::wire;
 use crate::domain::dependencies::warnings::missing_health_checks;
 use crate::domain::ids::{EngineKind, WorkloadKey};
-use crate::domain::protocol::{Applied, Change};
+use crate::domain::protocol::{Applied, Change, Found};
 use crate::domain::record::Desired;
-use crate::domain::spec::{ItemKind, WorkloadManifest};
+use crate::domain::spec::{ItemKind, WorkloadManifest, image_ref};
+use crate::domain::status::WorkloadStatus;
 use crate::manifest::diff::{self, FieldChange};
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
@@ -61,6 +64,40 @@ pub fn changed_fields(old: &WorkloadManifest, new: &WorkloadManifest) -> Vec<wir
         new_container,
     };
     diff::changed_fields(old, new).into_iter().map(convert).collect()
+}
+
+/// Returns the differences between a workload's container and the manifest `new` that do not show
+/// in the stored manifest, and so are not among the `listed` ones.
+pub fn outdated_fields(
+    status: &WorkloadStatus,
+    new: &WorkloadManifest,
+    found: &Found,
+    listed: &[wire::FieldChange],
+) -> Vec<wire::FieldChange> {
+    let change = |path, old: Option<&String>, new: Option<&String>| wire::FieldChange {
+        path,
+        old: old.cloned().into(),
+        new: new.cloned().into(),
+        new_container: true,
+    };
+    let mut changes = Vec::new();
+    let running = Some(&status.container.image_id).filter(|id| !id.is_empty());
+    if let Some(tagged) = found.image_ids.get(&new.spec.image)
+        && running.is_some_and(|running| running != tagged)
+        && image_ref::is_same(&status.manifest.spec.image, &new.spec.image)
+    {
+        changes.push(change("imageId".to_owned(), running, Some(tagged)));
+    }
+    if let Some(old) = found.outdated_labels.get(&status.uid) {
+        let names: BTreeSet<_> =
+            old.iter().chain(new.labels.iter()).map(|(name, _)| name).collect();
+        let labels = names.into_iter().map(|name| {
+            change(format!("metadata.labels.{name}"), old.get(name), new.labels.get(name))
+        });
+        changes.extend(labels.filter(|label| label.old != label.new));
+    }
+    changes.retain(|change| listed.iter().all(|other| other.path != change.path));
+    changes
 }
 
 /// Converts the changes to workloads, registries, models and knowledge bases to their JSON form.

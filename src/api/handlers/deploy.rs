@@ -3,10 +3,11 @@
 use serde_json::{Map, Value};
 
 use crate::api::backend::{ApplyOptions, Backend, ManifestFile};
-use crate::api::convert::deploy::{applied, changed_fields};
+use crate::api::convert::deploy::{applied, changed_fields, outdated_fields};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::select::find;
+use crate::domain::protocol::Change;
 use crate::domain::spec::WorkloadManifest;
 
 /// Applies the manifests in `files` atomically. A dry run also lists the fields that would change.
@@ -22,6 +23,10 @@ pub fn apply(
             let new = changes.manifests.iter().find(|manifest| manifest.key == workload.key);
             if let Some((old, new)) = backend.workload(&workload.uid).zip(new) {
                 item.fields = changed_fields(&old.manifest, new);
+                if workload.change == Change::Replaced {
+                    let outdated = outdated_fields(&old, new, &changes.found, &item.fields);
+                    item.fields.extend(outdated);
+                }
             }
         }
     }

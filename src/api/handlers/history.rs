@@ -9,6 +9,7 @@ use crate::api::http::response::Reply;
 use crate::api::select::find;
 use crate::api::wire;
 use crate::domain::ids::Source;
+use crate::domain::protocol::ImageChoice;
 use crate::domain::record::Desired;
 use crate::domain::record::history::{HistoryEntry, default_rollback_target};
 use crate::domain::status::WorkloadStatus;
@@ -58,18 +59,27 @@ pub fn roll_back(
         return Err(ApiError::conflict(format!("failed to roll back {key}: {reason}")));
     }
     let history = backend.history(&status.uid)?;
+    // After a failed rebuild, the running generation has the same manifest as the current one.
+    let restored = history.iter().find(|entry| {
+        status.rollout.failed_update.is_some()
+            && entry.generation == status.observed_generation
+            && entry.manifest.json == status.manifest.json
+    });
     let target = match to {
         Some(to) => history.iter().find(|entry| entry.generation == to).ok_or_else(|| {
             ApiError::not_found(format!("generation {to} is not in the history of {key}"))
         })?,
-        None => default_rollback_target(&history, &status.manifest).ok_or_else(|| {
-            ApiError::not_found(format!(
-                "{key} has no earlier generation that did not fail and has a different manifest"
-            ))
-        })?,
+        None => restored
+            .or_else(|| default_rollback_target(&history, &status.manifest))
+            .ok_or_else(|| {
+                ApiError::not_found(format!(
+                    "{key} has no earlier generation that did not fail and has a different manifest"
+                ))
+            })?,
     };
     let name = format!("generation {} of {key}", target.generation);
     let file = ManifestFile { name, text: target.manifest.json.to_string() };
+    let options = ApplyOptions { image_choice: ImageChoice::Running, ..options };
     let mut response = applied(backend, &backend.apply(&[file], options)?);
     for item in &mut response.items {
         item.restored_generation = Some(target.generation);

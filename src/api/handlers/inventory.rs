@@ -2,14 +2,14 @@
 
 use std::io::Read;
 
-use crate::api::backend::{Commands, Inventory, PruneResult};
+use crate::api::backend::{Backend, Inventory, PruneResult};
 use crate::api::convert::inventory::{image, image_without_users, volume};
 use crate::api::error::ApiResult;
 use crate::api::http::response::Reply;
 use crate::api::route::InventoryRoute::{self, *};
 use crate::api::wire;
 use crate::domain::protocol::Request;
-use crate::domain::spec::Image;
+use crate::domain::spec::{Image, image_ref};
 
 /// Handles an API request that lists, loads, prunes or removes images or volumes, and waits for the
 /// engine. `body` is read only when loading images.
@@ -40,8 +40,13 @@ pub fn handle(
     })
 }
 
-/// Starts the task that pulls an image.
-pub fn pull(backend: &dyn Commands, name: &str) -> ApiResult<Reply> {
-    let image = Image::new(name);
+/// Starts the task that pulls an image. If a workload uses the image, its platform and registry
+/// apply, because the pull moves that workload's tag.
+pub fn pull(backend: &dyn Backend, name: &str) -> ApiResult<Reply> {
+    let mut used = backend.workloads().into_iter().map(|status| status.manifest.spec.image_ref());
+    let image = match used.find(|used| image_ref::is_same(&used.name, name)) {
+        Some(used) => Image { name: name.into(), ..used },
+        None => Image::new(name),
+    };
     Ok(Reply::json(202, &backend.start_task(Request::Pull(image))?))
 }

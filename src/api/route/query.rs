@@ -114,7 +114,7 @@ pub(super) fn log_lines(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
 /// cluster does not have.
 pub(super) fn apply(query: &mut Query) -> ApiResult<ApplyOptions> {
     let (dry_run, prune) = (query.flag("dryRun")?, query.flag("prune")?);
-    Ok(ApplyOptions { dry_run, prune, start: query.flag("start")?, overcommit: false })
+    Ok(ApplyOptions { dry_run, prune, start: query.flag("start")?, ..ApplyOptions::default() })
 }
 
 /// Returns the options of a one-off run, and the ID that makes retries of the request idempotent.

@@ -37,7 +37,7 @@ fn run_route_parses_timeout_and_id() {
 }
 
 fn apply(dry_run: bool, prune: bool, start: bool) -> Route {
-    Unary(Apply(ApplyOptions { dry_run, prune, start, overcommit: false }))
+    Unary(Apply(ApplyOptions { dry_run, prune, start, ..ApplyOptions::default() }))
 }
 
 #[test]

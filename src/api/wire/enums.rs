@@ -96,7 +96,7 @@ api_enum! {
 api_enum! {
     /// The phase of rolling out a new generation of a workload's spec.
     RolloutPhase from workload::RolloutPhase {
-        /// No container of this generation has started yet, or a rebuild is in progress. A stopped
+        /// No container of this generation has started yet. A stopped
         /// workload stays in this phase until it is started.
         Progressing,
         /// The new container has started, and has not yet run for `update.verifyFor`.

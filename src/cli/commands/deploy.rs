@@ -1,23 +1,30 @@
 //! Implements `bargee deploy`, which creates or updates workloads from manifests.
 
+use std::collections::BTreeSet;
+
+use super::image;
 use crate::api::wire::{Applied, Change};
 use crate::cli::compose_checks;
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::global::parse_duration;
-use crate::cli::input::InputArgs;
+use crate::cli::input::{InputArgs, Manifests};
 use crate::cli::output::changes;
 use crate::cli::scope::PlacementArgs;
 use crate::cli::wait::catalog::wait_for_items;
 use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
+use crate::domain::spec::PullPolicy;
 use crate::domain::time::Millis;
 use crate::limits;
 
 const HELP: &str = "\
 Either all manifests are applied or none. Stopped workloads stay stopped, and other workloads are \
 not changed. Workloads from the agent's manifests directory can only be changed there.
+
+A workload is also updated if its image's tag now names another image, as after 'bargee image \
+pull'. Images with the pull policy 'always' are pulled first. In a cluster, use 'bargee rebuild'.
 
 All Compose files are merged into one project. A directory stands for its compose.yaml if it has \
 one, and otherwise for its *.yaml, *.yml and *.json files.
@@ -55,6 +62,9 @@ pub(crate) struct Args {
     /// Also start stopped or failed workloads and retry failed updates; succeeded jobs stay done
     #[arg(long)]
     start: bool,
+    /// Pull the images, and update the workloads whose image has changed
+    #[arg(long, conflicts_with_all = ["cluster", "dry_run"])]
+    pull: bool,
     /// Allow memory reservations to exceed the node's capacity
     #[arg(long, conflicts_with = "cluster")]
     overcommit: bool,
@@ -87,6 +97,9 @@ impl Args {
                 cx.io.note(&format!("{} will be removed: it is not in the manifests", item.key));
             }
         }
+        if !self.dry_run && !scope.is_cluster() {
+            self.pull_images(cx, &manifests)?;
+        }
         let applied = manifests.apply(cx, &self.path(self.dry_run))?;
         self.print_changes(cx, &applied)?;
         changes::print_warnings(cx.io, &applied, scope.flag());
@@ -105,10 +118,41 @@ impl Args {
         wait_for_rollouts(cx, &applied.items, wait_for, start_ms, timeout)
     }
 
+    /// Pulls the images of the workloads that would keep their container, so that the agent sees
+    /// which have changed. The agent pulls the images of the other workloads itself.
+    fn pull_images(&self, cx: &mut Context, manifests: &Manifests) -> Result {
+        let mut workloads = manifests.workloads();
+        workloads.retain(|workload| match workload.spec.pull {
+            PullPolicy::Always => true,
+            PullPolicy::Missing => self.pull,
+            PullPolicy::Never => false,
+        });
+        if workloads.is_empty() {
+            return Ok(());
+        }
+        let preview = manifests.apply(cx, &self.path(true))?.items.into_iter();
+        let kept =
+            preview.filter(|item| !matches!(item.change, Change::Created | Change::Replaced));
+        let kept: BTreeSet<_> = kept.map(|item| item.key).collect();
+        workloads.retain(|workload| kept.contains(&workload.key.to_string()));
+        for name in workloads.iter().map(|it| &it.spec.image).collect::<BTreeSet<_>>() {
+            match image::pull(cx, name) {
+                Ok(task) => cx.io.note(&task.message),
+                Err(error) if self.pull => return Err(error),
+                // An offline device must still accept other changes.
+                Err(error) => cx
+                    .io
+                    .warn(&format!("failed to check {name} for a new image: {}", error.message)),
+            }
+        }
+        Ok(())
+    }
+
     fn path(&self, dry_run: bool) -> String {
         let Self { prune, start, overcommit, .. } = self;
         let overcommit = if *overcommit { "&overcommit=true" } else { "" };
-        let query = format!("dryRun={dry_run}&prune={prune}&start={start}{overcommit}");
+        let pull = if self.pull { "&pull=true" } else { "" };
+        let query = format!("dryRun={dry_run}&prune={prune}&start={start}{overcommit}{pull}");
         self.placement.path(&format!("/v1/deploy/microservices:apply?{query}"))
     }
 

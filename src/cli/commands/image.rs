@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 
 use crate::api::http::query::encode;
-use crate::api::wire::{Accepted, Image, List, PrunedImages};
+use crate::api::wire::{Accepted, Image, List, PrunedImages, Task};
 use crate::cli::client::ApiError;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
@@ -86,14 +86,13 @@ impl Command {
                 let hint = "only pulls started with `bargee image pull` can be canceled";
                 cx.delete_and_print(&pull_path(&image), hint)
             }
-            Self::Pull { image, no_wait, .. } => {
+            Self::Pull { image, no_wait: true, .. } => {
                 let accepted: Accepted = cx.post(&pull_path(&image), b"")?;
-                if no_wait {
-                    let summary = format!("{image}: pull accepted (task {})", accepted.task);
-                    return cx.print_data_or(&accepted, &summary);
-                }
-                let task =
-                    wait_for_pull(cx, &image, accepted.task, &format!("image pull {image}"))?;
+                let summary = format!("{image}: pull accepted (task {})", accepted.task);
+                cx.print_data_or(&accepted, &summary)
+            }
+            Self::Pull { image, .. } => {
+                let task = pull(cx, &image)?;
                 cx.print_data_or(&task, &task.message)
             }
             Self::Load { file } => load(cx, &file),
@@ -103,6 +102,12 @@ impl Command {
             Self::Prune { dry_run } => prune(cx, dry_run),
         }
     }
+}
+
+/// Pulls `image` and waits for the result.
+pub(super) fn pull(cx: &mut Context, image: &str) -> Result<Task> {
+    let accepted: Accepted = cx.post(&pull_path(image), b"")?;
+    wait_for_pull(cx, image, accepted.task, &format!("image pull {image}"))
 }
 
 fn pull_path(image: &str) -> String {

@@ -10,17 +10,23 @@ use serde::de::DeserializeOwned;
 
 use self::stages::Target;
 use crate::api::http::query::encode;
-use crate::api::wire::{Accepted, Action, ClusterAccepted, List, Task, Workload};
+use crate::api::wire::{
+    Accepted, Action, AppliedWorkload, Change, ClusterAccepted, List, Task, Workload,
+};
 use crate::cli::application::ApplicationArg;
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
+use crate::cli::global::parse_duration;
 use crate::cli::scope::Scope;
 use crate::cli::volumes;
 use crate::cli::wait::Blocker;
 use crate::cli::wait::action::check_action;
+use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::instance::{StoredChange, name_of};
+use crate::cli::wait::rollout::WaitFor;
 use crate::cli::wait::task::wait_for_action;
+use crate::domain::time::Millis;
 use crate::limits;
 
 pub(crate) mod delete;
@@ -29,10 +35,10 @@ const STOP_HELP: &str = "\
 The workloads stay stopped until 'bargee start', regardless of restart policy and reboots.";
 
 const REBUILD_HELP: &str = "\
-The old container runs until the new one is created, and is restored if the new one fails or exits \
-within 30s. Workloads that are stopped, rejected by the engine, crash-looping or on a failed \
-update get a fresh start, and the restart count is reset. Images with the pull policy 'never' are \
-not pulled.";
+A rebuild is an update to a new generation of the same manifest. It is ordered, verified, rolled \
+back and retried like any other update, and the command waits like 'bargee deploy --wait'. \
+Workloads that are stopped or have failed get a fresh start, and the restart count is reset. \
+Images with the pull policy 'never' are not pulled.";
 
 const RM_HELP: &str = "\
 Named volumes are always kept. Volumes that the image declares with VOLUME are kept unless they \
@@ -59,7 +65,22 @@ pub(crate) enum Command {
     Restart(ScopedTargets),
     /// Pull the images of workloads and recreate their containers
     #[command(after_help = REBUILD_HELP)]
-    Rebuild(ScopedTargets),
+    Rebuild {
+        #[command(flatten)]
+        targets: ScopedTargets,
+        /// Wait up to TIME for all workloads to be ready [default: 2m]
+        #[arg(
+long,
+value_name = "TIME",
+require_equals = true,
+conflicts_with_all = ["no_wait", "cluster"],
+value_parser = parse_duration
+)]
+        wait: Option<Option<Millis>>,
+        /// When a workload counts as ready [default: complete]
+        #[arg(long, value_name = "STAGE", conflicts_with_all = ["no_wait", "cluster"])]
+        wait_for: Option<WaitFor>,
+    },
     /// Send a signal to workloads
     #[command(after_help = "If a container exits, its restart policy decides what happens next.")]
     Kill {
@@ -116,7 +137,8 @@ impl Command {
         }
         let mut batch = Batch {
             command: &self,
-            wait: !no_wait,
+            // The agent orders updates, but only those that it knows of.
+            wait: !no_wait && self.action() != Action::Rebuild,
             submitted: VecDeque::new(),
             completed: Vec::new(),
             unfinished: BTreeSet::new(),
@@ -126,7 +148,12 @@ impl Command {
             batch.wait_for_all(cx)?;
             stage.iter().try_for_each(|target| batch.submit(cx, target))?;
         }
-        batch.finish(cx)
+        match self {
+            Self::Rebuild { wait, wait_for, .. } if !no_wait => {
+                batch.finish_updates(cx, wait_for.unwrap_or_default(), wait.flatten())
+            }
+            _ => batch.finish(cx),
+        }
     }
 
     /// Returns the workloads to act on, grouped into stages. The command finishes one stage before
@@ -139,6 +166,16 @@ impl Command {
         // supersede the first.
         let mut seen = BTreeSet::new();
         names.retain(|name| seen.insert(name.clone()));
+        if application.name().is_none() && self.action() == Action::Rebuild && names.len() > 1 {
+            // A dependent must not be updated before the agent knows of its dependency's update.
+            let key = |name: String| {
+                let found = scope.instances(cx, &name).ok();
+                found.and_then(|found| found.first().map(Workload::key)).unwrap_or(name)
+            };
+            let keys: Vec<_> = names.into_iter().map(key).collect();
+            let workloads = scope.list(cx).map_err(|error| scope.error(error))?;
+            return Ok(stages::plan(&workloads, &keys, self.action()));
+        }
         if application.name().is_none() {
             return Ok(vec![names.into_iter().map(Target::named).collect()]);
         }
@@ -151,7 +188,7 @@ impl Command {
         match self {
             Self::Start(scoped)
             | Self::Restart(scoped)
-            | Self::Rebuild(scoped)
+            | Self::Rebuild { targets: scoped, .. }
             | Self::Stop { targets: scoped, .. }
             | Self::Rm { targets: scoped, .. } => Some(scoped),
             Self::Kill { .. } => None,
@@ -162,7 +199,7 @@ impl Command {
         match self {
             Self::Start(scoped)
             | Self::Restart(scoped)
-            | Self::Rebuild(scoped)
+            | Self::Rebuild { targets: scoped, .. }
             | Self::Stop { targets: scoped, .. }
             | Self::Rm { targets: scoped, .. } => (&scoped.targets, scoped.scope.clone()),
             Self::Kill { targets, .. } => (targets, Scope::default()),
@@ -189,7 +226,7 @@ impl Command {
             Self::Start(_) => Action::Start,
             Self::Stop { .. } => Action::Stop,
             Self::Restart(_) => Action::Restart,
-            Self::Rebuild(_) => Action::Rebuild,
+            Self::Rebuild { .. } => Action::Rebuild,
             Self::Kill { .. } => Action::Kill,
             Self::Rm { .. } => Action::Remove,
         }
@@ -200,7 +237,7 @@ impl Command {
             Self::Start(_) => "started",
             Self::Stop { .. } => "stopped",
             Self::Restart(_) => "restarted",
-            Self::Rebuild(_) => "rebuilt",
+            Self::Rebuild { .. } => "rebuilt",
             Self::Kill { .. } => "signaled",
             Self::Rm { .. } => "removed",
         }
@@ -357,19 +394,53 @@ impl<'a> Batch<'a> {
     fn wait_for_oldest(&mut self, cx: &mut Context) -> Result {
         let Some(oldest) = self.submitted.pop_front() else { return Ok(()) };
         match wait_for_action(cx, oldest.name, oldest.task, oldest.accepted_ms) {
-            Ok(task) if cx.format.is_structured() => self.completed.push(task),
-            Ok(task) => {
-                cx.io.println(&format!("{} {}", task.key, self.command.past_tense()))?;
-                if !task.message.is_empty() {
-                    cx.io.note(&format!("{}: {}", task.key, task.message));
-                }
-            }
+            Ok(task) => self.report_success(cx, task)?,
             Err(error) => {
                 self.unfinished.insert(oldest.name);
                 self.errors.report(&error, cx.io.stderr);
             }
         }
         Ok(())
+    }
+
+    fn report_success(&mut self, cx: &mut Context, task: Task) -> Result {
+        if cx.format.is_structured() {
+            self.completed.push(task);
+            return Ok(());
+        }
+        cx.io.println(&format!("{} {}", task.key, self.command.past_tense()))?;
+        if !task.message.is_empty() {
+            cx.io.note(&format!("{}: {}", task.key, task.message));
+        }
+        Ok(())
+    }
+
+    /// Waits for the updates that the submitted rebuilds have begun, as `deploy --wait` does.
+    fn finish_updates(
+        mut self,
+        cx: &mut Context,
+        wait_for: WaitFor,
+        timeout: Option<Millis>,
+    ) -> Result {
+        let (submitted, mut updates) = (std::mem::take(&mut self.submitted), Vec::new());
+        for SubmittedTask { name, .. } in &submitted {
+            let workload: Workload = cx.get(&workload_path(name))?;
+            let (key, Workload { uid, generation, .. }) = (workload.key(), workload);
+            let change = Change::Replaced;
+            updates.push(AppliedWorkload { key, uid, generation, change, ..Default::default() });
+        }
+        let start_ms = cx.io.clock.now_ms();
+        wait_for_rollouts(cx, &updates, wait_for, start_ms, timeout)?;
+        for (SubmittedTask { task, .. }, update) in submitted.iter().zip(updates) {
+            // The task only adds a note, and does not survive a restart of the agent.
+            let task = cx.get::<Task>(&format!("/v1/tasks/{task}")).ok();
+            match task.filter(|task| task.key == update.key) {
+                Some(task) => self.report_success(cx, task)?,
+                None => cx.print_unless_structured(&format!("{} rebuilt", update.key))?,
+            }
+        }
+        self.wait = true;
+        self.finish(cx)
     }
 
     /// Waits for all submitted tasks, unless `--no-wait` was given.

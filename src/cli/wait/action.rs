@@ -8,7 +8,7 @@ use super::instance::{
 };
 use super::{DEPENDENTS_HINT, queued_error};
 use crate::api::wire::{
-    Action, DependencyCondition, DesiredState, RolloutPhase, State, Substate, Workload,
+    Action, DependencyCondition, DeployStatus, DesiredState, State, Substate, Workload,
 };
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -49,6 +49,9 @@ pub(crate) fn check_action(
             Progress::Waiting
         });
     }
+    if action == Action::Rebuild {
+        return check_rebuild(instance);
+    }
     let absent = Workload::default();
     let before = before.iter().find(|before| before.node == instance.node);
     check_start(action, before.unwrap_or(&absent), instance)
@@ -72,26 +75,29 @@ fn overridden_error(instance: &Workload, action: Action) -> CliError {
     }
 }
 
-/// Decides whether a start, restart or rebuild has finished, failed or is still in progress, by
-/// comparing the instance's status with the one from `before` the request. Call it only after the
-/// instance's node has received the request.
+/// Reads the result of a rebuild, which is that of any other update.
+fn check_rebuild(instance: &Workload) -> Result<Progress> {
+    let result = &instance.result;
+    match result.status {
+        DeployStatus::Succeeded => Ok(Progress::Done),
+        DeployStatus::Failed => Err(failure(instance, Action::Rebuild, &result.message)),
+        _ => Ok(Progress::Waiting),
+    }
+}
+
+/// Decides whether a start or restart has finished, failed or is still in progress, by comparing
+/// the instance's status with the one from `before` the request. Call it only after the instance's
+/// node has received the request.
 fn check_start(action: Action, before: &Workload, instance: &Workload) -> Result<Progress> {
-    let is_rebuilding =
-        action == Action::Rebuild && instance.rollout.phase == RolloutPhase::Progressing;
-    let is_requested_run = match action {
-        Action::Restart => instance.started_at != before.started_at,
-        Action::Rebuild => !is_rebuilding && instance.container_id != before.container_id,
-        _ => true,
-    };
+    let is_requested_run = action != Action::Restart || instance.started_at != before.started_at;
     let has_new_error = instance.last_error_at != before.last_error_at;
-    let gave_up_rebuild = action == Action::Rebuild && !is_rebuilding && !is_requested_run;
     match instance.state {
         State::Running | State::Succeeded if is_requested_run => Ok(Progress::Done),
         State::Failed if is_requested_run => {
             Err(failure(instance, action, &describe_state(instance)))
         }
         // As for a local workload, one failed attempt fails the command, and the node retries.
-        _ if has_new_error && (instance.failure_count > 0 || gave_up_rebuild) => {
+        _ if has_new_error && instance.failure_count > 0 => {
             Err(failure(instance, action, instance.last_error_text()))
         }
         _ => Ok(Progress::Waiting),

@@ -8,10 +8,10 @@ use crate::domain::message::Message;
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Change, WorkloadAction, Write};
 use crate::domain::record::{
-    AppliedAssignment, AppliedChange, Backoff, Desired, EngineMigration, Fallback, NextStart,
-    OneOffRun, Retry, WorkloadRecord,
+    AppliedAssignment, AppliedChange, Backoff, Desired, DesiredRevision, EngineMigration, Fallback,
+    NextStart, OneOffRun, Retry, WorkloadRecord,
 };
-use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::hash::needs_new_container;
 use crate::domain::spec::{ItemKey, Registries, RestartPolicy, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
@@ -20,7 +20,7 @@ use crate::domain::workload::Workload;
 #[derive(Clone, Debug)]
 pub(crate) enum PendingChange {
     Insert(Box<WorkloadRecord>),
-    UpdateSpec(Uid, Arc<WorkloadManifest>),
+    UpdateSpec(Uid, Arc<WorkloadManifest>, DesiredRevision),
     /// Sets new resource limits. The previous manifest is restored if the engine rejects them.
     SetResources(Uid, Arc<WorkloadManifest>),
     /// Restores the manifest that was in effect before the container engine rejected a change of
@@ -58,6 +58,12 @@ pub(crate) enum PendingChange {
 }
 
 impl PendingChange {
+    /// Returns the change that gives `workload` a new manifest.
+    pub fn update(workload: &Workload, manifest: Arc<WorkloadManifest>) -> Self {
+        let revision = workload.record().revision_for(&manifest);
+        Self::UpdateSpec(workload.uid().clone(), manifest, revision)
+    }
+
     /// Returns the existing workload that this change affects, or `None` for a new workload or a
     /// change to the node.
     pub fn uid(&self) -> Option<&Uid> {
@@ -103,7 +109,9 @@ impl PendingChange {
     /// the workload's own record.
     pub(super) fn failure_write(&self, workload: &Workload) -> Option<Write> {
         let has_failed = match self {
-            Self::UpdateSpec(..) => workload.failed_update().is_some(),
+            Self::UpdateSpec(..) | Self::Action(_, WorkloadAction::Rebuild) => {
+                workload.failed_update().is_some()
+            }
             Self::UndoResize(..) => true,
             _ => false,
         };
@@ -123,7 +131,7 @@ impl PendingChange {
     pub fn applies_manifest_for(&self, key: &WorkloadKey) -> bool {
         match self {
             Self::Insert(record) => record.manifest.key == *key,
-            Self::UpdateSpec(_, manifest) => manifest.key == *key,
+            Self::UpdateSpec(_, manifest, _) => manifest.key == *key,
             _ => false,
         }
     }
@@ -180,20 +188,12 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
 /// Returns the generation that the workload would have after applying `manifest`, and the kind of
 /// change that this makes.
 pub(crate) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) -> (u64, Change) {
-    let current = &workload.record().manifest;
-    if current.labels == manifest.labels && current.spec == manifest.spec {
-        return (workload.record().generation, Change::Unchanged);
+    let record = workload.record();
+    if manifest.is_equivalent_to(&record.manifest) {
+        return (record.generation, Change::Unchanged);
     }
-    let same_hash = spec_hash(manifest) == *workload.desired_hash();
-    let change = if same_hash { Change::UpdatedInPlace } else { Change::Replaced };
-    (next_generation(workload.record()), change)
-}
-
-/// Returns a generation higher than those of the stored workload and its current container, so that
-/// a new spec always counts as newer.
-pub(super) fn next_generation(record: &WorkloadRecord) -> u64 {
-    let container_generation = record.current.as_ref().map_or(0, |current| current.generation);
-    record.generation.max(container_generation) + 1
+    let replaces = needs_new_container(&record.manifest, manifest);
+    (record.next_generation(), if replaces { Change::Replaced } else { Change::UpdatedInPlace })
 }
 
 /// Applies a change of the desired state to the stored record of the affected workload.
@@ -215,8 +215,8 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::RetryUpdate(_) => retry_update(record),
         PendingChange::CancelRemoval(_) => set_desired_running(record),
-        PendingChange::UpdateSpec(_, manifest) => {
-            record.preserve_revisions(manifest);
+        PendingChange::UpdateSpec(_, manifest, revision) => {
+            record.set_revision(manifest, revision.clone());
             set_manifest(record, manifest);
             record.one_off = None;
         }
@@ -236,18 +236,16 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
                 record.requests.restart.requested += 1;
             }
             WorkloadAction::Rebuild => {
-                // Rebuilding a workload (pulling its image again and recreating its container) does
-                // not change its desired state. If the rebuild fails, a workload that had exited is
-                // not started.
+                let manifest = record.manifest.clone();
+                record.set_revision(&manifest, record.rebuilt_revision());
+                set_manifest(record, &manifest);
+                // Request no start of the old container, so that a job stays done if the update fails.
                 allow_fresh_start(record);
-                record.requests.rebuild.requested += 1;
                 record.runs.restart_count = 0;
-                record.errors.failed_update = None;
             }
             WorkloadAction::Stop => {
                 record.desired = Desired::Stopped;
                 set_stopped_locally(record, true);
-                record.requests.rebuild.complete();
                 reset_backoff(record);
             }
             WorkloadAction::Remove => record.desired = Desired::Deleted,
@@ -266,7 +264,7 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
 }
 
 fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
-    record.generation = next_generation(record);
+    record.generation = record.next_generation();
     record.manifest = manifest.clone();
     record.pre_resize_manifest = None;
     if let Some(current) = &mut record.current {

@@ -88,7 +88,7 @@ pub(crate) fn port_claims<'a>(cx: &'a Cx, changes: &'a [PendingChange]) -> Vec<P
         for change in changes {
             match change {
                 PendingChange::Insert(record) => manifest = Some(&record.manifest),
-                PendingChange::UpdateSpec(_, new) => manifest = Some(new),
+                PendingChange::UpdateSpec(_, new, _) => manifest = Some(new),
                 PendingChange::CancelRemoval(_) => should_run = true,
                 PendingChange::Action(_, WorkloadAction::Kill(_)) => continue,
                 PendingChange::Action(_, action) => {
@@ -114,9 +114,8 @@ pub(crate) fn changed_manifests<'a>(
 ) -> Vec<(&'a Uid, Option<&'a Arc<WorkloadManifest>>)> {
     let manifests = changes.iter().filter_map(|change| match change {
         PendingChange::Insert(record) => Some((&record.uid, Some(&record.manifest))),
-        PendingChange::UpdateSpec(uid, manifest) | PendingChange::SetResources(uid, manifest) => {
-            Some((uid, Some(manifest)))
-        }
+        PendingChange::UpdateSpec(uid, manifest, _)
+        | PendingChange::SetResources(uid, manifest) => Some((uid, Some(manifest))),
         PendingChange::Action(uid, action) if action.is_removal() => Some((uid, None)),
         _ => None,
     });
@@ -139,7 +138,7 @@ pub(crate) fn find_cycle(cx: &Cx, changes: &[PendingChange]) -> Option<Vec<Workl
             PendingChange::Insert(record) => {
                 new.insert(&record.manifest.key, Some(&record.manifest));
             }
-            PendingChange::UpdateSpec(_, manifest) => {
+            PendingChange::UpdateSpec(_, manifest, _) => {
                 new.insert(&manifest.key, Some(manifest));
             }
             PendingChange::CancelRemoval(uid) => {

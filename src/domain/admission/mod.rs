@@ -19,6 +19,7 @@ mod catalog;
 mod change;
 mod checks;
 mod control_plane;
+mod deploy;
 mod validator;
 
 pub(crate) use change::{PendingChange, change_record, classify_change, summarize_changes};

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::change::{PendingChange, classify_change, next_generation};
+use super::change::{PendingChange, classify_change};
 use super::checks::{
     changed_manifests, check_ports, check_workloads, find_blocked_removal, plan_registry_change,
     port_claims,
 };
-use super::{Proposal, Reply, Verdict, control_plane};
+use super::{Proposal, Reply, Verdict, control_plane, deploy};
 use crate::domain::catalog::Catalog;
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey, format_names};
 use crate::domain::mode::NodeMode;
@@ -56,8 +56,10 @@ impl Validator<'_> {
             let source = if is_control_plane { Source::ControlPlane } else { apply.source };
             let blocked_removal = || find_blocked_removal(self.cx, &key, source);
             let Some(workload) = self.cx.workloads.by_key(&key).or_else(blocked_removal) else {
+                let revision = deploy::first_revision(&manifest, apply.image_choice, &apply.found);
                 let record =
                     WorkloadRecord::new(new_uid, source, manifest, self.cx.env.now.wall_ms);
+                let record = WorkloadRecord { revision, ..record };
                 let uid = record.uid.clone();
                 applied.push(Applied { key, uid, generation: 1, change: Change::Created });
                 changes.push(PendingChange::Insert(Box::new(record)));
@@ -76,16 +78,17 @@ impl Validator<'_> {
                 )));
             }
             let uid = record.uid.clone();
-            let (generation, mut change) = match classify_change(workload, &manifest) {
-                // Applying a manifest to a job created by `bargee run` turns it into a regular
-                // workload, even if the spec is unchanged.
-                (_, Change::Unchanged) if record.one_off.is_some() => {
-                    (next_generation(record), Change::UpdatedInPlace)
-                }
-                other => other,
-            };
+            let (revision, mut change) =
+                deploy::plan(workload, &manifest, apply.image_choice, &apply.found);
+            // Applying a manifest to a job created by `bargee run` turns it into a regular
+            // workload, even if the spec is unchanged.
+            if change == Change::Unchanged && record.one_off.is_some() {
+                change = Change::UpdatedInPlace;
+            }
+            let mut generation = record.generation;
             if change != Change::Unchanged {
-                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest));
+                generation = record.next_generation();
+                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest, revision));
             }
             if record.desired == Desired::Deleted {
                 changes.push(PendingChange::CancelRemoval(uid.clone()));

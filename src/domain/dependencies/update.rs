@@ -19,11 +19,10 @@ fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
         Decision::Stop(Slot::Current) | Decision::Start(Slot::Next) | Decision::RetireForUpdate
     );
     // An update does not wait for dependent workloads in three cases: the old container has already
-    // exited, it must stop anyway (restart, rebuild, failed health check or lost network), or the
+    // exited, it must stop anyway (restart, failed health check or lost network), or the
     // update is a rollback. Waiting would only prolong the outage.
     let has_exited = !workload.may_be_running(Slot::Current);
-    let is_requested =
-        workload.rebuild_pending() || workload.record().requests.restart.is_pending();
+    let is_requested = workload.record().requests.restart.is_pending();
     let is_urgent = has_exited
         || is_requested
         || workload.must_stop_for_health()

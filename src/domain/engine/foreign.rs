@@ -9,7 +9,7 @@ use crate::domain::ids::{ContainerName, StoreId, Uid, WorkloadKey};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::{Outcome, Rejection, Response, Write};
 use crate::domain::record::{ContainerRecord, Desired};
-use crate::domain::spec::hash::is_comparable;
+use crate::domain::spec::hash::{is_comparable, without_generation};
 use crate::domain::state::Cx;
 use crate::domain::status::ConditionType;
 use crate::domain::workload::Workload;
@@ -54,12 +54,18 @@ impl EngineMonitor {
         let key = workload.key();
         let found = self.unclaimed.get(key)?;
         let hash = &found.labels.spec_hash;
-        if !force && (*hash != *workload.desired_hash() || !is_comparable(hash)) {
+        let desired = workload.desired_hash();
+        let has_spec =
+            without_generation(hash) == without_generation(desired) && is_comparable(hash);
+        if !force && !has_spec {
             return None;
         }
         let (key, mut container) = (key.clone(), ContainerRecord::from_summary(found));
         if !workload.record().manifest.spec.catalog.is_empty() {
             container.adopted_from = Some(found.labels.uid.clone());
+        }
+        if has_spec {
+            container.spec_hash = desired.clone();
         }
         if force {
             // After `bargee adopt`, the agent must update the adopted container to the current

@@ -222,6 +222,7 @@ impl WorkloadRecord {
         self.next = None;
         self.previous = None;
         self.retired.clear();
+        self.revision.image_id = None;
         self.requests.stop = None;
         self.engine_lost_since = None;
     }

@@ -304,13 +304,21 @@ impl ImageManager {
     pub fn on_image_pulled(&mut self, cx: &mut Cx, id: PullId, image: &str) {
         self.pulls.all.entry(id).and_modify(|pull| pull.is_new_image = true);
         self.change_managed(cx, |managed| managed.add(image));
-        self.stage_if_requested(cx, id, image);
+        self.on_image_resolved(cx, id, image);
     }
 
-    /// Temporarily exempts a pulled image from pruning, if a user requested the pull.
-    pub fn stage_if_requested(&mut self, cx: &mut Cx, id: PullId, image: &str) {
-        let first_waiter = self.pulls.all.get(&id).and_then(|pull| pull.waiters.first());
-        if matches!(first_waiter, Some(Waiter::Task(_))) {
+    /// Tells the workloads that wait for a pull which image it yielded. If a user requested the
+    /// pull, temporarily exempts the image from pruning.
+    pub fn on_image_resolved(&mut self, cx: &mut Cx, id: PullId, image: &str) {
+        let Some(pull) = self.pulls.all.get(&id) else { return };
+        for waiter in &pull.waiters {
+            if let Waiter::Workload(uid) = waiter {
+                cx.update_and_mark(uid, |workload, _| {
+                    workload.on_image_resolved(&pull.image, image)
+                });
+            }
+        }
+        if matches!(pull.waiters.first(), Some(Waiter::Task(_))) {
             self.stage(cx, image);
         }
     }

@@ -6,7 +6,7 @@ use crate::domain::ids::{EngineKind, ImageId};
 use crate::domain::ports;
 use crate::domain::protocol::CreateRequest;
 use crate::domain::record::ContainerRecord;
-use crate::domain::spec::hash::spec_hash;
+
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
@@ -18,7 +18,6 @@ pub(crate) fn create_request(
     engine: Option<EngineKind>,
 ) -> CreateRequest {
     let (env, mut manifest) = (&cx.env, workload.manifest_for_create());
-    let spec_hash = spec_hash(&manifest);
     let owner = manifest.spec.network.owner().and_then(|name| workload.running_network_owner(name));
     let mut former_tag = None;
     if let Some(digest) = &container.repo_digest {
@@ -35,7 +34,7 @@ pub(crate) fn create_request(
         key: workload.key().clone(),
         source: workload.record().source,
         generation: container.generation,
-        spec_hash,
+        spec_hash: container.spec_hash,
         auto_remove: workload.is_auto_removed(),
         network_owner: owner.cloned(),
         store: env.store.clone(),

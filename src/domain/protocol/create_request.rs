@@ -39,8 +39,7 @@ pub struct CreateRequest {
     pub source: Source,
     /// The workload generation that the container runs.
     pub generation: u64,
-    /// The hash of the spec as it was deployed. If a rollback pulled the old image by digest,
-    /// `manifest` names that digest and has a different hash.
+    /// The hash of the container's revision, which may differ from the spec hash of `manifest`.
     pub spec_hash: SpecHash,
     /// True for a `bargee run --rm` job.
     pub auto_remove: bool,

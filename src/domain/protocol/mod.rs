@@ -18,10 +18,10 @@ pub use event::{ContainerAction, ContainerEvent, Event, ImageGcStep, MigrationPr
 pub use managed::{ManagedSnapshot, ManagedWorkload};
 pub(crate) use operation::StartLimits;
 pub use operation::{
-    AppNetwork, ContainerRef, ImageSwap, NewContainer, Operation, OperationKind, OperationResult,
-    Signal,
+    AppNetwork, ContainerRef, ImageSwap, MovedTag, NewContainer, Operation, OperationKind,
+    OperationResult, Signal, UpdateLeftovers,
 };
-pub use request::{Apply, HostListener, Request, WorkloadAction};
+pub use request::{Apply, Found, HostListener, ImageChoice, Request, WorkloadAction};
 pub(crate) use response::Outcome;
 pub use response::{Applied, AppliedItem, AppliedRegistry, Change, Rejection, Response};
 pub(crate) use scan::UniqueName;

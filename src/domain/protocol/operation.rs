@@ -6,7 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::CreateRequest;
-use crate::domain::ids::{CommitId, ContainerId, ContainerName, ImageId, OperationId, WorkloadKey};
+use crate::domain::ids::{
+    CommitId, ContainerId, ContainerName, ImageId, OperationId, Uid, WorkloadKey,
+};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
 use crate::domain::runtime::{Attach, ContainerDetails, EngineError};
@@ -40,6 +42,8 @@ pub enum OperationKind {
     /// Remove an image to free disk space for another one. Also succeeds if the image is missing or
     /// has to be kept.
     EvictImage(Box<ImageSwap>),
+    /// Undo the changes that a failed update made to the engine.
+    UndoUpdate(Box<UpdateLeftovers>),
     /// Check the host paths and ports, create the network if it is missing, then create the
     /// container.
     Create(Box<CreateRequest>),
@@ -89,6 +93,31 @@ pub struct ImageSwap {
     pub repository: String,
     /// The reference of the image that will be pulled into the freed disk space.
     pub needed: String,
+}
+
+/// The changes to the engine that remain after a failed update's container is removed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct UpdateLeftovers {
+    /// The tag that the update's pull moved.
+    pub tag: Option<MovedTag>,
+    /// True if the update may have created networks that nothing uses now.
+    pub has_networks: bool,
+}
+
+/// A tag that a failed update moved to another image.
+///
+/// The tag stays if it has moved again, if bargee did not pull its image, or if another workload
+/// uses the tag, because that workload's update may need the new image.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MovedTag {
+    /// The workload whose update failed.
+    pub workload: Uid,
+    /// The image reference.
+    pub image: String,
+    /// The ID of the image that the restored container runs.
+    pub from: String,
+    /// The ID of the update's image.
+    pub to: String,
 }
 
 /// Identifies a container on the engine.
@@ -231,6 +260,8 @@ pub enum OperationResult {
     VolumesRemoved,
     /// The network no longer exists, or was left alone because it is still in use.
     NetworkRemoved,
+    /// The failed update's changes to the engine were undone.
+    Undone,
 }
 
 /// The resource limits that a container is started with.

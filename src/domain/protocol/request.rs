@@ -1,11 +1,12 @@
 //! API requests that the reconciler handles.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::record::{OneOffRun, Seq};
-use crate::domain::spec::{CatalogItem, Image, Port, Registry, WorkloadManifest};
+use crate::domain::spec::{CatalogItem, Image, Port, Registry, StringMap, WorkloadManifest};
 use crate::domain::status::{ConditionType, TaskAction};
 use crate::domain::time::Millis;
 
@@ -88,6 +89,33 @@ pub struct Apply {
     /// The host processes and unmanaged containers that were listening on host ports of the
     /// submitted manifests when the request arrived.
     pub host_listeners: Vec<HostListener>,
+    /// Which image a workload gets if its tag has moved.
+    pub image_choice: ImageChoice,
+    /// The state of the engine's images and containers when the request arrived.
+    pub found: Found,
+}
+
+/// Which image an apply deploys under a tag that a workload already runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ImageChoice {
+    /// The image that has the tag on the device.
+    #[default]
+    Local,
+    /// Like [`Self::Local`], but a new container's image is pulled even if it is on the device.
+    Pull,
+    /// The image that the workload runs. `bargee rollback` uses this to give up a failed update.
+    Running,
+}
+
+/// The facts that can make a container outdated although its manifest is unchanged. Those that
+/// could not be read are missing.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Found {
+    /// The image ID of each reference in the applied manifests.
+    pub image_ids: BTreeMap<String, String>,
+    /// The labels of each workload's container that does not have those of its stored manifest.
+    /// Earlier versions of bargee kept a container when its labels changed.
+    pub outdated_labels: BTreeMap<Uid, StringMap>,
 }
 
 /// A process of the host, or a container that bargee does not manage, that listens on a port which
@@ -109,7 +137,7 @@ pub enum WorkloadAction {
     Stop,
     /// Stop the container and start it again.
     Restart,
-    /// Pull the image again and recreate the container.
+    /// Update the workload to a new generation of the same manifest, pulling its image again.
     Rebuild,
     /// Send the named signal to the container.
     Kill(String),

@@ -28,6 +28,8 @@ pub enum Decision {
     FindRepoDigest,
     /// Remove the image that the workload is leaving, to free disk space for the one it needs next.
     EvictImage,
+    /// Undo the changes to the engine that remain after a rollback.
+    UndoUpdate,
     /// Create a container, reserving a name for it first unless one is already reserved.
     Create,
     /// Start the specified container of the workload, such as its current container or the

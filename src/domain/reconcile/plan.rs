@@ -148,7 +148,13 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     };
     let decision = network_owner::adjust(workload, unless_in_backoff(workload, decision, now), now);
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
-    if is_idle && removal != Decision::Nothing { removal } else { decision }
+    if is_idle && removal != Decision::Nothing {
+        removal
+    } else if is_idle && workload.update_leftovers().is_some() {
+        Decision::UndoUpdate
+    } else {
+        decision
+    }
 }
 
 /// Returns `decision`, or `Nothing` if its engine call keeps failing and may not be repeated yet.

@@ -10,8 +10,8 @@ use crate::domain::runtime::{ContainerState, EngineErrorKind, HealthResult, Obse
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{
     Blocker, ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus,
-    Replacement, RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause,
-    UpdateStep, WaitStatus, WorkloadStatus,
+    RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause, UpdateStep,
+    WaitStatus, WorkloadStatus,
 };
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
@@ -111,6 +111,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
     ContainerStatus {
         id: workload.container_id(Slot::Current).cloned(),
         name: workload.container(Slot::Current).map(|current| current.name.to_string()),
+        generation: record.current.as_ref().map_or(0, |current| current.generation),
         limits: workload.limits(),
         observed_at: None,
         is_unresponsive: workload.calls_time_out(),
@@ -181,9 +182,7 @@ fn first_observed_at(run: &Run) -> Option<Now> {
 
 fn rollout_phase(workload: &Workload) -> RolloutPhase {
     let record = workload.record();
-    if workload.rebuild_pending() {
-        RolloutPhase::Progressing
-    } else if workload.update_in_backoff() {
+    if workload.update_in_backoff() {
         RolloutPhase::RolledBack
     } else if workload.kept_update().is_some() {
         RolloutPhase::Failed
@@ -369,15 +368,12 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         return running(StatusReason::AwaitingHealth { unhealthy }).until(Some(deadline));
     }
     if workload.is_verifying_rollout() {
-        let replacement = match workload.is_verifying_rebuild() {
-            true => Replacement::Rebuild,
-            false => Replacement::Update(record.observed_generation),
-        };
+        let generation = record.observed_generation;
         let spec = &record.manifest.spec;
         let (needs_health, period) = (spec.check().is_some(), workload.verify_period(context));
         // Clients that wait for the update need to know if it takes longer than usual.
         let ends_at = spec.update.verify_for.and(workload.stable_at(context));
-        return running(StatusReason::Verifying { replacement, needs_health, period })
+        return running(StatusReason::Verifying { generation, needs_health, period })
             .until(ends_at);
     }
     if let Some(stale) = workload.stale_mount().filter(|_| unhealthy.is_none()) {
@@ -524,16 +520,12 @@ fn pull(workload: &Workload) -> Pull {
 }
 
 fn updating(workload: &Workload, context: Context) -> StatusReason {
-    let record = workload.record();
-    let replacement = match &record.current {
-        Some(current) if current.spec_hash == *workload.desired_hash() => Replacement::Rebuild,
-        _ => Replacement::Update(record.generation),
-    };
+    let generation = workload.record().generation;
     if workload.is_pulling() {
-        return StatusReason::Updating(replacement, UpdateStep::Pulling(pull(workload)));
+        return StatusReason::Updating(generation, UpdateStep::Pulling(pull(workload)));
     }
     if let Some(blocker) = find_blocker(workload, Query::Status, context) {
-        return StatusReason::Updating(replacement, UpdateStep::Blocked(blocker));
+        return StatusReason::Updating(generation, UpdateStep::Blocked(blocker));
     }
     let step = match in_flight_kind(workload) {
         Some(InFlightKind::Preflight(_)) => UpdateStep::Preflight,
@@ -542,5 +534,5 @@ fn updating(workload: &Workload, context: Context) -> StatusReason {
         Some(InFlightKind::Signal(_)) => UpdateStep::StoppingOld,
         _ => UpdateStep::BetweenSteps,
     };
-    StatusReason::Updating(replacement, step)
+    StatusReason::Updating(generation, step)
 }

@@ -1,4 +1,4 @@
-//! Plans the replacement of a workload's container in an update or a rebuild.
+//! Plans the replacement of a workload's container  in an update.
 
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::reconcile::stop::plan_stop;
@@ -20,11 +20,6 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
         return Decision::Retire(Slot::Next);
     }
     let next_exists = workload.details(Slot::Next).is_some();
-    if !next_exists && workload.rebuild_pending() && workload.must_pull_before_create() {
-        // Pull the image first, so that the workload's exited container is left untouched if
-        // `bargee rebuild` fails.
-        return Decision::Pull;
-    }
     if !workload.has_rollback_candidate(context) {
         // The workload's old container exited without ever running long enough to count as stable.
         // There is nothing to roll back to, so treat the update as a first deployment.
@@ -53,11 +48,6 @@ fn plan_recreate(workload: &Workload, context: Context) -> Decision {
         // If the old container vanished during the update, the new one may exist already. Remove
         // it, so that the old version is recorded as the rollback target before the new one starts.
         return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
-    }
-    if workload.rebuild_pending() && workload.must_pull_before_create() {
-        // Pull the image first, so that the workload's exited container is left untouched if
-        // `bargee rebuild` fails.
-        return Decision::Pull;
     }
     if !workload.may_be_running(Slot::Current) && !workload.has_rollback_candidate(context) {
         // The workload's old container exited without ever running long enough to count as stable.

@@ -100,6 +100,10 @@ impl Reconciler {
                 let op = OperationKind::EvictImage(Box::new(workload.pending_image_swap()?));
                 Call::new(InFlightKind::EvictImage, op, WriteAhead::record_if(workload.is_dirty()))
             }
+            Decision::UndoUpdate => {
+                let op = OperationKind::UndoUpdate(Box::new(workload.update_leftovers()?));
+                Call::new(InFlightKind::UndoUpdate, op, WriteAhead::record_if(workload.is_dirty()))
+            }
             Decision::Start(slot) => {
                 let op = workload.prepare_start(slot, context)?;
                 // Persist the container's last exit before starting the container again. Otherwise

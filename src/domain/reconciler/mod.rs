@@ -260,7 +260,7 @@ impl Reconciler {
             Event::PullDownloading(id) => images.set_phase(cx, tasks, id, PullPhase::Downloading),
             Event::PullSyncing(pull) => images.set_phase(cx, tasks, pull, PullPhase::Syncing),
             Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
-            Event::ImageUpToDate(pull, id) => images.stage_if_requested(cx, pull, id.as_str()),
+            Event::ImageUpToDate(pull, id) => images.on_image_resolved(cx, pull, id.as_str()),
             Event::ImageLoaded(id) => images.on_image_loaded(cx, id.as_str()),
             Event::TagLoaded(tag) => ImageManager::on_image_provided(cx, &tag),
             Event::ImageDiskUsage(percent) => images.on_disk_usage(cx, percent),

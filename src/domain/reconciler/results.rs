@@ -112,6 +112,7 @@ impl Reconciler {
                 workload.on_repo_digest_found(generation, digest)
             }
             (InFlightKind::EvictImage, OperationResult::Removed) => workload.on_image_evicted(),
+            (InFlightKind::UndoUpdate, OperationResult::Undone) => workload.on_update_undone(),
             (InFlightKind::Create, OperationResult::Created(id)) => {
                 workload.on_created(id.clone());
                 cx.workloads.index_container(&id, uid);
@@ -208,6 +209,11 @@ impl Reconciler {
                 self.cx.out.warn(format!("failed to make room for an image: {error}"));
             }
             InFlightKind::EvictImage => workload.on_unknown_result(context),
+            InFlightKind::UndoUpdate => {
+                workload.on_update_undone();
+                let key = workload.key();
+                self.cx.out.warn(format!("failed to clean up after the update of {key}: {error}"));
+            }
             InFlightKind::RemoveVolumes(_) | InFlightKind::RemoveNetwork
                 if error.kind.is_result_unknown() =>
             {

@@ -22,9 +22,9 @@ pub struct ContainerRecord {
     pub id: Option<ContainerId>,
     /// The manifest generation that the container is created from.
     pub generation: u64,
-    /// How many rebuilds had been requested for the workload when the container was created. A
-    /// container that predates the latest rebuild request must be replaced.
-    pub rebuild: u64,
+    /// The rebuild of an earlier version of bargee that created the container. Only kept so that a
+    /// stored row stays the same.
+    pub legacy_rebuild: u64,
     /// Hash of the spec that the container is created from.
     pub spec_hash: SpecHash,
     /// The container's last observed execution (start time, PID, health and so on), stored so that
@@ -59,7 +59,7 @@ impl ContainerRecord {
             name,
             id: None,
             generation,
-            rebuild: 0,
+            legacy_rebuild: 0,
             spec_hash,
             run: None,
             stable: false,

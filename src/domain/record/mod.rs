@@ -11,6 +11,7 @@ mod one_off;
 mod quiesce;
 mod resources;
 mod restart_history;
+mod revision;
 
 pub use assignment::{AppliedAssignment, AppliedChange};
 pub use container::{
@@ -23,6 +24,7 @@ pub use one_off::OneOffRun;
 pub use quiesce::Quiesce;
 pub use resources::{AppliedResources, ResourceUpdate};
 pub use restart_history::RestartHistory;
+pub use revision::DesiredRevision;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,9 +80,11 @@ pub struct WorkloadRecord {
     pub assignment: Option<Box<AppliedAssignment>>,
     /// The workload's desired manifest, which its running container may not match yet.
     pub manifest: Arc<WorkloadManifest>,
+    /// The properties of the desired container that are not in the manifest.
+    pub revision: DesiredRevision,
     /// Set if the workload is a one-off run started by `bargee run`.
     pub one_off: Option<OneOffRun>,
-    /// The manifest's generation, which starts at 1 and increases with each change to the manifest.
+    /// Starts at 1, and increases with each change to the manifest, new image or rebuild.
     pub generation: u64,
     /// The manifest generation that the running container matches, or 0 if there is none yet.
     pub observed_generation: u64,
@@ -113,7 +117,7 @@ pub struct WorkloadRecord {
     /// Containers awaiting removal: replaced containers, containers of failed updates, and
     /// duplicates.
     pub retired: Vec<ContainerRecord>,
-    /// The requested stops, restarts and rebuilds, stored so that they survive an agent restart.
+    /// The requested stops and restarts, stored so that they survive an agent restart.
     pub requests: Requests,
     /// The last exit of the workload's container, and the history of its restarts.
     pub runs: RunHistory,
@@ -155,6 +159,7 @@ impl WorkloadRecord {
             origin: None,
             assignment: None,
             manifest,
+            revision: DesiredRevision::default(),
             one_off: None,
             generation: 1,
             observed_generation: 0,
@@ -177,34 +182,34 @@ impl WorkloadRecord {
     }
 }
 
-/// The stops, restarts and rebuilds that have been requested for a workload.
+/// The stops and restarts that have been requested for a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Requests {
     /// A container stop initiated by the agent, persisted before the stop signal is sent.
     pub stop: Option<StopRequest>,
     /// Counts the requests to stop the container and start it again.
     pub restart: RequestCount,
-    /// Counts the requests to replace the container with a new one of the same spec.
-    pub rebuild: RequestCount,
+    /// The rebuilds of earlier versions of bargee. Only kept so that a stored row stays the same.
+    pub legacy_rebuild: RequestCount,
 }
 
-/// Tracks how many restart or rebuild requests a workload has received and completed. Requests are
+/// Tracks how many restart requests a workload has received and completed. Requests are
 /// numbered from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestCount {
-    /// The sequence number of the last restart or rebuild request that was accepted.
+    /// The sequence number of the last restart request that was accepted.
     pub requested: u64,
-    /// The sequence number of the last restart or rebuild request that completed or failed.
+    /// The sequence number of the last restart request that completed or failed.
     pub completed: u64,
 }
 
 impl RequestCount {
-    /// Returns true if a restart or rebuild request was accepted and has not completed.
+    /// Returns true if a restart request was accepted and has not completed.
     pub fn is_pending(self) -> bool {
         self.requested != self.completed
     }
 
-    /// Marks all accepted restart or rebuild requests that this counter tracks as completed.
+    /// Marks all accepted restart requests that this counter tracks as completed.
     pub fn complete(&mut self) {
         self.completed = self.requested;
     }

@@ -19,9 +19,13 @@ use crate::domain::ids::SpecHash;
 /// workload's manifest is next applied.
 pub const VERSION: &str = "2";
 
+/// Separates a spec hash from the generation that it is unique to.
+const GENERATION_MARK: &str = "-g";
+
 /// Returns the hash of the settings that a container is created from.
 pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
-    // Labels are excluded, because they only affect the agent's record.
+    // Labels are excluded, because the hashes of existing containers do not cover them.
+    // `needs_new_container` compares them.
     let WorkloadManifest { spec, key: _, labels: _, json: _ } = manifest;
     #[rustfmt::skip]
     let Spec {
@@ -96,6 +100,26 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     }
     hasher.security_context(security_context);
     hasher.finish()
+}
+
+/// Returns true if a container that was created from `old` must be replaced to run `new`.
+pub fn needs_new_container(old: &WorkloadManifest, new: &WorkloadManifest) -> bool {
+    // The engine reports the signal that a container was created with in place of the image's.
+    let loses_stop_signal = old.spec.stop.signal.is_some() && new.spec.stop.signal.is_none();
+    if old.labels != new.labels || loses_stop_signal {
+        return true;
+    }
+    spec_hash(old) != spec_hash(&new.with_image_spelling_of(old))
+}
+
+/// Returns a variant of the spec hash `hash` that is unique to `generation`.
+pub fn with_generation(hash: &SpecHash, generation: u64) -> SpecHash {
+    SpecHash::new(format!("{}{GENERATION_MARK}{generation}", hash.as_str()))
+}
+
+/// Returns `hash` without the part that [`with_generation`] adds.
+pub fn without_generation(hash: &SpecHash) -> &str {
+    hash.as_str().split_once(GENERATION_MARK).map_or(hash.as_str(), |(spec, _)| spec)
 }
 
 /// Returns true if the spec hash `hash` was computed with the current hashing rules, so that

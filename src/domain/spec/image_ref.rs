@@ -37,6 +37,19 @@ pub fn normalize(image: &str) -> String {
     format!("{}/{}{version}", host_of(image), path_of(image))
 }
 
+/// Returns true if `a` and `b` are spellings of one reference. A digest makes the tag irrelevant.
+pub fn is_same(a: &str, b: &str) -> bool {
+    let canonical = |image: &str| {
+        let short = image.strip_prefix("index.docker.io/").map(|path| format!("docker.io/{path}"));
+        let image = short.as_deref().unwrap_or(image);
+        match image.split_once('@') {
+            Some((_, digest)) => format!("{}/{}@{digest}", host_of(image), path_of(image)),
+            None => normalize(image),
+        }
+    };
+    a == b || canonical(a) == canonical(b)
+}
+
 /// Maximum length of an image reference without its tag and digest.
 const MAX_NAME_BYTES: usize = 255;
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog::{CatalogMounts, ItemKey};
 use super::dependency::Dependency;
 use super::health_check::HealthCheck;
+use super::image_ref;
 use super::mount::{InlineConfig, MountOptions, VolumeNaming};
 use super::network::Network;
 use super::security::SecurityContext;
@@ -35,7 +36,7 @@ pub fn string_map(map: BTreeMap<String, String>) -> StringMap {
 pub struct WorkloadManifest {
     /// The workload's `application/name`, by which users and dependencies refer to it.
     pub key: WorkloadKey,
-    /// User-defined labels, copied to the container when it is created.
+    /// User-defined labels of the container.
     pub labels: StringMap,
     /// The container to run, and the rules for starting, restarting and updating it.
     pub spec: Spec,
@@ -45,6 +46,21 @@ pub struct WorkloadManifest {
 }
 
 impl WorkloadManifest {
+    /// Returns true if the manifests differ at most in the spelling of the image reference.
+    pub fn is_equivalent_to(&self, other: &Self) -> bool {
+        self.labels == other.labels && self.with_image_spelling_of(other).spec == other.spec
+    }
+
+    /// Returns this manifest with the image reference of `other`, if both name the same image.
+    pub(super) fn with_image_spelling_of(&self, other: &Self) -> Cow<'_, Self> {
+        let (own, spelling) = (&self.spec.image, &other.spec.image);
+        let mut respelled = Cow::Borrowed(self);
+        if own != spelling && image_ref::is_same(own, spelling) {
+            respelled.to_mut().spec.image.clone_from(spelling);
+        }
+        respelled
+    }
+
     /// Returns this manifest with the hashes of secret values taken from `other`, for each secret
     /// file that both manifests read in the same way.
     pub fn with_secret_digests_from(&self, other: &Self) -> Cow<'_, Self> {

@@ -28,7 +28,7 @@ pub use managed::{
 pub use node::{
     JournalCounts, LastPull, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
 };
-pub use reason::{Pull, PullStage, Replacement, StatusReason, StopCause, UpdateStep};
+pub use reason::{Pull, PullStage, StatusReason, StopCause, UpdateStep};
 pub use state::{Reason, RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};

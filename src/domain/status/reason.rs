@@ -61,12 +61,12 @@ pub enum StatusReason {
     },
     /// The container is running, but one of its host paths has changed since it started.
     StaleMount(StaleMount),
-    /// An update or rebuild is preparing the workload's new container.
-    Updating(Replacement, UpdateStep),
+    /// The update to this generation is preparing the workload's new container.
+    Updating(u64, UpdateStep),
     /// The new container must run, or be healthy, for `period` to complete the rollout.
     Verifying {
-        /// Whether the new container comes from an update or a rebuild.
-        replacement: Replacement,
+        /// The generation that is being verified.
+        generation: u64,
         /// True if the new container must be healthy, not just running, to complete the rollout.
         needs_health: bool,
         /// How long the new container must stay running, or healthy, to complete the rollout.
@@ -186,16 +186,6 @@ pub enum StopCause {
     RestartOrUpdate,
 }
 
-/// Why a container is replaced by a new one.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Replacement {
-    /// The user requested a new container for the same spec.
-    Rebuild,
-    /// The container is replaced because its spec changed. The number is the new manifest
-    /// generation.
-    Update(u64),
-}
-
 /// The step that an update or rebuild is at.
 #[derive(Clone, PartialEq, Debug)]
 pub enum UpdateStep {
@@ -275,12 +265,11 @@ impl StatusReason {
                 unhealthy.clone().unwrap_or_default().and(crash_loop)
             }
             Self::StaleMount(stale) => stale.to_string().into(),
-            Self::Updating(Replacement::Rebuild, step) => format!("rebuild: {step}").into(),
-            Self::Updating(Replacement::Update(generation), step) => {
+            Self::Updating(generation, step) => {
                 format!("update to generation {generation}: {step}").into()
             }
-            Self::Verifying { replacement, needs_health, period } => {
-                verifying(*replacement, *needs_health, *period).into()
+            Self::Verifying { generation, needs_health, period } => {
+                verifying(*generation, *needs_health, *period).into()
             }
             Self::AwaitingHealth { unhealthy } => awaiting_health(unhealthy.as_ref(), &when),
             Self::UpdateKept { error } => kept_update(error),
@@ -377,15 +366,11 @@ fn engine_lost(volumes: &[String], when: &str) -> Message {
     Message::from("the container is on a different engine, which may come back").and(next)
 }
 
-fn verifying(replacement: Replacement, needs_health: bool, period: Millis) -> String {
-    let subject = match replacement {
-        Replacement::Rebuild => "the rebuilt container".to_owned(),
-        Replacement::Update(generation) => format!("generation {generation}"),
-    };
+fn verifying(generation: u64, needs_health: bool, period: Millis) -> String {
     let goal = if needs_health { "be healthy" } else { "run" };
     format!(
-        "verifying the rollout: {subject} must {goal} for {period} before the previous container \
-         is removed"
+        "verifying the rollout: generation {generation} must {goal} for {period} before the \
+         previous container is removed"
     )
 }
 

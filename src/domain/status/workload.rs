@@ -70,6 +70,8 @@ pub struct ContainerStatus {
     pub id: Option<ContainerId>,
     /// Name of the current container on the engine.
     pub name: Option<String>,
+    /// The generation that the current container was created for, or 0 if there is none.
+    pub generation: u64,
     /// The resource limits that the container should have.
     pub limits: Resources,
     /// When the engine reported the last change of the container. `None` until it is inspected.
@@ -265,8 +267,7 @@ impl WorkloadStatus {
 /// How far the rollout of a workload's desired generation has come.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RolloutPhase {
-    /// No container of the workload's desired generation has started yet, or a rebuild is in
-    /// progress.
+    /// No container of the workload's desired generation has started yet.
     Progressing,
     /// The update's new container has started. The agent rolls the update back if that container
     /// fails before it has run long enough to complete the update.

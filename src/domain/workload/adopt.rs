@@ -73,8 +73,8 @@ impl Workload {
     fn adopt_untracked(&mut self, found: ContainerRecord, context: Context) {
         if let Some(current) = self.container(Slot::Current)
             && !self.is_absent(Slot::Current)
-            && (self.rebuild_pending()
-                || self.needs_update() && current.spec_hash != found.spec_hash)
+            && self.needs_update()
+            && current.spec_hash != found.spec_hash
         {
             // The adopted container was created for an update that is missing from the workload's
             // record. The agent still rolls that update back if the container fails before it is
@@ -110,8 +110,7 @@ impl Workload {
         }
         let revision = self.revision_to_recreate().cloned();
         self.retire_slot(Slot::Current);
-        let rebuild = revision.as_ref().map_or(found.rebuild, |revision| revision.rebuild);
-        self.record.edit().current = Some(ContainerRecord { rebuild, ..found });
+        self.record.edit().current = Some(found);
         self.set_observation(Slot::Current, Observation::Unknown);
         if let Some(revision) = revision {
             self.inherit_revision(revision);

@@ -65,6 +65,7 @@ fn is_repeated_after(call: InFlightKind, error: EngineErrorKind) -> bool {
         InFlightKind::Kill(_)
         | InFlightKind::ReadOutput(_)
         | InFlightKind::Remove
+        | InFlightKind::UndoUpdate
         | InFlightKind::DeleteRecord(_) => false,
     }
 }

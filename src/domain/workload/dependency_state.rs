@@ -273,7 +273,6 @@ impl Workload {
             && !self.has_finished()
             && (!self.is_alive() || self.record.requests.restart.is_pending())
             && self.needs_update()
-            && !self.rebuild_pending()
     }
 
     /// Keeps restarting the workload's old revision until the dependencies of the desired revision

@@ -43,7 +43,7 @@ use crate::domain::ids::{ContainerId, DnsLabel, Source, SpecHash, Uid, WorkloadK
 use crate::domain::protocol::WorkloadAction;
 use crate::domain::record::{ContainerRecord, Desired, WorkloadRecord};
 use crate::domain::spec::WorkloadManifest;
-use crate::domain::spec::hash::{is_comparable, spec_hash};
+use crate::domain::spec::hash::is_comparable;
 use crate::domain::status::{Blocker, WorkloadStatus};
 
 pub use catalog::CatalogGate;
@@ -94,7 +94,7 @@ impl Slot {
 pub struct Workload {
     /// The part of the workload's state that is persisted.
     record: persist::TrackedRecord,
-    /// The spec hash of the workload's current manifest.
+    /// The hash that an up-to-date container has.
     desired_hash: SpecHash,
     /// The external condition that keeps the workload from starting, if any.
     blocked_on: Option<Box<Blocker>>,
@@ -230,7 +230,7 @@ impl Workload {
         if is_old { container.manifest.as_ref() } else { Some(&self.record.manifest) }
     }
 
-    /// Returns the spec hash of the desired manifest.
+    /// Returns the hash that an up-to-date container has.
     pub fn desired_hash(&self) -> &SpecHash {
         &self.desired_hash
     }
@@ -261,13 +261,11 @@ impl Workload {
             Some(WorkloadAction::Rebuild) => {
                 self.rollout.stopped_until_pulled = !self.may_be_running(Slot::Current)
             }
-            // Do not run an outdated container again on the way to its update. If a rebuild or a
-            // pull is already under way, though, the user does not want to wait for the image.
+            // Do not run an outdated container again on the way to its update. If a pull is already
+            // under way, though, the user does not want to wait for the image.
             Some(WorkloadAction::Start | WorkloadAction::Restart) => {
-                self.rollout.stopped_until_pulled = self.needs_update()
-                    && !self.may_be_running(Slot::Current)
-                    && !self.rebuild_pending()
-                    && !self.is_pulling()
+                self.rollout.stopped_until_pulled =
+                    self.needs_update() && !self.may_be_running(Slot::Current) && !self.is_pulling()
             }
             _ => {}
         }
@@ -275,7 +273,7 @@ impl Workload {
         if starts || self.record.desired != Desired::Running {
             self.dependencies.revoke_admission();
         }
-        self.desired_hash = spec_hash(&self.record.manifest);
+        self.desired_hash = self.record.desired_hash();
         self.update_observed_generation();
         self.blocked_on = None;
         self.operation.reset_retries();

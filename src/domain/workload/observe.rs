@@ -275,6 +275,10 @@ impl Workload {
             container.resources.unconfirmed.get_or_insert_default();
         }
         container.run = Some(run);
+        let hash = container.spec_hash.clone();
+        if hash == self.desired_hash && !details.image_id.is_empty() {
+            self.record.edit().revision.image_id = Some(details.image_id.clone());
+        }
         if is_new {
             if slot == Slot::Current && self.record.runs.next_start == NextStart::Restart {
                 self.count_restart(context);

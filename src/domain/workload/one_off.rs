@@ -23,7 +23,7 @@ impl Workload {
     pub(super) fn timeout_at(&self, context: Context) -> Option<BootInstant> {
         let one_off = self.record.one_off.filter(|one_off| !one_off.timed_out)?;
         let is_stopping = self.stop_is_recorded(Slot::Current)
-            || self.rebuild_pending()
+            || self.needs_update()
             || self.record.requests.restart.is_pending();
         Some(self.running_since(context)? + one_off.timeout.filter(|_| !is_stopping)?)
     }

@@ -95,6 +95,8 @@ pub enum InFlightKind {
     /// Removes the image that the workload is leaving, to free disk space for the one it needs
     /// next.
     EvictImage,
+    /// Undoes the changes to the engine that remain after a rollback.
+    UndoUpdate,
     /// Removes the application's network, because its last workload is being removed.
     RemoveNetwork,
     /// Deletes the workload's record in the store commit with this ID. Unlike the other operations,

@@ -15,9 +15,8 @@ pub struct PullState {
     pub phase: Option<PullPhase>,
     /// The generation for which the image has already been pulled.
     pub(super) pulled_generation: u64,
-    /// The sequence number of the last `bargee rebuild` request for which an image pull was
-    /// attempted.
-    pub(super) pulled_rebuild: u64,
+    /// Set if a generation uses the image on the device, because the requested pull failed.
+    pub(super) fallback: Option<Box<LocalImage>>,
     /// A failed image pull, which is handled once no engine operation is in flight.
     failure: Option<Box<FailedPull>>,
     /// True if the workload's latest failure is that of an image pull.
@@ -30,6 +29,12 @@ pub struct PullState {
     pub stalls: u32,
     /// The image that was last pulled for a revision older than the desired one.
     pub(super) pulled_old_image: Option<Image>,
+}
+
+#[derive(Debug)]
+pub(super) struct LocalImage {
+    generation: u64,
+    error: String,
 }
 
 #[derive(Debug)]
@@ -91,19 +96,48 @@ impl Workload {
         self.pinned_image().unwrap_or_else(|| self.next_manifest().spec.image_ref())
     }
 
-    /// Returns true if the image must be pulled before a container is created: once per `bargee
-    /// rebuild`, and with `pull: always` once per manifest generation. A generation that has
-    /// already run counts as pulled, even if an earlier agent process pulled it.
+    /// Returns true if the image must be pulled before a container is created, which happens at
+    /// most once per generation. A generation that has already run counts as pulled, even if an
+    /// earlier agent process pulled it.
     pub fn must_pull_before_create(&self) -> bool {
         let record = &self.record;
-        let rebuild =
-            self.rebuild_pending() && self.pull.pulled_rebuild != record.requests.rebuild.requested;
         let is_pulled =
             [self.pull.pulled_generation, record.observed_generation].contains(&record.generation);
-        match record.manifest.spec.pull {
-            PullPolicy::Never => false,
-            PullPolicy::Missing => rebuild,
-            PullPolicy::Always => rebuild || !is_pulled,
+        record.pulls_image() && !is_pulled && self.pull_fallback_error().is_none()
+    }
+
+    /// Returns the pull's error if the current generation uses the image on the device instead.
+    pub fn pull_fallback_error(&self) -> Option<&str> {
+        let fallback = self.pull.fallback.as_ref()?;
+        (fallback.generation == self.record.generation).then_some(fallback.error.as_str())
+    }
+
+    /// Handles a failed pull, and returns true if the workload continues with the image on the
+    /// device. It does with `pull: missing`, so that a rebuild works offline. If there is no such
+    /// image, the agent pulls once more.
+    fn fall_back_to_local_image(&mut self, error: &EngineError) -> bool {
+        let record = &self.record;
+        // After a rollback, the tag may name the old image again.
+        let needs_same_image = self.failed_update().is_some() && record.revision.image_id.is_some();
+        let falls_back = self.must_pull_before_create()
+            && record.manifest.spec.pull == PullPolicy::Missing
+            && !self.update_in_backoff()
+            && !needs_same_image;
+        if falls_back {
+            let fallback = LocalImage { generation: record.generation, error: error.to_string() };
+            self.pull.fallback = Some(Box::new(fallback));
+        }
+        falls_back
+    }
+
+    /// Records that a pull of `image`, which the workload waits for, yielded the image `id`.
+    pub fn on_image_resolved(&mut self, image: &Image, id: &str) {
+        let is_desired = *image == self.record.manifest.spec.image_ref()
+            && (self.needs_update() || self.record.current.is_none());
+        // The pull of a missing image moves no tag, and is not worth a store write.
+        let known = self.record.revision.image_id.as_deref();
+        if is_desired && known != Some(id) && (known.is_some() || self.record.pulls_image()) {
+            self.record.edit().revision.image_id = Some(id.to_owned());
         }
     }
 
@@ -160,7 +194,6 @@ impl Workload {
             }
             Ok(()) => {
                 pull.pulled_generation = self.record.generation;
-                pull.pulled_rebuild = self.record.requests.rebuild.requested;
                 self.on_new_image_pulled();
             }
             Err(error) if error.kind == EngineErrorKind::Unreachable => {

@@ -75,12 +75,10 @@ impl Workload {
         self.cleanup.retired_deadline = (rounds > 0).then(|| now + backoff::removal_delay(rounds));
     }
 
-    /// Returns the name of the container that replaced `old` in an update or rebuild, if both have
-    /// run.
+    /// Returns the name of the container that replaced `old` in an update, if both have run.
     pub fn replaced_by(&self, old: &ContainerRecord) -> Option<&ContainerName> {
         let current = self.record.current.as_ref()?;
-        let created_for = |container: &ContainerRecord| (container.generation, container.rebuild);
-        let is_newer = created_for(current) > created_for(old) && old.run.is_some();
+        let is_newer = current.generation > old.generation && old.run.is_some();
         (is_newer && current.run.is_some()).then_some(&current.name)
     }
 

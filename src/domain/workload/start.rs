@@ -287,9 +287,6 @@ impl Workload {
         if self.can_roll_back() && (slot == Slot::Current || self.has_no_container()) {
             return self.fail_verification(error.into(), context);
         }
-        if slot == Slot::Next && !recreates {
-            self.fail_rebuild();
-        }
         if self.awaits_host_path() {
             // The attempt failed for another reason, which the status must show.
             self.on_host_paths_found();

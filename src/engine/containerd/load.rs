@@ -53,7 +53,32 @@ struct Blob {
     size: u64,
 }
 
+/// Creates the image name `name`, or points it at another image if it exists.
+fn name_image(
+    client: &Client,
+    name: &str,
+    request: &containerd::NameImageRequest,
+) -> EngineResult<()> {
+    let create = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Create");
+    let update = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Update");
+    match client.call::<()>(&create, request)? {
+        Ok(()) => Ok(()),
+        Err(status) if status.code == Code::AlreadyExists => client.request(&update, request),
+        Err(status) => Err(create.status_error(Transient, status)),
+    }
+}
+
 impl Containerd {
+    /// Points the tag `image` at the image with this ID, which is one of its names.
+    pub(crate) fn restore_tag(&self, id: &str, image: &str) -> EngineResult<()> {
+        let get = Rpc::read("find image", id, "/containerd.services.images.v1.Images/Get");
+        let found: containerd::NameImageRequest =
+            self.client.request(&get, &containerd::GetImageRequest { name: id.to_owned() })?;
+        let name = image_ref::normalize(image);
+        let image = found.image.map(|old| containerd::NamedImage { name: name.clone(), ..old });
+        name_image(&self.client, &name, &containerd::NameImageRequest { image })
+    }
+
     /// Loads the images in `archive` into containerd and returns their names. See
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
     pub(crate) fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
@@ -191,20 +216,12 @@ impl ArchiveLoader<'_> {
         };
         let image = containerd::NamedImage { name: name.to_owned(), target: Some(target) };
         let request = containerd::NameImageRequest { image: Some(image) };
-        let create = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Create");
-        let update = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Update");
-        match self.client.call::<()>(&create, &request)? {
-            Ok(()) => {}
-            Err(status) if status.code == Code::AlreadyExists => {
-                self.client.request(&update, &request)?
-            }
-            Err(status) => return Err(create.status_error(Transient, status)),
-        }
+        name_image(self.client, name, &request)?;
         let deadline_ms = clock::boot_ms() + ENGINE_LOADED_MS;
         while self.client.image_status(name)?.is_none_or(|image| image.id != id) {
             if clock::boot_ms() > deadline_ms {
                 let message = "timed out waiting for the image to appear in the CRI";
-                return Err(create.error(Timeout, message));
+                return Err(EngineError::new(Timeout, "tag image", name, message));
             }
             thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
         }

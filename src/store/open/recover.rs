@@ -266,6 +266,9 @@ fn apply_entry(
     }
     let newer = entry.to_record(&record.uid, parse)?;
     record.manifest = newer.manifest;
+    if record.revision.hash != newer.revision.hash {
+        record.revision = newer.revision;
+    }
     record.generation = newer.generation;
     record.desired = newer.desired;
     record.source = newer.source;

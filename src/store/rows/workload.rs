@@ -16,9 +16,9 @@ use super::resources::AppliedResourcesRow;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{
-    Backoff, BootScopedInstant, ContainerRecord, Errors, Exit, ExitReason, FailedUpdate,
-    FailureOutput, Fallback, NextStart, RequestCount, Requests, RestartHistory, Retry,
-    RollbackTarget, Run, RunHealth, RunHistory, StopRequest, WorkloadRecord,
+    Backoff, BootScopedInstant, ContainerRecord, DesiredRevision, Errors, Exit, ExitReason,
+    FailedUpdate, FailureOutput, Fallback, NextStart, RequestCount, Requests, RestartHistory,
+    Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::time::BootInstant;
@@ -55,7 +55,15 @@ pub fn decode(row: &RawRow, parse: StoredManifestParser<'_>) -> Result<WorkloadR
     }
     let body: RecordRow<'_> =
         serde_json::from_str(&row.body).map_err(|error| format!("invalid JSON: {error}"))?;
-    body.into_domain(Uid::new(row.uid.as_str()), generation, parse)
+    let mut record = body.into_domain(Uid::new(row.uid.as_str()), generation, parse)?;
+    if record.requests.legacy_rebuild.is_pending() {
+        // An earlier version acknowledged the rebuild without creating a generation for it.
+        let manifest = record.manifest.clone();
+        record.set_revision(&manifest, record.rebuilt_revision());
+        record.generation = record.next_generation();
+        record.requests.legacy_rebuild.complete();
+    }
+    Ok(record)
 }
 
 /// Returns true if the checksum stored in a workload's database row matches the row's contents.
@@ -76,6 +84,12 @@ struct RecordRow<'a> {
     secret_digests: SecretDigests,
     #[serde(flatten)]
     submission: SubmissionRow,
+    #[serde(skip_serializing_if = "is_default")]
+    spec_hash: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    image_id: Option<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pull: bool,
     desired: String,
     #[serde(rename = "leaves", default, skip_serializing_if = "is_default")]
     removal_unblocked: bool,
@@ -310,6 +324,9 @@ impl<'a> RecordRow<'a> {
                 record.assignment.as_deref(),
                 record.one_off,
             ),
+            spec_hash: record.revision.hash.as_ref().map(ToString::to_string),
+            image_id: record.revision.image_id.clone(),
+            pull: record.revision.pull,
             desired: record.desired.as_str().into(),
             removal_unblocked: record.removal_unblocked,
             remove_volumes: record.remove_volumes,
@@ -330,8 +347,8 @@ impl<'a> RecordRow<'a> {
             requests: RequestCountsRow {
                 restarts_requested: requests.restart.requested,
                 restarts_completed: requests.restart.completed,
-                rebuilds_requested: requests.rebuild.requested,
-                rebuilds_completed: requests.rebuild.completed,
+                rebuilds_requested: requests.legacy_rebuild.requested,
+                rebuilds_completed: requests.legacy_rebuild.completed,
             },
             failures: FailuresRow {
                 restart_count: runs.restart_count,
@@ -373,6 +390,11 @@ impl<'a> RecordRow<'a> {
                 common::parse_manifest(manifest, self.secret_digests.clone(), parse).ok()
             }),
             manifest: common::parse_manifest(self.manifest, self.secret_digests, parse)?,
+            revision: DesiredRevision {
+                hash: self.spec_hash.map(SpecHash::new),
+                image_id: self.image_id,
+                pull: self.pull,
+            },
             one_off: submission.one_off.map(OneOffRunRow::into_domain),
             generation,
             observed_generation: self.observed_generation,
@@ -388,7 +410,7 @@ impl<'a> RecordRow<'a> {
             requests: Requests {
                 stop: self.stop_request.map(StopRequestRow::into_domain),
                 restart: count(requests.restarts_requested, requests.restarts_completed),
-                rebuild: count(requests.rebuilds_requested, requests.rebuilds_completed),
+                legacy_rebuild: count(requests.rebuilds_requested, requests.rebuilds_completed),
             },
             runs: RunHistory {
                 boot: self.boot.map(BootId::new),
@@ -424,7 +446,7 @@ impl<'a> ContainerRow<'a> {
             name: container.name.as_str().into(),
             id: container.id.as_ref().map(|id| id.as_str().into()),
             generation: container.generation,
-            rebuild: container.rebuild,
+            rebuild: container.legacy_rebuild,
             spec_hash: container.spec_hash.as_str().into(),
             run: container.run.as_ref().map(RunRow::from_domain),
             stable: container.stable,
@@ -446,7 +468,7 @@ impl<'a> ContainerRow<'a> {
             name: ContainerName::new(self.name),
             id: self.id.map(ContainerId::new),
             generation: self.generation,
-            rebuild: self.rebuild,
+            legacy_rebuild: self.rebuild,
             spec_hash: SpecHash::new(self.spec_hash),
             run: self.run.map(RunRow::into_domain),
             stable: self.stable,

@@ -322,6 +322,8 @@ fn journal_write_uses_one_transaction_and_few_pages() {
     let full = |n| {
         let mut record = full_record(n);
         (record.pre_resize_manifest, record.next, record.errors.exit) = (None, None, None);
+        record.revision = Default::default();
+        record.retired.clear();
         record
     };
     let test_dir = store_with(&(1..=100).map(full).collect::<Vec<_>>());

@@ -182,6 +182,7 @@ fn minimal_record(number: u64) -> WorkloadRecord {
     let entry = Entry {
         manifest: sample_manifest(&format!("w{number}"), "nginx:1").json.clone(),
         secret_digests: [("PW".to_owned(), "5ea1".to_owned())].into(),
+        spec_hash: None,
         generation: 1,
         desired: Desired::Running,
         source: Source::Local,
@@ -196,6 +197,11 @@ fn minimal_record(number: u64) -> WorkloadRecord {
 /// Returns a workload record with every field set.
 fn full_record(number: u64) -> WorkloadRecord {
     WorkloadRecord {
+        revision: crate::domain::record::DesiredRevision {
+            hash: Some(SpecHash::new("2-ab-g3")),
+            image_id: Some("sha256:89ab".into()),
+            pull: true,
+        },
         source: Source::Directory,
         origin: Some(Origin { file: "ünï.yaml".into(), mount: "/dev/sda1 (ext4)".into() }),
         one_off: Some(OneOffRun {
@@ -239,7 +245,7 @@ fn full_record(number: u64) -> WorkloadRecord {
                 unhealthy: true,
             }),
             restart: RequestCount { requested: 7, completed: 8 },
-            rebuild: RequestCount { requested: 9, completed: 10 },
+            legacy_rebuild: RequestCount { requested: 9, completed: 9 },
         },
         runs: RunHistory {
             boot: Some(BootId::new("boot-1")),
@@ -300,7 +306,7 @@ fn container_record(number: u64) -> ContainerRecord {
         name: ContainerName::new(format!("bargee-w-{number:08x}")),
         id: Some(ContainerId::new(format!("{number:064x}"))),
         generation: 2,
-        rebuild: 3,
+        legacy_rebuild: 3,
         spec_hash: SpecHash::new("1-00112233445566778899aabbccddeeff"),
         run: Some(Run {
             started_at_ns: 1_700_000_000_123_456_789,

@@ -41,3 +41,20 @@ fn newer_workloads_json_is_refused_unless_its_checksum_fails() {
     overwrite(&test_dir.file("bargee.db"), b"garbage");
     assert_too_new(&test_dir);
 }
+
+#[test]
+fn only_a_pending_rebuild_of_an_earlier_version_becomes_an_update() {
+    use crate::store::{checksum::Checksum, database::RawRow, rows::workload};
+    let record = minimal_record(1);
+    let (uid, body) = (record.uid.to_string(), workload::encode(&record).unwrap().body);
+    let decode = |done: u64| {
+        let body = format!(r#"{{"rebuildsAsked":2,"rebuildsDone":{done},{}"#, &body[1..]);
+        let sum = Checksum::of(&[uid.as_bytes(), &1_u64.to_be_bytes(), body.as_bytes()]);
+        let row = RawRow { id: 1, uid: uid.clone(), generation: Some(1), body, sum };
+        workload::decode(&row, &parse).unwrap()
+    };
+    assert_eq!((decode(2).generation, decode(2).desired_hash()), (1, record.desired_hash()));
+    let pending = decode(1);
+    assert_eq!((pending.generation, pending.revision.pull), (2, true));
+    assert_ne!(pending.desired_hash(), record.desired_hash());
+}

@@ -21,6 +21,8 @@ pub struct FakeContainer {
     pub labels: Option<OwnerLabels>,
     /// The image reference that the container was created with.
     pub image: Arc<str>,
+    /// The ID of the container's image. Empty unless a test sets it.
+    pub image_id: String,
     /// The network that must exist when the container starts, if any.
     pub network: Option<String>,
     /// The container state that the engine reports.
@@ -62,6 +64,7 @@ impl FakeContainer {
             name: name.to_owned(),
             labels: tags,
             image,
+            image_id: String::new(),
             network: None,
             state: ContainerState::Created,
             started_at_ns: 0,
@@ -147,7 +150,7 @@ impl FakeContainer {
             pid: self.pid(),
             ip: None,
             ports: Vec::new(),
-            image_id: String::new(),
+            image_id: self.image_id.clone(),
             stop_signal: None,
             health: self.health_result().filter(|_| !self.agent_runs_check),
             anonymous_volumes: self.anonymous_volumes.clone(),

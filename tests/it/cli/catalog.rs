@@ -10,7 +10,7 @@ use bargee::domain::runtime::PullErrorReason;
 use bargee::domain::spec::{CatalogItem, CatalogMount, ItemKey, ItemKind, ItemSpec};
 use bargee::domain::status::{
     Blocker, CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus,
-    PullProgress, Replacement, StatusReason, Task, TaskAction, TaskState, UpdateStep,
+    PullProgress, StatusReason, Task, TaskAction, TaskState, UpdateStep,
 };
 use bargee::domain::time::BootInstant;
 use insta::assert_snapshot;
@@ -181,7 +181,7 @@ fn deploy_fails_if_an_update_waits_for_a_failed_item() {
         error,
         is_retried: false,
     }));
-    workload.reason = StatusReason::Updating(Replacement::Update(workload.generation), step);
+    workload.reason = StatusReason::Updating(workload.generation, step);
     let (key, uid) = (workload.manifest.key.clone(), workload.uid.clone());
     let applied = Applied { key, uid, generation: workload.generation, change: Change::Replaced };
     let server = serve(FakeBackend::new().with([workload]));

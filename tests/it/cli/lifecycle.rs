@@ -32,7 +32,6 @@ fn each_action_waits_for_its_task() {
         "stop web",
         "start shop/db",
         "restart shop.web",
-        "rebuild shop/web",
         "kill web --signal HUP",
         "ms rm 11111111",
     ]));
@@ -41,7 +40,6 @@ fn each_action_waits_for_its_task() {
         WorkloadAction::Stop,
         WorkloadAction::Start,
         WorkloadAction::Restart,
-        WorkloadAction::Rebuild,
         kill,
         WorkloadAction::Remove,
     ];
@@ -106,7 +104,7 @@ fn does_not_wait_for_an_unreachable_engine() {
 fn message_of_a_successful_task_goes_to_stderr() {
     let output =
         Terminal::of(&agent(&[TaskState::Done], "used the local image")).run("rebuild web");
-    let note = "shop/web: used the local image\n";
+    let note = "shop/web: ready\nshop/web: used the local image\n";
     assert_eq!(output, CommandOutput::new(0, "shop/web rebuilt\n", note));
 }
 

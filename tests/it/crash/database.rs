@@ -37,12 +37,11 @@ const AT_MS: i64 = 1_767_225_600_000;
 /// Returns true if any stored workload has a restart or rebuild that was requested but not
 /// completed.
 pub fn has_pending_restart_or_rebuild(database: &Path) -> bool {
-    let is_pending = |row: &Value, action: &str| {
-        row[format!("{action}Asked").as_str()] != row[format!("{action}Done").as_str()]
-    };
     workloads(database).iter().any(|(_, text)| {
         let row: Value = serde_json::from_str(text).unwrap();
-        is_pending(&row, "restarts") || is_pending(&row, "rebuilds")
+        let is_rebuilding =
+            row["specHash"].is_string() && row["specHash"] != row["current"]["specHash"];
+        row["restartsAsked"] != row["restartsDone"] || is_rebuilding
     })
 }
 

@@ -67,7 +67,7 @@ pub const REBUILD: Scenario = Scenario {
     prepare: run_web,
     trigger: |device| accepted(device.request("POST", "/v1/ms/web/rebuild", "")),
     before: ExpectedState::Running(1),
-    after: ExpectedState::Running(1),
+    after: ExpectedState::Running(2),
     expects_new_run: true,
 };
 

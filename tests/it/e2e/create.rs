@@ -285,7 +285,9 @@ fn settings(agent: &Agent, name: &str) -> Value {
     let mut inspect = agent.container(name).inspect;
     let (mut config, host) = (inspect["Config"].take(), inspect["HostConfig"].take());
     config["Hostname"].take();
-    config["Labels"]["bargee.instance"].take();
+    for label in ["bargee.instance", "bargee.generation", "bargee.spec-hash"] {
+        config["Labels"][label].take();
+    }
     // Podman adds a `HOSTNAME` variable and reports the environment in arbitrary order.
     let env = config["Env"].as_array_mut().unwrap();
     env.retain(|variable| !variable.as_str().unwrap().starts_with("HOSTNAME="));

@@ -1,4 +1,5 @@
-//! Tests of `bargee rebuild`, which recreates a workload's container, and of crash-loop detection.
+//! Tests of updates that keep the manifest's spec, such as `bargee rebuild`, and of crash-loop
+//! detection.
 
 use crate::support::agent::Agent;
 use crate::support::engine::shared;
@@ -6,6 +7,7 @@ use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
 use crate::support::until;
 use bargee::api::wire;
+use serde_json::json;
 
 /// Returns the manifest of a service that uses the test registry's image, with the given pull
 /// policy.
@@ -36,7 +38,7 @@ fn rebuild_pulls_and_recreates_running_or_stopped_workload() {
     assert_eq!(second.full_state(), "Running(Ok)");
     assert_ne!(second.container_id, first.container_id);
     assert_ne!(second.image_id, first.image_id);
-    assert_eq!((second.uid.as_str(), second.generation), (first.uid.as_str(), 1));
+    assert_eq!((second.uid.as_str(), second.generation), (first.uid.as_str(), 2));
     wait_for_single_container(&agent);
 
     agent.ok(&["stop", "web"]);
@@ -54,7 +56,7 @@ fn rebuild_pulls_and_recreates_running_or_stopped_workload() {
 #[test]
 #[ignore = "test.sh --full docker"]
 fn failed_rebuild_keeps_old_container_and_reports_error() {
-    let mut agent = Agent::on(shared());
+    let agent = Agent::on(shared());
     let registry = Registry::start();
     agent.deploy(&[web(&registry, "missing")]);
     let first = agent.until_state("web", "Running(Ok)");
@@ -70,19 +72,13 @@ fn failed_rebuild_keeps_old_container_and_reports_error() {
     let before = agent.until_state("web", "Running(Ok)");
     let output = agent.run(&["rebuild", "web"]);
     assert_eq!(output.code, 1, "{output:?}");
-    assert!(output.err.contains("rebuild failed: "), "{output:?}");
+    assert!(output.err.contains("failed and was rolled back"), "{output:?}");
     assert!(output.err.contains(&registry.image("1")), "{output:?}");
     let after = agent.workload("web");
     assert_eq!(after.full_state(), "Running(Ok)");
     assert_eq!(after.container_id, before.container_id);
     assert_eq!(after.started_at, before.started_at, "the old container must not have been stopped");
-    // A failed rebuild is not retried, not even after an agent restart.
-    let request_count = registry.requests();
-    registry.resume();
-    agent.restart();
-    agent.until_running(&["web"]);
-    assert_eq!(agent.workload("web").container_id, before.container_id);
-    assert_eq!(registry.requests(), request_count);
+    assert_eq!(after.result.reason, wire::DeployReason::RolledBack);
 }
 
 #[test]
@@ -98,7 +94,7 @@ fn rebuild_retries_failed_update() {
     registry.resume();
     agent.ok(&["rebuild", "web"]);
     let after = agent.workload("web");
-    assert_eq!((after.observed_generation, after.failed_update), (2, None));
+    assert_eq!((after.observed_generation, after.failed_update), (3, None));
     assert_ne!(after.container_id, before.container_id);
     wait_for_single_container(&agent);
 }
@@ -138,4 +134,80 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
     });
     assert_eq!(again.restart_count, 10, "the restart count must start from zero after a rebuild");
     assert_eq!(again.last_error, "exitCode=1 oomKilled=false");
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn deploy_updates_only_the_workloads_with_a_new_image_or_label() {
+    let agent = Agent::on(shared());
+    let registry = Registry::start_with_unique_repository();
+    let other = || Manifest::service("other").with("pull", "never");
+    let deploy = |options: &[&str], web: Manifest| {
+        let before = agent.workload("web").container_id;
+        agent.deploy_with(options, &[web, other()]).expect(0, &["deploy"]);
+        let is_deployed = |it: &wire::Workload| it.observed_generation == it.generation;
+        agent.until("web", "deployed", is_deployed).container_id != before
+    };
+    agent.deploy(&[web(&registry, "missing"), other()]);
+    let untouched = agent.until_running(&["web", "other"]).remove(1).container_id;
+    assert!(!deploy(&["--pull"], web(&registry, "missing")));
+    registry.publish("1");
+    assert!(!deploy(&[], web(&registry, "missing")));
+    agent.ok(&["image", "pull", &registry.image("1")]);
+    let text = Manifest::to_yaml(&[web(&registry, "missing")]);
+    let diff = agent.run_with_stdin(&["diff", "-f", "-"], &text);
+    assert!(diff.code == 1 && diff.out.contains("imageId: sha256:"), "{diff:?}");
+    assert!(deploy(&[], web(&registry, "missing")));
+    registry.publish_large("1", 5 << 20);
+    assert!(deploy(&["--pull"], web(&registry, "missing")));
+    assert!(!deploy(&[], web(&registry, "always")));
+    registry.publish_large("1", 6 << 20);
+    assert!(deploy(&[], web(&registry, "always")));
+    assert!(deploy(&[], web(&registry, "always").label("proxy", "off")));
+    assert_eq!(agent.workload("other").container_id, untouched);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn failed_migration_fails_the_rebuild_and_gets_its_tag_back() {
+    let agent = Agent::on(shared());
+    let registry = Registry::start_with_unique_repository();
+    let (image, dir) = (registry.image("1"), tempfile::tempdir().unwrap());
+    let script = "/busybox sleep 1; /busybox test ! -e /flags/fail";
+    let job = Manifest::new("migrate", &["/busybox", "sh", "-c", script])
+        .restart("never")
+        .with("image", image.as_str())
+        .with("pull", "missing")
+        .with("volumes", json!([format!("{}:/flags", dir.path().display())]));
+    agent.deploy(&[job, Manifest::service("api").with("dependsOn.migrate", "succeeded")]);
+    let api = agent.until_state("api", "Running(Ok)");
+    let old_image = agent.workload("migrate").image_id;
+    registry.publish("1");
+    std::fs::write(dir.path().join("fail"), "").unwrap();
+    let output = agent.run(&["rebuild", "api", "migrate"]);
+    assert_eq!(output.code, 1, "{output:?}");
+    assert_eq!(agent.workload("migrate").result.reason, wire::DeployReason::RolledBack);
+    assert_eq!(agent.workload("api").container_id, api.container_id);
+    until("the tag to name the old image", || {
+        let images: wire::List<wire::Image> = agent.json(&["image", "ls"]);
+        images.items.into_iter().find(|it| it.id == old_image && it.tags.contains(&image))
+    });
+    std::fs::remove_file(dir.path().join("fail")).unwrap();
+    agent.ok(&["rebuild", "--application", "default", "--wait-for=running"]);
+    assert_ne!(agent.workload("migrate").image_id, old_image);
+    assert_ne!(agent.workload("api").container_id, api.container_id);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman"]
+fn rollback_removes_the_network_that_the_update_created() {
+    let agent = Agent::on(shared());
+    agent.deploy(&[Manifest::service("web").bridged()]);
+    agent.until_state("web", "Running(Ok)");
+    let before = agent.networks();
+    let crashing = Manifest::shell("web", "exit 1").without("network");
+    let crashing = crashing.with("networks", json!({"default": {}, "back": {}}));
+    let output = agent.deploy_with(&["--wait"], &[crashing]);
+    assert!(output.err.contains("rolled back"), "{output:?}");
+    until("the new network to be removed", || (agent.networks() == before).then_some(()));
 }

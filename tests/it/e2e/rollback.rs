@@ -139,7 +139,7 @@ fn assert_update_completes(agent: &Agent) {
         workload.state == wire::State::Running && workload.reason == wire::Reason::Running
     });
     let web = agent.workload("web");
-    assert_eq!((web.observed_generation, web.failed_update), (2, None));
+    assert_eq!((web.observed_generation, web.failed_update), (web.generation, None));
     assert_eq!((web.error_message.as_str(), web.restart_count), ("", 0));
     agent.ok(&["rm", "web"]);
     agent.assert_engine_clean();

@@ -210,8 +210,8 @@ fn survives_crash_during_rebuild() {
     Scenario {
         prepare: deploy_and_wait,
         trigger: |agent| request_action(agent, "rebuild"),
-        if_unacknowledged: &[Running(1)],
-        if_acknowledged: Running(1),
+        if_unacknowledged: &[Running(1), Running(2)],
+        if_acknowledged: Running(2),
         requests: &["/containers/create", "/kill?", "/start", "DELETE /v1.41/containers/"],
     }
     .assert_survives_every_crash();

@@ -182,6 +182,7 @@ impl FakeState {
             workloads,
             registries: Vec::new(),
             items: self.applied_items.clone(),
+            found: Default::default(),
             revision: 43,
             manifests: self.applied_manifests.clone(),
         })

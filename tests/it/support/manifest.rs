@@ -46,6 +46,12 @@ impl Manifest {
         self
     }
 
+    /// Removes a top-level field of the workload's spec.
+    pub fn without(mut self, field: &str) -> Self {
+        self.0["spec"].as_object_mut().unwrap().remove(field);
+        self
+    }
+
     /// Sets the workload's restart policy.
     pub fn restart(self, policy: &str) -> Self {
         self.with("restart.policy", policy)

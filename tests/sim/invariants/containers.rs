@@ -8,7 +8,7 @@ use bargee::domain::protocol::{Effect, Operation, OperationKind, Signal};
 use bargee::domain::record::{ContainerRecord, Desired, Entry, WorkloadRecord};
 use bargee::domain::runtime::{ContainerState, Health};
 use bargee::domain::spec::OnUpdateFailure;
-use bargee::domain::spec::hash::spec_hash;
+use bargee::domain::spec::hash::{spec_hash, without_generation};
 use bargee::domain::status::State;
 use bargee::testkit::FakeContainer;
 
@@ -134,10 +134,11 @@ impl World {
         let kept =
             record.current.iter().chain(previous).chain(record.next.as_deref()).any(|instance| {
                 let from = instance.manifest.as_ref().unwrap_or(&record.manifest);
-                instance.spec_hash == labels.spec_hash && spec_hash(from) == labels.spec_hash
+                instance.spec_hash == labels.spec_hash
+                    && spec_hash(from).as_str() == without_generation(&labels.spec_hash)
             });
         let is_current_manifest =
-            record.current.is_none() && spec_hash(&record.manifest) == labels.spec_hash;
+            record.current.is_none() && record.desired_hash() == labels.spec_hash;
         (!kept && !is_current_manifest).then_some(violation)
     }
 

@@ -13,7 +13,6 @@ use bargee::domain::cluster::assignment::AssignmentSnapshot;
 use bargee::domain::ids::{ContainerId, InstanceId, Uid, WorkloadKey};
 use bargee::domain::protocol::{Effect, OperationKind, Request, Response, WorkloadAction};
 use bargee::domain::record::Desired;
-use bargee::domain::spec::hash::spec_hash;
 use bargee::domain::spec::{Condition, OnUpdate};
 use bargee::domain::status::{State, WorkloadStatus};
 use bargee::limits;
@@ -318,7 +317,8 @@ impl World {
         let admitted = self.checkers.order.is_admitted(status, self.now);
         // The container of the workload's previous manifest may be started while the update waits
         // for its dependencies.
-        let is_old = container.labels.as_ref()?.spec_hash != spec_hash(&status.manifest);
+        let desired = self.store.durable.records.get(&status.uid)?.desired_hash();
+        let is_old = container.labels.as_ref()?.spec_hash != desired;
         (status.desired == Desired::Running && !admitted && !is_old).then(|| {
             let dependencies = &status.manifest.spec.depends_on;
             format!(

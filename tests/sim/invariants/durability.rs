@@ -360,7 +360,8 @@ impl Expectation {
             ));
         }
         let Some((generation, manifest)) = &self.acknowledged else { return None };
-        let is_acknowledged = status.generation == *generation && status.manifest == *manifest;
+        // A rebuild gives the same manifest a higher generation.
+        let is_acknowledged = status.generation >= *generation && status.manifest == *manifest;
         let is_unconfirmed =
             status.generation > *generation && self.unconfirmed.contains(&status.manifest);
         if is_acknowledged || is_unconfirmed {

@@ -16,7 +16,7 @@ use crate::domain::message::Message;
 use crate::domain::report::{DependencyStatus, Details, FailedUpdate, InstanceStatus, LastExit};
 use crate::domain::status::node::CONNECTING_MESSAGE;
 use crate::domain::status::{
-    NodeStatus, RejectedResize, Replacement, RolloutPhase, State, StatusReason, WorkloadStatus,
+    NodeStatus, RejectedResize, RolloutPhase, State, StatusReason, WorkloadStatus,
 };
 use crate::domain::time::Now;
 
@@ -95,8 +95,8 @@ fn state_info(status: &WorkloadStatus, node: &NodeStatus, quiesced: bool) -> Mes
         (true, false) => "",
     };
     let mut reason = status.reason.clone();
-    if let StatusReason::Updating(Replacement::Update(generation), _)
-    | StatusReason::Verifying { replacement: Replacement::Update(generation), .. }
+    if let StatusReason::Updating(generation, _)
+    | StatusReason::Verifying { generation, .. }
     | StatusReason::RolledBack { generation, .. }
     | StatusReason::JobUpdateFailed { generation, .. } = &mut reason
     {

@@ -153,7 +153,8 @@ pub fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<
         name: node.name.to_string(),
         change: node.change.into(),
     });
-    let (items, manifests) = Default::default();
-    let applied = changes_to_wire(&Changes { workloads, registries, items, revision, manifests });
+    let (items, manifests, found) = Default::default();
+    let applied =
+        changes_to_wire(&Changes { workloads, registries, items, revision, manifests, found });
     Ok(wire::Applied { nodes: nodes.collect(), warnings, ..applied })
 }

@@ -17,7 +17,7 @@ use crate::domain::dependencies::cycle;
 use crate::domain::dependencies::warnings::missing_health_checks;
 use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::{AppliedRegistry, Change, Rejection};
-use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::hash::needs_new_container;
 use crate::domain::spec::{OnUpdate, RestartPolicy, WorkloadManifest};
 use crate::limits;
 
@@ -175,14 +175,14 @@ pub(super) fn replace_manifest(
     manifest: &WorkloadManifest,
 ) -> (ClusterWorkload, Change) {
     let (mut workload, current) = (existing.stored.clone(), &*existing.manifest);
-    if current.labels == manifest.labels && current.spec == manifest.spec {
+    if manifest.is_equivalent_to(current) {
         return (workload, Change::Unchanged);
     }
     workload.generation += 1;
     workload.rollout = RolloutControls::default();
     workload.manifest = manifest.json.to_string();
-    let same_hash = spec_hash(current) == spec_hash(manifest);
-    (workload, if same_hash { Change::UpdatedInPlace } else { Change::Replaced })
+    let replaces = needs_new_container(current, manifest);
+    (workload, if replaces { Change::Replaced } else { Change::UpdatedInPlace })
 }
 
 pub(super) fn active_workloads(view: &ClusterView) -> Workloads<'_> {

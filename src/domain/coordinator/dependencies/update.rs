@@ -8,7 +8,7 @@ use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::coordinator::view::{ClusterView, PlacedInstance};
 use crate::domain::coordinator::{rollout, scheduler};
 use crate::domain::ids::WorkloadKey;
-use crate::domain::spec::hash::spec_hash;
+use crate::domain::spec::hash::needs_new_container;
 use crate::domain::spec::{OnUpdate, RestartPolicy};
 
 /// Records in `hold` the nodes on which the update of `workload` must be delayed, and the
@@ -56,7 +56,7 @@ fn replaces_container(
         && rollout::is_released(view, workload, placed)
         && !rollout::is_reverted(view, placed)
         && view.manifest_of(old).is_some_and(|old| {
-            spec_hash(&old) != spec_hash(new) || old.spec.secret_files().ne(new.spec.secret_files())
+            needs_new_container(&old, new) || old.spec.secret_files().ne(new.spec.secret_files())
         })
 }
 

@@ -224,7 +224,7 @@ fn rebuild_survives_a_failed_commit_and_a_newer_snapshot() {
     world.store.fails = false;
     world.advance(60_000);
     assert!(controller.is_applied(&world));
-    assert_eq!(world.stored_record("web").requests.rebuild.requested, 1);
+    assert_eq!(world.stored_record("web").generation, 2);
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn removal_is_committed_before_other_changes_and_loses_no_rebuild() {
         commits.map(|line| (line.contains("old"), line.contains("new"))).collect();
     assert_eq!(contents[1..], [(true, false), (false, true)], "{:?}", world.logs);
     assert!(controller.is_applied(&world) && world.state("new") == State::RunningOk);
-    assert_eq!(world.stored_record("web").requests.rebuild.requested, 1);
+    assert_eq!(world.stored_record("web").generation, 2);
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn rebuild_is_ignored_without_a_container_and_after_a_local_stop() {
         ["new", "stopped"].map(|name| world.state(name)),
         [State::RunningOk, State::StoppedOk]
     );
-    assert!(world.store.durable.rows.values().all(|row| row.requests.rebuild.requested == 0));
+    assert!(world.store.durable.rows.values().all(|row| row.generation == 1));
 }
 
 #[test]

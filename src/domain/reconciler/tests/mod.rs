@@ -18,8 +18,8 @@ use crate::domain::spec::{
     Mount, MountSource, Port, Protocol, PullPolicy, RestartPolicy, Spec, Tmpfs, WorkloadManifest,
 };
 use crate::domain::status::{
-    Blocker, Pull, PullStage, Replacement, RolloutPhase, RuntimeState, State, StatusReason,
-    StopCause, TaskState, UpdateStep,
+    Blocker, Pull, PullStage, RolloutPhase, RuntimeState, State, StatusReason, StopCause,
+    TaskState, UpdateStep,
 };
 use crate::domain::time::{BootInstant, Millis};
 

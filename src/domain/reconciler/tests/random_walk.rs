@@ -143,6 +143,9 @@ fn request_and_track_action(
         WorkloadAction::Kill(_) => return drop(world.try_request(Request::Action(action, uid))),
     };
     let expected = acknowledged.entry(uid.clone()).or_default();
+    if action == WorkloadAction::Rebuild {
+        expected.0 = None;
+    }
     match world.try_request(Request::Action(action, uid)) {
         Some(Response::Accepted(_)) => expected.1 = Some(desired),
         Some(_) => {}

@@ -1,4 +1,4 @@
-//! Tests the rebuild action, which recreates a workload's container on request.
+//! Tests the rebuild action, which updates a workload to a new generation of its manifest.
 
 use super::*;
 use crate::domain::record::Intent;
@@ -8,12 +8,17 @@ fn web_manifest(tag: u32) -> Arc<WorkloadManifest> {
     workload("web", |spec| spec.image = format!("image:{tag}"))
 }
 
-/// Requests a rebuild of `web`. Returns the state of the task and the engine calls that the rebuild
-/// caused.
+/// Requests a rebuild of `web`. Returns the state of the task after the verification, and the
+/// engine calls that preceded the verification.
 fn rebuild(world: &mut World) -> (TaskState, Vec<String>) {
     world.engine.calls.clear();
     let task = world.request_action("web", WorkloadAction::Rebuild);
-    (world.task_state(task), world.engine.calls.clone())
+    let calls = world.engine.calls.clone();
+    if world.status_of("web").rollout.is_verifying {
+        assert_eq!(world.task_state(task), TaskState::Running);
+        world.advance(limits::MIN_STABLE_MS);
+    }
+    (world.task_state(task), calls)
 }
 
 /// Asserts that the rebuild is recorded as complete and that a restarted agent does not repeat any
@@ -21,7 +26,7 @@ fn rebuild(world: &mut World) -> (TaskState, Vec<String>) {
 fn assert_rebuild_complete(mut world: World) {
     world.advance(limits::MIN_STABLE_MS + limits::ROW_WRITE_INTERVAL_MS);
     let row = world.stored_record("web");
-    assert_eq!(row.requests.rebuild.requested, row.requests.rebuild.completed);
+    assert_eq!(row.observed_generation, row.generation);
     let mut world = world.restart_agent(BOOT);
     let container = world.container_id("web");
     world.advance(600_000);
@@ -50,14 +55,11 @@ fn rebuild_pulls_recreates_and_removes_old_container_once_stable() {
                 if pull == PullPolicy::Never { &REBUILD_CALLS[1..] } else { &REBUILD_CALLS[..] };
             assert_eq!((task, calls), (TaskState::Done, strings(expected_calls)));
             assert_ne!(world.container_id("web"), old);
-            world.engine.calls.clear();
-            world.advance(limits::MIN_STABLE_MS);
-            assert_eq!((world.call_count("inspect"), world.call_count("remove")), (1, 1));
+            assert_eq!(world.container_count(), 1);
         }
-        assert_eq!(world.stored_record("web").requests.rebuild.requested, 2);
         assert_eq!(
             (world.status_of("web").generation, world.status_of("web").observed_generation),
-            (1, 1)
+            (3, 3)
         );
         assert_eq!(world.status_of("web").failures.message, "");
         assert_rebuild_complete(world);
@@ -72,7 +74,7 @@ fn status_shows_rebuild_in_progress() {
     rebuild(&mut world);
     let status = world.status_of("web");
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
-    assert_reason!(status, StatusReason::Updating(Replacement::Rebuild, UpdateStep::Creating));
+    assert_reason!(status, StatusReason::Updating(2, UpdateStep::Creating));
     assert_eq!(status.rollout.phase, RolloutPhase::Progressing);
 }
 
@@ -186,7 +188,7 @@ fn old_container_is_supervised_during_rebuild_pull() {
     world.advance(10_000);
     let status = world.status_of("web");
     assert_eq!((status.state, status.failures.restart_count), (State::RunningOk, 1));
-    assert_reason!(status, StatusReason::Updating(Replacement::Rebuild, UpdateStep::Pulling(_)));
+    assert_reason!(status, StatusReason::Updating(2, UpdateStep::Pulling(_)));
 }
 
 #[test]
@@ -196,14 +198,14 @@ fn rebuild_retries_generation_of_failed_update() {
     world.fail_next(FaultPoint::Create, &[EngineErrorKind::InvalidSpec; 2]);
     world.apply(&[&web_manifest(2)]);
     assert_eq!(rebuild(&mut world).0, TaskState::Failed);
-    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 3);
     assert_eq!(
         (world.state("web"), world.status_of("web").observed_generation),
         (State::RunningOk, 1)
     );
     assert_eq!(rebuild(&mut world).0, TaskState::Done);
     let status = world.status_of("web");
-    assert_eq!((status.observed_generation, status.rollout.failed_update.as_ref()), (2, None));
+    assert_eq!((status.observed_generation, status.rollout.failed_update.as_ref()), (4, None));
     assert_rebuild_complete(world);
 }
 
@@ -218,6 +220,7 @@ fn rebuild_uses_local_image_when_pull_fails() {
     world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 9]);
     world.engine.calls.clear();
     let task = world.request_action("web", WorkloadAction::Rebuild);
+    world.advance(limits::MIN_STABLE_MS);
     assert_eq!(world.task_state(task), TaskState::Done);
     let message = &world.tasks[&task].message;
     assert!(message.starts_with("rebuilt from the local image because"), "{message:?}");
@@ -260,11 +263,9 @@ fn failed_rebuild_keeps_old_container_running_and_reports_error() {
         assert!(world.tasks[&task].message.contains("Transient"), "{:?}", world.tasks[&task]);
         let status = world.status_of("web");
         assert_eq!((status.state, status.container.id.as_ref()), (State::RunningOk, Some(&old)));
-        assert_eq!(
-            (status.rollout.failed_update.as_ref(), status.failures.restart_count),
-            (None, 0)
-        );
+        assert_eq!(status.rollout.phase, RolloutPhase::RolledBack);
         assert_eq!(world.call_count("SIG"), usize::from(call == FaultPoint::Start), "{call:?}");
+        world.advance(5 * 60_000 + 120_000);
         assert_rebuild_complete(world);
     }
 }
@@ -291,11 +292,6 @@ fn rebuild_survives_agent_crash() {
         let old = world.container_id("web");
         world.faults.hanging_calls.push(call);
         rebuild(&mut world);
-        assert_ne!(
-            world.stored_record("web").requests.rebuild.requested,
-            world.stored_record("web").requests.rebuild.completed,
-            "{call}"
-        );
         let mut world = world.restart_agent(BOOT);
         world.advance(30_000);
         assert_ne!(world.container_id("web"), old, "{call}");
@@ -319,6 +315,7 @@ fn container_created_before_request_does_not_satisfy_rebuild() {
         world.faults.hanging_calls.clear();
         world.engine.calls.clear();
         world.release_responses();
+        world.advance(limits::MIN_STABLE_MS);
         assert_eq!(world.task_state(task), TaskState::Done, "{call}");
         assert_eq!(
             (world.call_count("pull image:2"), world.call_count("create image:2")),
@@ -330,7 +327,7 @@ fn container_created_before_request_does_not_satisfy_rebuild() {
 }
 
 #[test]
-fn stop_cancels_rebuild() {
+fn stop_postpones_rebuild_until_the_next_start() {
     let mut world = World::new();
     world.apply(&[&web_manifest(1)]);
     world.faults.hanging_calls.push("create");
@@ -342,7 +339,7 @@ fn stop_cancels_rebuild() {
     assert_eq!((world.state("web"), world.container_count()), (State::StoppedOk, 1));
     world.engine.calls.clear();
     world.request_action("web", WorkloadAction::Start);
-    assert_eq!(world.engine.calls, ["start"]);
+    assert_eq!((world.call_count("create"), world.call_count("start")), (1, 1));
     assert_rebuild_complete(world);
 }
 
@@ -354,7 +351,6 @@ fn rebuild_is_journaled_as_replacement() {
     let old = world.stored_record("web").current.as_ref().unwrap().name.clone();
     world.faults.hanging_calls.push("remove");
     rebuild(&mut world);
-    world.advance(limits::MIN_STABLE_MS);
     let new = world.stored_record("web").current.as_ref().unwrap().name.clone();
     let intents: Vec<_> = world.entries.values().map(|entry| entry.intent.clone()).collect();
     let [Intent::Replace { old: entry_old, new: entry_new, .. }] = &intents[..] else {

@@ -259,10 +259,7 @@ fn update_keeps_old_container_running_until_start_slot_is_free() {
     world.apply(&[&workload("x", |spec| spec.image = "image:2".to_owned())]);
     let status = world.status_of("x");
     assert_eq!((status.state, status.runtime_state), (State::RunningOk, RuntimeState::Updating));
-    assert_eq!(
-        status.reason,
-        StatusReason::Updating(Replacement::Update(2), UpdateStep::Blocked(Blocker::StartSlot))
-    );
+    assert_eq!(status.reason, StatusReason::Updating(2, UpdateStep::Blocked(Blocker::StartSlot)));
     assert_eq!((world.call_count("create image:2"), world.call_count("SIGTERM")), (1, 0));
     // The update's new container must wait, because another workload was queued earlier behind the
     // limit on concurrent starts.

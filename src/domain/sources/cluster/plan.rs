@@ -161,9 +161,7 @@ impl<'a> Candidate<'a> {
                 // next change to the manifest.
                 let comparable = manifest.with_secret_digests_from(&workload.record().manifest);
                 if classify_change(workload, &comparable).1 != Change::Unchanged {
-                    let update =
-                        PendingChange::UpdateSpec(workload.uid().clone(), manifest.clone());
-                    self.changes.push(update);
+                    self.changes.push(PendingChange::update(workload, manifest.clone()));
                 }
                 self.plan_controls(workload, self.assignment.generation, self.one_off());
             }

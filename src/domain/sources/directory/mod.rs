@@ -322,7 +322,7 @@ fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange
             // changed secret file takes effect when the manifest changes, not whenever the manifest
             // is reread, such as after an agent restart.
             if classify_change(workload, &with_current_digests).1 != Change::Unchanged {
-                changes.push(PendingChange::UpdateSpec(uid.clone(), manifest));
+                changes.push(PendingChange::update(workload, manifest));
             }
             if workload.record().origin.as_ref() != Some(&origin) {
                 changes.push(PendingChange::SetOrigin(uid.clone(), origin));

@@ -148,7 +148,7 @@ fn propose(
     let mut changes = Vec::new();
     if is_renamed || classify_change(workload, manifest).1 != Change::Unchanged {
         // The old manifest shows which secrets the old container needs until the update is done.
-        changes.push(PendingChange::UpdateSpec(uid.clone(), manifest.clone()));
+        changes.push(PendingChange::update(workload, manifest.clone()));
     }
     // A rebuild would start a workload that the device's user has stopped.
     if rebuild && !is_renamed && record.current.is_some() && record.desired == Desired::Running {
@@ -161,7 +161,7 @@ fn propose(
 /// in place, so the workload is created under its new name once the removal has finished.
 fn remove_if_renamed(cx: &Cx, change: PendingChange) -> PendingChange {
     match &change {
-        PendingChange::UpdateSpec(uid, manifest)
+        PendingChange::UpdateSpec(uid, manifest, _)
             if cx.workloads.get(uid).is_some_and(|old| *old.key() != manifest.key) =>
         {
             removal(uid)

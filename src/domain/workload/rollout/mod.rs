@@ -4,11 +4,11 @@
 pub mod failure_output;
 mod keep;
 mod progress;
-pub(crate) mod rebuild;
 pub mod recreate;
 pub(super) mod remove_first;
 mod report;
 pub(super) mod rollback;
+mod undo;
 pub(crate) mod verify;
 
 use crate::domain::record::Desired;
@@ -18,14 +18,9 @@ use crate::domain::status::RejectedResize;
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{RemoveFirstStage, Slot, Workload};
 
-/// In-memory state of the current update or rebuild.
+/// In-memory state of the current update.
 #[derive(Debug, Default)]
 pub struct RolloutState {
-    /// The sequence number of the last `bargee rebuild` request that failed since the agent
-    /// started.
-    pub rebuild_failed: u64,
-    /// The last `bargee rebuild` request whose image pull failed, and the pull's error.
-    rebuild_pull_error: Option<RebuildPullError>,
     /// True if the container was not running when the user requested a rebuild, or a start with a
     /// new spec, and has not run since. The container then stays stopped while the image is pulled.
     pub stopped_until_pulled: bool,
@@ -40,6 +35,8 @@ pub struct RolloutState {
     is_image_evicted: bool,
     /// True if a rollback's pull of the old image has failed because the disk is full.
     rollback_needs_space: bool,
+    /// True once the agent has tried to undo the failed update's changes to the engine.
+    is_undone: bool,
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
     pub(super) is_verification_held: bool,
@@ -62,30 +59,22 @@ impl RolloutState {
         self.remove_first = RemoveFirstStage::Unchecked;
         self.is_image_evicted = false;
         self.rollback_needs_space = false;
+        self.is_undone = false;
     }
 }
 
-#[derive(Debug)]
-struct RebuildPullError {
-    rebuild: u64,
-    message: String,
-}
-
 impl Workload {
-    /// Returns the in-memory state of the current update or rebuild.
+    /// Returns the in-memory state of the current update.
     pub fn rollout(&self) -> &RolloutState {
         &self.rollout
     }
 
     /// Returns true if the current container should be replaced now, because it differs from the
-    /// desired spec or a rebuild was requested.
+    /// desired revision.
     pub fn needs_update(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
         if self.is_update_postponed() {
             return false;
-        }
-        if self.rebuild_pending() {
-            return true;
         }
         if self.update_in_backoff() || self.dependencies.old_revision_active {
             return false;
@@ -105,7 +94,6 @@ impl Workload {
         let is_outdated = match slot {
             // The current container is still wanted while the update's image is being pulled.
             Slot::Current => self.needs_update() && !self.is_pulling(),
-            Slot::Next if self.next_precedes_rebuild() => true,
             // The current container already matches the desired state, so no new one is needed.
             Slot::Next if !self.has_no_container() && !self.needs_update() => true,
             Slot::Next | Slot::Retired | Slot::Previous => self

@@ -32,8 +32,7 @@ impl Workload {
         let is_running = self.is_in_state(Slot::Current, &ContainerState::Running);
         let run = current.run.as_ref().filter(|_| is_running)?;
         self.relevant_health(run).filter(|health| !health.has_been_healthy())?;
-        let is_replacement =
-            current.generation > 1 || current.rebuild > 0 || self.is_verifying_rollout();
+        let is_replacement = current.generation > 1 || self.is_verifying_rollout();
         let spec = &self.record.manifest.spec;
         let period = spec.progress_deadline(is_replacement && self.has_writable_data())?;
         Some(run.since.instant + period).max(self.rollout.progress.probed_by)

@@ -13,7 +13,7 @@ use crate::domain::record::{
     AppliedResources, Backoff, ContainerRecord, RollbackTarget, WorkloadRecord,
 };
 use crate::domain::runtime::{ContainerState, Observation};
-use crate::domain::spec::hash::{is_comparable, spec_hash};
+use crate::domain::spec::hash::is_comparable;
 use crate::domain::spec::{Resources, WorkloadManifest};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
@@ -58,8 +58,10 @@ impl Workload {
     pub fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
         let record = &self.record;
         let limits = self.with_assigned_cpus(&self.next_manifest().spec.resources);
+        let has_run = record.observed_generation == record.generation && self.has_no_container();
         let fresh = ContainerRecord {
-            rebuild: record.requests.rebuild.requested,
+            // A container that replaces a lost one keeps the image, even if its tag has moved.
+            image_id: record.revision.image_id.clone().filter(|_| has_run),
             resources: AppliedResources::at_creation(limits),
             ..ContainerRecord::new(name, record.generation, self.next_hash().clone())
         };
@@ -69,7 +71,6 @@ impl Workload {
         let is_old_revision = revision.spec_hash != self.desired_hash;
         ContainerRecord {
             generation: if is_old_revision { revision.generation } else { record.generation },
-            rebuild: revision.rebuild,
             stable: revision.stable,
             manifest: revision.manifest.clone(),
             image: revision.image.clone(),
@@ -212,7 +213,7 @@ impl Workload {
     /// container, to the current container if that was recreated from it.
     pub(in crate::domain::workload) fn inherit_revision(&mut self, revision: ContainerRecord) {
         let Some(current) = self.edit_container(Slot::Current) else { return };
-        if current.spec_hash == revision.spec_hash && current.rebuild == revision.rebuild {
+        if current.spec_hash == revision.spec_hash {
             current.stable |= revision.stable;
             current.manifest = revision.manifest;
             current.image = revision.image;
@@ -226,7 +227,7 @@ impl WorkloadRecord {
     /// exists and no manifest is saved to recreate it from. Returns the spec hash of the desired
     /// manifest.
     pub(crate) fn drop_unrecoverable_revisions(&mut self) -> SpecHash {
-        let desired_hash = spec_hash(&self.manifest);
+        let desired_hash = self.desired_hash();
         self.upgrade_spec_hash(&desired_hash);
         let is_lost = |container: &ContainerRecord| {
             container.id.is_none()
@@ -251,33 +252,6 @@ impl WorkloadRecord {
             current.spec_hash = desired_hash.clone();
             current.resources =
                 AppliedResources::at_creation(Resources { cpu_bind: false, ..limits.clone() });
-        }
-    }
-
-    /// Prepares the workload's record for a change of manifest to `new`. The records of containers
-    /// from the old manifest keep that manifest and its image name, so that the containers can be
-    /// restarted or recreated after a failed update.
-    pub fn preserve_revisions(&mut self, new: &WorkloadManifest) {
-        let old_image = &self.manifest.spec.image;
-        let image = (new.spec.image != *old_image).then(|| old_image.clone());
-        let (old, new) = (spec_hash(&self.manifest), spec_hash(new));
-        let generation = self.generation;
-        let previous = self.previous.as_mut().map(|previous| &mut previous.container);
-        // Include the container that is being created, because it may still become the current one.
-        for container in self.current.iter_mut().chain(self.next.as_deref_mut()).chain(previous) {
-            let has_legacy_hash =
-                !is_comparable(&container.spec_hash) && container.generation >= generation;
-            if container.spec_hash == new {
-                (container.manifest, container.image) = (None, None);
-                continue;
-            }
-            let is_from_old = (container.spec_hash == old || has_legacy_hash) && old != new;
-            if is_from_old && container.manifest.is_none() {
-                container.manifest = Some(self.manifest.clone());
-            }
-            // A container record's `image` is unset while the container has the current manifest's
-            // image. Store that image before the manifest changes, so that status still shows it.
-            container.image = container.image.take().or_else(|| image.clone());
         }
     }
 }

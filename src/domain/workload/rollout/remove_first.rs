@@ -12,7 +12,7 @@
 //! Only the digest is persisted. The other steps are repeated after a crash.
 
 use crate::domain::protocol::ImageSwap;
-use crate::domain::spec::{Image, PullPolicy, UpdateStrategy};
+use crate::domain::spec::{Image, PullPolicy, UpdateStrategy, image_ref};
 use crate::domain::workload::{Slot, Workload};
 
 /// The progress of the checks that an update makes before it removes the workload's old image.
@@ -53,7 +53,7 @@ impl Workload {
     /// Returns the current revision's image, if the desired manifest names another one.
     fn old_image(&self) -> Option<Image> {
         let old = &self.record.current.as_ref()?.manifest.as_ref()?.spec;
-        (old.image != self.record.manifest.spec.image).then(|| old.image_ref())
+        (!image_ref::is_same(&old.image, &self.record.manifest.spec.image)).then(|| old.image_ref())
     }
 
     /// Returns the image that the pending update would remove, and the one that it needs.

@@ -9,7 +9,7 @@ use crate::domain::record::{
     Retry,
 };
 use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
-use crate::domain::spec::{PullPolicy, RestartPolicy};
+use crate::domain::spec::RestartPolicy;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
@@ -98,8 +98,7 @@ impl Workload {
     /// from that spec, no fresh image is required, and it only stopped because it was replaced.
     pub fn previous_matches_desired(&self) -> bool {
         let Some(previous) = &self.record.previous else { return false };
-        let can_reuse_image =
-            self.record.manifest.spec.pull != PullPolicy::Always && !self.rebuild_pending();
+        let can_reuse_image = !self.record.pulls_image();
         can_reuse_image
             && previous.container.spec_hash == self.desired_hash
             && previous.last_exit.as_ref().is_some_and(Exit::forces_restart)
@@ -140,14 +139,13 @@ impl Workload {
         self.blocked_on = None;
     }
 
-    /// Handles an update or rebuild that failed before its new container became the current one.
+    /// Handles an update that failed before its new container became the current one.
     /// The new container is removed, and the old one is started again if it was stopped.
     pub(in crate::domain::workload) fn fail_update(
         &mut self,
         failure: UpdateFailure,
         context: Context,
     ) {
-        self.fail_rebuild();
         let failed = self.container_id(Slot::Next).cloned();
         self.retire_slot(Slot::Next);
         if !self.may_be_running(Slot::Current) && !self.keeps_failed_update() {
@@ -164,14 +162,6 @@ impl Workload {
         let current = self.record.current.as_ref();
         let is_desired = current.is_none_or(|current| current.spec_hash == self.desired_hash);
         let failed = current.and_then(|current| current.id.clone());
-        match current {
-            None => self.fail_rebuild(),
-            Some(new) if self.recreates_on_rollback(context) => {
-                let rebuild = new.rebuild;
-                self.fail_rebuild_if_latest(rebuild);
-            }
-            Some(_) => {}
-        }
         self.roll_back();
         if is_desired {
             self.retire_slot(Slot::Next);
@@ -207,6 +197,7 @@ impl Workload {
         // Pull the image again when the update is retried, because the registry may have a
         // different image by then.
         self.pull.pulled_generation = 0;
+        self.pull.fallback = None;
         self.rollout.reset_checks();
         self.rollout.failed_at = Some(context.now.instant);
         if self.is_final_run(failure)
@@ -218,9 +209,8 @@ impl Workload {
         }
         let failed = self.next_failed_update(failure, failed, context);
         self.record.edit().errors.failed_update = None;
-        // Schedule no retry if the existing container already matches the manifest, as after a
-        // failed rebuild.
-        if self.needs_update() && !self.rebuild_pending() {
+        // Schedule no retry if the existing container already matches the manifest.
+        if self.needs_update() {
             self.record.edit().errors.failed_update = Some(Box::new(failed));
         }
     }

@@ -27,14 +27,6 @@ impl Workload {
         self.record.manifest.spec.update.verify_for.unwrap_or(context.timing.stable)
     }
 
-    /// Returns true if the workload's new, not yet stable container comes from a rebuild of the
-    /// same spec, and not from an update.
-    pub fn is_verifying_rebuild(&self) -> bool {
-        let (current, previous) = (&self.record.current, &self.record.previous);
-        let pair = current.as_ref().zip(previous.as_ref());
-        pair.is_some_and(|(current, previous)| current.spec_hash == previous.container.spec_hash)
-    }
-
     /// Returns true if the current container is not running and has never been observed running.
     pub fn never_ran(&self) -> bool {
         let current = self.record.current.as_ref();
@@ -92,8 +84,6 @@ impl Workload {
         let observation = self.set_observation(Slot::Next, Observation::Unknown);
         let old_observation = self.set_observation(Slot::Current, observation);
         let last_exit = self.record.edit().runs.last_exit.take();
-        let rebuilds = &mut self.record.edit().requests.rebuild;
-        rebuilds.completed = rebuilds.completed.max(next.rebuild);
         if let Some(old) = self.record.edit().current.replace(*next) {
             if old.id.is_none() {
                 self.inherit_revision(old);

@@ -321,6 +321,13 @@ pub struct NameImageRequest {
     pub image: Option<NamedImage>,
 }
 
+/// The request to look up an image name. The response has the form of a [`NameImageRequest`].
+#[derive(Clone, PartialEq, Message)]
+pub struct GetImageRequest {
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
 /// An image name and the manifest that it refers to.
 #[derive(Clone, PartialEq, Message)]
 pub struct NamedImage {

@@ -164,12 +164,16 @@ fn actions_report_what_the_node_could_not_do() {
         run(command, &|report| set_status(report, state, details.clone()))
     };
     let failed_start = json!({"lastError": ["port in use"], "lastErrorAt": 1, "failureCount": 1});
-    let failed_pull = json!({"lastError": ["no image"], "lastErrorAt": 1, "containerId": "c0"});
+    let failed_pull = json!({"resultReason": "RolledBack", "resultMessage": ["no image"]});
     let too_small = json!({"rejectedResize": {"generation": 2, "message": "too small"}});
     let transcripts = [
         with("start --cluster --node n1 web", "Pending(Starting)", failed_start),
         with("rebuild --cluster --node n1 web", "Running(Ok)", failed_pull),
-        with("rebuild --cluster --node n1 web", "Running(Ok)", json!({"containerId": "c0"})),
+        with(
+            "rebuild --cluster --node n1 web",
+            "Running(Ok)",
+            json!({"resultReason": "Verifying"}),
+        ),
         with("stop --cluster --node n1 web", "Running(Ok)", json!({"quiesced": true})),
         with("stop --cluster --node n1 web", "Running(Ok)", json!({"desiredState": "running"})),
         with("restart --cluster --node n1 web", "Stopped(Ok)", json!({"desiredState": "stopped"})),

@@ -304,6 +304,12 @@ fn apply_command(workloads: &ModelWorkloads, command: &Command) -> ModelWorkload
         CommandKind::Action(action, name) => {
             if let Some(workload) = workloads.get_mut(name) {
                 workload.should_run = *action != "stop";
+                if *action == "rebuild" {
+                    workload.generation += 1;
+                    if !workload.has_missing_image {
+                        workload.runnable_generations.insert(workload.generation);
+                    }
+                }
             }
         }
     }

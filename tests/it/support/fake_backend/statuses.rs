@@ -41,6 +41,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         health: None,
         created_at_ms: NOW.wall_ms - 90_000,
         container: ContainerStatus {
+            generation: 1,
             limits: Default::default(),
             observed_at: Some(BootInstant(0)),
             is_unresponsive: false,

@@ -108,7 +108,7 @@ fn old_container_keeps_running_and_restarting_until_the_update_has_its_items() {
     for mut world in on_both_engines() {
         world.deploy(&[model("b", "1")], &[&web("web:2", &["b"])]).unwrap();
         let step = UpdateStep::Blocked(Blocker::Catalog(CatalogWait::Pulling(key("b"))));
-        let waiting = StatusReason::Updating(Replacement::Update(2), step);
+        let waiting = StatusReason::Updating(2, step);
         assert_eq!(world.status_of("web").reason, waiting);
         world.exit("web", 1);
         world.advance(MINUTE);
@@ -130,7 +130,7 @@ fn rebuild_reports_that_it_waits_for_its_directory() {
     world.crash_and_restart();
     world.request_action("web", WorkloadAction::Rebuild);
     let step = UpdateStep::Blocked(Blocker::Catalog(CatalogWait::Mounting(ItemKind::Model)));
-    assert_eq!(world.status_of("web").reason, StatusReason::Updating(Replacement::Rebuild, step));
+    assert_eq!(world.status_of("web").reason, StatusReason::Updating(2, step));
 }
 
 #[test]

@@ -156,7 +156,7 @@ fn update_keeps_the_old_container_while_the_new_one_may_not_start() {
     cluster.assign(&with_image("db", "image:2")).connect(&mut world);
     world.advance(TTL_MS + 1_000);
     let step = UpdateStep::Blocked(Blocker::Cluster(LeaseProblem::Disconnected));
-    assert_eq!(world.status_of("db").reason, StatusReason::Updating(Replacement::Update(2), step));
+    assert_eq!(world.status_of("db").reason, StatusReason::Updating(2, step));
     assert_eq!((world.running_count(), world.call_count("start")), (1, 0));
 }
 

@@ -178,10 +178,7 @@ fn old_revision_runs_while_update_waits_for_dependency() {
         assert_eq!(world.status_of("web").observed_generation, 1);
         assert_reason!(
             world.status_of("web"),
-            StatusReason::Updating(
-                Replacement::Update(2),
-                UpdateStep::Blocked(Blocker::Dependencies(_))
-            )
+            StatusReason::Updating(2, UpdateStep::Blocked(Blocker::Dependencies(_)))
         );
         world.request_action("db", WorkloadAction::Start);
         world.advance(60_000);

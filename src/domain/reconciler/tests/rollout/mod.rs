@@ -13,6 +13,7 @@ mod rebuild;
 mod recreate;
 mod result;
 mod retries;
+mod same_manifest;
 mod settings;
 
 const MINUTE: u64 = 60_000;
@@ -133,10 +134,7 @@ fn b106_rolls_back_immediately_when_new_revision_exits_within_30s() {
         world.apply(&[&web_manifest(2)]);
         assert_eq!(running_image(&world), "image:2");
         assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Verifying);
-        assert_reason!(
-            world.status_of("web"),
-            StatusReason::Verifying { replacement: Replacement::Update(2), .. }
-        );
+        assert_reason!(world.status_of("web"), StatusReason::Verifying { generation: 2, .. });
         world.advance(ms - 1);
         assert_eq!(container_images(&world), ["image:1", "image:2"]);
         let exited_at = world.now + 1;

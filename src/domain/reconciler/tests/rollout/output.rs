@@ -107,14 +107,3 @@ fn pending_output_is_not_read_after_workload_is_removed() {
     world.advance(10 * MINUTE);
     assert_eq!((world.container_count(), world.call_count("read output")), (0, 0));
 }
-
-#[test]
-fn output_of_failed_rebuild_is_not_read() {
-    let mut world = stable_world(3_000, 1);
-    let old = world.container_id("web");
-    world.fail_next(FaultPoint::ExitAfterStart, &[EngineErrorKind::Transient]);
-    world.request_action("web", WorkloadAction::Rebuild);
-    world.advance(10 * MINUTE);
-    assert_eq!((world.call_count("create"), world.container_id("web")), (1, old));
-    assert_eq!((world.container_count(), world.call_count("read output")), (1, 0));
-}

@@ -1,58 +1,6 @@
-//! Tests that the new container of a rebuild, like that of an update, must run for 30 s and is
-//! rolled back if it fails.
+//! Tests how a rebuild interacts with another update of the same workload.
 
 use super::*;
-
-/// Returns a test world in which `web` ran for a minute and was just rebuilt. The new container
-/// exits after `ms` milliseconds.
-fn rebuilt_world(ms: u64) -> World {
-    let mut world = stable_world(600_000, 1);
-    world.engine.exiting_images.insert("image:1".to_owned(), (ms, 1));
-    let task = world.request_action("web", WorkloadAction::Rebuild);
-    assert_eq!(world.task_state(task), TaskState::Done);
-    world
-}
-
-#[test]
-fn failed_rebuild_rolls_back_and_is_not_retried() {
-    let mut world = stable_world(600_000, 1);
-    let old = world.container_id("web");
-    world.engine.exiting_images.insert("image:1".to_owned(), (29_000, 1));
-    world.request_action("web", WorkloadAction::Rebuild);
-    assert_reason!(
-        world.status_of("web"),
-        StatusReason::Verifying { replacement: Replacement::Rebuild, .. }
-    );
-    assert_eq!(container_images(&world), ["image:1", "image:1"]);
-    world.engine.exiting_images.clear();
-    world.advance(29_000);
-    assert_eq!(
-        (world.container_id("web"), container_images(&world)),
-        (old.clone(), vec!["image:1"])
-    );
-    let status = world.status_of("web");
-    assert_eq!((status.rollout.failed_update.as_ref(), status.failures.restart_count), (None, 0));
-    assert_eq!(status.failures.message, "exited with code 1");
-    assert_eq!((status.next_attempt, &status.reason), (None, &RUNS_NORMALLY));
-    world.advance(30_000);
-    assert_eq!(world.status_of("web").failures.message, "");
-    world.engine.calls.clear();
-    world.advance(24 * 60 * MINUTE);
-    assert_eq!((world.call_count("create"), world.container_id("web")), (0, old));
-}
-
-#[test]
-fn stable_rebuild_replaces_old_container() {
-    let mut world = rebuilt_world(31_000);
-    let new = world.container_id("web");
-    world.advance(30_000);
-    assert_eq!(container_images(&world), ["image:1"]);
-    world.advance(1_000);
-    assert_eq!(
-        (world.container_id("web"), world.status_of("web").failures.restart_count),
-        (new, 1)
-    );
-}
 
 /// A rebuild resets the attempt count, and with it the retry backoff, of a failed update.
 #[test]
@@ -102,7 +50,7 @@ fn rebuild_during_verification_keeps_stable_rollback_target() {
     assert_eq!(container_images(&world), ["image:1", "image:2"]);
     world.advance(20_000);
     assert_eq!((world.container_id("web"), container_images(&world)), (old, vec!["image:1"]));
-    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 2);
+    assert_eq!(world.status_of("web").rollout.failed_update.as_ref().unwrap().0, 3);
 }
 
 /// With `pull: always`, applying the previous manifest again must not reuse the old container,
@@ -135,20 +83,4 @@ fn rebuild_of_a_succeeded_job_fails_if_the_new_container_fails_at_once() {
         let task = world.request_action("web", WorkloadAction::Rebuild);
         assert_eq!(world.task_state(task), TaskState::Failed);
     }
-}
-
-/// If the registry is unreachable, a rebuild must not remove the container of a failed job.
-#[test]
-fn rebuild_keeps_failed_container_when_pull_fails() {
-    let mut world = World::new();
-    world.apply(&[&workload("web", |spec| {
-        spec.restart.policy = RestartPolicy::Never;
-        spec.pull = PullPolicy::Always;
-    })]);
-    world.exit("web", 1);
-    world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient]);
-    let task = world.request_action("web", WorkloadAction::Rebuild);
-    assert_eq!(world.task_state(task), TaskState::Failed);
-    assert_eq!(world.state("web"), State::FailedExecFailed);
-    assert_eq!((world.call_count("start"), world.container_count()), (1, 1));
 }

@@ -119,10 +119,7 @@ fn update_checks_then_replaces_container_and_keeps_old_manifest() {
         ["check image:2", "SIGTERM", "inspect", "remove", "create image:2", "start"];
     assert_eq!(take_calls(&mut world), expected_calls);
     assert_eq!((running_image(&world), running_revision(&world).0), ("image:2", 2));
-    assert_reason!(
-        world.status_of("web"),
-        StatusReason::Verifying { replacement: Replacement::Update(2), .. }
-    );
+    assert_reason!(world.status_of("web"), StatusReason::Verifying { generation: 2, .. });
     world.advance(10_000);
     let target = world.stored_record("web").previous.clone().unwrap().container;
     assert_eq!((target.id, target.generation), (None, 1));
@@ -247,29 +244,6 @@ fn reapplying_stable_revision_skips_verification() {
     let row = world.stored_record("web");
     assert_eq!((&row.previous, row.current.as_ref().unwrap().stable), (&None, true));
     assert_eq!((running_revision(&world).0, &world.status_of("web").reason), (3, &RUNS_NORMALLY));
-}
-
-#[test]
-fn crashing_rebuild_rolls_back_and_is_not_retried() {
-    let mut world = stable_recreating_world(600_000, 1);
-    world.engine.exiting_images.insert("image:1".to_owned(), (3_000, 1));
-    let task = world.request_action("web", WorkloadAction::Rebuild);
-    assert_eq!(world.task_state(task), TaskState::Done);
-    let expected_calls = ["pull image:1", "check image:1", "SIGTERM", "inspect", "remove"];
-    assert_eq!(take_calls(&mut world)[..5], expected_calls);
-    world.engine.exiting_images.clear();
-    world.advance(3_000);
-    assert_eq!(
-        (running_image(&world), world.status_of("web").failures.restart_count),
-        ("image:1", 0)
-    );
-    world.advance(24 * 60 * MINUTE);
-    assert_eq!(world.call_count("pull"), 0);
-
-    let mut world = stable_recreating_world(600_000, 1);
-    world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec]);
-    let task = world.request_action("web", WorkloadAction::Rebuild);
-    assert_eq!((world.task_state(task), running_image(&world)), (TaskState::Failed, "image:1"));
 }
 
 /// An update is applied while the workload has no container, because it crashed and is being

@@ -64,11 +64,9 @@ const RUNNING: &[Row] = &[
     (ALL, "running, but a mount source was replaced", mount_replaced),
     (ALL, "preparing an update", |p| updating(p, "create")),
     (ALL, "an update waits for a dependent", update_blocked_by_dependent),
-    (ALL, "preparing a rebuild", rebuilding),
     (ALL, "stopping for a restart or update", |p| updating(p, "SIGTERM")),
     (ALL, "starting an update's new container", |p| updating(p, "start")),
     (ALL, "verifying an update", |p| updating(p, "")),
-    (ALL, "verifying a rebuild", rebuilt),
     (ALL, "an update with a volume is not healthy yet", migrating),
     (ALWAYS, "a failed update was kept and restarted", update_kept),
     (ALL, "an update failed with a transient error", |p| {

@@ -291,19 +291,6 @@ pub(super) fn updating(policy: RestartPolicy, call: &'static str) -> World {
     world
 }
 
-pub(super) fn rebuilding(policy: RestartPolicy) -> World {
-    let mut world = running(policy);
-    world.faults.hanging_calls.push("create");
-    world.request_action("w", WorkloadAction::Rebuild);
-    world
-}
-
-pub(super) fn rebuilt(policy: RestartPolicy) -> World {
-    let mut world = running(policy);
-    world.request_action("w", WorkloadAction::Rebuild);
-    world
-}
-
 pub(super) fn update_failed(policy: RestartPolicy, kind: EngineErrorKind) -> World {
     let mut world = running(policy);
     world.fail_next(FaultPoint::Create, &[kind]);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{FaultPoint, World};
 use crate::domain::ids::{ContainerId, RequestId, Source, TaskId, Uid};
 use crate::domain::protocol::{
-    Apply, Change, ContainerAction, ContainerEvent, Event, Request, Response, WorkloadAction,
+    Apply, Change, ContainerAction, ContainerEvent, Event, Found, Request, Response, WorkloadAction,
 };
 use crate::domain::record::WorkloadRecord;
 use crate::domain::runtime::{Capabilities, ContainerState, EngineErrorKind, EngineInfo, Health};
@@ -65,6 +65,8 @@ impl World {
             start: false,
             overcommit: false,
             host_listeners: Vec::new(),
+            image_choice: Default::default(),
+            found: Found { image_ids: self.engine.tags.clone(), ..Found::default() },
         })
     }
 

@@ -39,6 +39,10 @@ pub struct Engine {
     pub faults_are_host_faults: bool,
     /// Images that are not present on the device and must be pulled first.
     pub missing_images: Vec<String>,
+    /// The image ID that each tag names on the device, if a test cares.
+    pub tags: BTreeMap<String, String>,
+    /// The image ID that each tag names in its registry, if a test cares.
+    pub published: BTreeMap<String, String>,
     /// Images for which creating a container fails with `InvalidSpec`.
     pub rejected_images: Vec<String>,
     /// Images whose process exits with code 1 before the start call returns.
@@ -190,6 +194,7 @@ impl Engine {
         let result = self.fail_if_injected(FaultPoint::Pull);
         if result.is_ok() {
             self.missing_images.retain(|missing| missing != image);
+            self.tags.extend(self.published.get(image).map(|id| (image.to_owned(), id.clone())));
         }
         result
     }
@@ -217,6 +222,11 @@ impl Engine {
                     self.missing_images.push(swap.unneeded.clone());
                 }
                 Ok(OperationResult::Removed)
+            }
+            OperationKind::UndoUpdate(leftovers) => {
+                self.calls.push("undo".to_owned());
+                self.tags.extend(leftovers.tag.clone().map(|tag| (tag.image, tag.from)));
+                Ok(OperationResult::Undone)
             }
             OperationKind::Create(new) => self.create(&new.build()),
             OperationKind::Start(id, manifest, limits) => {
@@ -326,6 +336,9 @@ impl Engine {
             ));
         }
         let id = self.model.create(new)?;
+        let image_id =
+            new.image_id.as_ref().map(ToString::to_string).or(self.tags.get(image).cloned());
+        self.find_mut(id.as_str()).image_id = image_id.unwrap_or_default();
         self.host.container_ports.insert(id.clone(), new.manifest.spec.ports.clone());
         if self.quirks.loses_created_containers {
             self.model.containers.remove(&id);

@@ -559,6 +559,11 @@ impl World {
             self.in_flight.events.push_back(Event::PullProgress(pull, progress));
             result = Err(EngineError::new(EngineErrorKind::Transient, "pull", image, "canceled"));
         }
+        if let Some(id) = self.engine.published.get(image).filter(|_| result.is_ok()) {
+            self.in_flight
+                .events
+                .push_back(Event::ImagePulled(pull, crate::domain::ids::ImageId::new(id.as_str())));
+        }
         let done = Event::PullDone(pull, result);
         if self.faults.hanging_calls.contains(&"pull") {
             self.in_flight.withheld_responses.push(done);
