@@ -5117,11 +5117,12 @@ components:
         - `Queued`: The container is about to start, or waits for other starts to finish.
         - `WaitingForDependency`: A dependency is not met; see `dependencies`.
         - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
-        - `WaitingForRemoval`: A previous workload with this name or network is still being removed.
+        - `WaitingForRemoval`: A previous workload with this name, network or anonymous volumes is not removed yet.
         - `WaitingForHostPort`: Another workload has not released a host port yet.
         - `HostPathUnavailable`: A mount source, device or secret file is missing on the host, or does not respond.
         - `StaleMount`: A mount source or device was replaced on the host, and the container still has the old one.
         - `VolumeNotFound`: An external volume does not exist.
+        - `DataInUse`: A container outside bargee writes to the workload's data, or belongs to its Compose project.
         - `ForeignContainer`: The workload's container was created by an agent with a different database.
         - `EngineReplaced`: The engine was replaced and does not have the workload's container.
         - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
@@ -5169,6 +5170,7 @@ components:
         - HostPathUnavailable
         - StaleMount
         - VolumeNotFound
+        - DataInUse
         - ForeignContainer
         - EngineReplaced
         - WaitingForCatalogItem
@@ -5370,7 +5372,7 @@ components:
       description: |-
         The phase of rolling out a new generation of a workload's spec.
 
-        - `Progressing`: No container of this generation has started yet, or a rebuild is in progress. A stopped workload stays in this phase until it is started.
+        - `Progressing`: No container of this generation has started yet. A stopped workload stays in this phase until it is started.
         - `Verifying`: The new container has started, and has not yet run for `update.verifyFor`.
         - `Complete`: The generation has started and can no longer be rolled back. A first deploy is complete as soon as its container starts.
         - `RolledBack`: The update failed; see `failedUpdate`. A retry begins again at `Progressing`.

@@ -1,4 +1,5 @@
-//! The checks that `bargee deploy` makes before and after it applies a Compose project.
+//! The checks that `bargee deploy` makes before and after it applies a Compose project, and that
+//! `bargee delete` makes before it removes one.
 //!
 //! A check is skipped if its request fails, because a deploy must work while the container engine
 //! is unreachable.
@@ -13,6 +14,7 @@ use crate::api::http::query::encode;
 use crate::api::wire::{Applied, DesiredState, List, Volume, Workload};
 use crate::compose::Project;
 use crate::domain::ids::Source;
+use crate::domain::spec::ambiguity::project_conflict_message;
 use crate::manifest;
 
 /// Fails if a container that bargee does not manage uses a volume of a new workload. The project is
@@ -38,6 +40,20 @@ pub(crate) fn reject_volumes_in_use(cx: &mut Context, project: &Project) -> Resu
                 "run `docker compose down` first, without --volumes; to share the volume on \
                  purpose, declare it with `external: true`",
             ));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if one of `workloads` belongs to a Compose project other than `project`.
+pub(crate) fn reject_other_project<'a>(
+    project: &str,
+    workloads: impl Iterator<Item = &'a Workload>,
+) -> Result {
+    for manifest in workloads.filter_map(volumes::manifest_of) {
+        if let Some(owner) = manifest.compose_project().filter(|owner| *owner != project) {
+            let message = project_conflict_message(&manifest.key, owner, project);
+            return Err(CliError::new(Exit::Conflict, message));
         }
     }
     Ok(())

@@ -83,7 +83,8 @@ impl InputArgs {
         };
         if let Some(input) = input {
             let keys = compose::workload_keys(&input);
-            contents.services = keys.map_err(|errors| invalid(&errors, &input.files, io))?;
+            let (project, services) = keys.map_err(|errors| invalid(&errors, &input.files, io))?;
+            (contents.project, contents.services) = (Some(project), services);
             contents.workloads.extend_from_slice(&contents.services);
         }
         Ok(contents)
@@ -167,6 +168,9 @@ pub(crate) struct Contents {
     /// The `workloads` that come from Compose files.
     #[serde(skip)]
     pub(crate) services: Vec<String>,
+    /// The name of the Compose project, if there is one.
+    #[serde(skip)]
+    pub(crate) project: Option<String>,
     /// The number of registries, models, knowledge bases, control planes and nodes.
     pub(crate) other_objects: usize,
     /// The engine's names of the workloads' named volumes, except for external ones.
@@ -231,6 +235,7 @@ impl Manifests {
         Ok(Contents {
             workloads: keys().map(ToString::to_string).collect(),
             services: self.project.as_ref().map(|it| it.workloads.clone()).unwrap_or_default(),
+            project: workloads.iter().rev().find_map(|it| it.compose_project()).map(str::to_owned),
             other_objects,
             volumes,
         })

@@ -161,18 +161,18 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
     })
 }
 
-/// Returns the workloads of a Compose project as `application/name`. Unlike [`read`], this works
-/// even if a service cannot be translated or its `env_file` is missing.
+/// Returns the name of a Compose project, and its workloads as `application/name`. Unlike [`read`],
+/// this works even if a service cannot be translated or its `env_file` is missing.
 ///
 /// # Errors
 /// Returns the errors that prevent the Compose files from being merged.
-pub fn workload_keys(input: &Input) -> Result<Vec<String>, Vec<ValidationError>> {
+pub fn workload_keys(input: &Input) -> Result<(String, Vec<String>), Vec<ValidationError>> {
     let mut read_file = |path: &Path| files::read_file_or_pipe(path, &input.env_files);
     let mut loader = Loader::new(&mut read_file);
     let Some(loaded) = loader.load(input) else {
         return Err(loader.source_map.locate_all(loader.errors));
     };
-    Ok(keys_of(&loaded))
+    Ok((loaded.name.clone(), keys_of(&loaded)))
 }
 
 fn keys_of(loaded: &Loaded) -> Vec<String> {

@@ -221,7 +221,9 @@ impl Engine {
     pub fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         match self {
             Self::Docker(docker) => docker.create(&docker.resolve_image(new)?),
-            Self::Containerd(containerd) => containerd.create(new),
+            Self::Containerd(containerd) => {
+                containerd.create(&containerd.resolve_compose_volumes(new)?)
+            }
         }
     }
 

@@ -71,6 +71,7 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "log",
         "models",
         "knowledge",
+        "compose",
     ],
 };
 
@@ -186,6 +187,10 @@ pub const CATALOG_MOUNT: Schema =
 /// The keys of an entry in `spec.models.items` or `spec.knowledge.items`.
 pub const MOUNTED_ITEM: Schema = Schema { path: "spec.models.items[]", keys: &["name"] };
 
+/// The keys allowed under `spec.compose` in a workload manifest.
+pub const COMPOSE: Schema =
+    Schema { path: "spec.compose", keys: &["project", "alternateName", "anonymousVolumes"] };
+
 /// The keys allowed under `metadata` in a `Model` or `Knowledge` manifest.
 pub const ITEM_METADATA: Schema = Schema { path: "metadata", keys: &["name"] };
 
@@ -241,4 +246,5 @@ pub const ALL: &[&Schema] = &[
     &LOG,
     &CATALOG_MOUNT,
     &MOUNTED_ITEM,
+    &COMPOSE,
 ];

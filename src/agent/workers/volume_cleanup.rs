@@ -10,7 +10,7 @@ use crate::os::path_guard;
 
 /// Deletes each volume of `owner` that `cleanup` selects and that no container uses.
 pub fn run(engine: &Engine, owner: &VolumeOwner, cleanup: VolumeCleanup) -> EngineResult<()> {
-    for volume in engine.volumes()?.into_iter().filter(|volume| owner.owns(&volume.name)) {
+    for volume in owner.select(&engine.volumes()?) {
         let name = &volume.name;
         if cleanup == VolumeCleanup::Empty && !is_known_empty(&volume.path) {
             log::info!("keeping volume {name}; run `bargee volume rm {name}` to delete its data");

@@ -11,6 +11,7 @@ use crate::domain::dependencies::warnings::missing_health_checks;
 use crate::domain::ids::{EngineKind, WorkloadKey};
 use crate::domain::protocol::{Applied, Change, Found};
 use crate::domain::record::Desired;
+use crate::domain::spec::ambiguity::host_name_warnings;
 use crate::domain::spec::{ItemKind, WorkloadManifest, image_ref};
 use crate::domain::status::WorkloadStatus;
 use crate::manifest::diff::{self, FieldChange};
@@ -21,6 +22,7 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
         memory_overcommit_warning(backend, &changes.workloads).into_iter().collect();
     warnings.extend(unresolved_aliases_warning(backend, &changes.workloads));
     warnings.extend(health_check_warnings(backend, changes));
+    warnings.extend(ambiguous_name_warnings(backend, changes));
     let mut converted = wire::Applied { warnings, ..changes_to_wire(changes) };
     for (item, applied) in converted.items.iter_mut().zip(&changes.workloads) {
         if applied.change == Change::Unchanged {
@@ -53,6 +55,14 @@ fn health_check_warnings(backend: &dyn StatusReader, changes: &Changes) -> Vec<S
         |key| find(key).map(|status| &*status.manifest),
         image_has_check,
     )
+}
+
+/// Returns a warning for each host name that an applied application shares with another one.
+fn ambiguous_name_warnings(backend: &dyn StatusReader, changes: &Changes) -> Vec<String> {
+    let workloads = backend.workloads();
+    let active = workloads.iter().filter(|status| status.desired != Desired::Deleted);
+    let applied: Vec<_> = changes.manifests.iter().map(|manifest| &**manifest).collect();
+    host_name_warnings(&applied, active.map(|status| &*status.manifest))
 }
 
 /// Returns the fields that differ between two manifests of a workload, in their JSON form.

@@ -8,6 +8,7 @@
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::iter::once;
 
 use crate::domain::ids::DnsLabel;
 use crate::limits::{BODY_BYTES, MAX_WORKLOADS};
@@ -183,9 +184,20 @@ struct Service<'a> {
     members: Members<'a>,
     /// The names of the service's workloads, one for each replica.
     workloads: Vec<DnsLabel>,
+    /// The name that the first replica has at the other scale, unless another service has it.
+    alternate_name: Option<DnsLabel>,
     mounts: mounts::Mounts,
     /// The aliases that other services give this service in their `links`.
     link_aliases: Vec<networks::Alias>,
+}
+
+impl Service<'_> {
+    /// Returns the workload name of a replica, counting from 0, followed by its alternate name if
+    /// it has one.
+    fn names_of(&self, replica: usize) -> impl Iterator<Item = &DnsLabel> {
+        let alternate = self.alternate_name.as_ref().filter(|_| replica == 0);
+        self.workloads.get(replica).into_iter().flat_map(move |name| once(name).chain(alternate))
+    }
 }
 
 /// The services of a Compose project, in file order.
@@ -212,7 +224,19 @@ impl<'a> Services<'a> {
             }
             let workloads = claim_names(name, field, replicas, &mut taken).unwrap_or_default();
             let mounts = mounts::read_all(project, &members);
-            all.push(Service { name, field, members, workloads, mounts, link_aliases: Vec::new() });
+            let alternate = if replicas == 1 { format!("{name}-1") } else { (*name).to_owned() };
+            all.push(Service {
+                name,
+                field,
+                members,
+                workloads,
+                alternate_name: dns_label(&alternate).ok(),
+                mounts,
+                link_aliases: Vec::new(),
+            });
+        }
+        for service in &mut all {
+            service.alternate_name.take_if(|name| !taken.insert(name.clone()));
         }
         let mut services = Self { all, by_name, by_container_name };
         for (index, alias) in networks::link_aliases(&services) {

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use sha2::{Digest, Sha256};
-
 use super::output::{ManifestValue, Pair};
 use super::values::{self, boolean, given, is_true, items, keep_last, read, text, text_at};
 use super::{Project, Service, Services, files, keys, optional_section};
+use crate::domain::ids::DnsLabel;
+use crate::domain::runtime::anonymous_volume::compose_name;
 use crate::util::size::format_size;
-use crate::util::text::{hex, must_be, quoted, truncate};
+use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
 
 const SHORT_FORM: &str = "a mount such as data:/var/lib/app, ./conf:/etc/app:ro or /cache";
@@ -330,6 +330,19 @@ pub fn volumes(field: &Field, mounts: &[UsedMount], replica: usize) -> Option<Ma
     ManifestValue::list(field, mounts.iter().filter_map(|mount| mount.manifest_value(replica)))
 }
 
+/// Builds the manifest's `spec.compose.anonymousVolumes` for one replica of a service.
+pub fn anonymous_volumes(
+    field: &Field,
+    mounts: &[UsedMount],
+    replica: usize,
+) -> Option<ManifestValue> {
+    let owners = mounts.iter().map(|used| {
+        let names = used.owner_names(replica).map(|name| ManifestValue::text(field, name));
+        (used.mount.target.as_str(), ManifestValue::list(field, names))
+    });
+    ManifestValue::mapping(field, owners)
+}
+
 /// Builds the manifest's `spec.tmpfs` and `spec.configs` for a service.
 pub fn other_fields(service: &Service) -> Vec<Pair> {
     let list = |items: &[(String, ManifestValue)]| {
@@ -339,6 +352,13 @@ pub fn other_fields(service: &Service) -> Vec<Pair> {
 }
 
 impl UsedMount<'_> {
+    /// Returns the names of the workload that owns this mount of a replica, if the mount is an
+    /// anonymous volume. An inherited one belongs to the other service's first replica.
+    fn owner_names(&self, replica: usize) -> impl Iterator<Item = &DnsLabel> {
+        let names = self.owner.names_of(if self.is_inherited { 0 } else { replica });
+        names.filter(|_| matches!(self.mount.source, Source::Anonymous))
+    }
+
     /// Converts the mount to a `spec.volumes` item, using the `source:target` form if possible.
     fn manifest_value(&self, replica: usize) -> Option<ManifestValue> {
         let Mount { origin, target, source, options } = self.mount;
@@ -362,11 +382,7 @@ impl UsedMount<'_> {
             Source::File(path) => return long(path.clone(), &[]),
             Source::Volume(volume) => return long(volume.source.clone(), &volume.settings),
             Source::HostPath(path) => path.clone(),
-            Source::Anonymous => {
-                let workload =
-                    self.owner.workloads.get(if self.is_inherited { 0 } else { replica });
-                anonymous_name(workload?.as_str(), target)
-            }
+            Source::Anonymous => compose_name(self.owner_names(replica).next()?.as_str(), target),
         };
         if source.contains(':') || target.contains(':') {
             return long(origin.with_text(source), &[]);
@@ -382,17 +398,4 @@ impl UsedMount<'_> {
         let separator = if flags.is_empty() { "" } else { ":" };
         Some(origin.with_text(format!("{source}:{target}{separator}{flags}")))
     }
-}
-
-/// Returns a name such as `db_var-lib-data` for the named volume that replaces an anonymous volume.
-/// If the mount path cannot be recovered from the name, a hash of the path is appended.
-fn anonymous_name(workload: &str, target: &str) -> String {
-    const MAX_PATH_BYTES: usize = 48;
-    let path = target.trim_start_matches('/');
-    let is_kept = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let name = truncate(path, MAX_PATH_BYTES).replace(|c| !is_kept(c), "-");
-    if name.replace('-', "/") == path {
-        return format!("{workload}_{name}");
-    }
-    format!("{workload}_{name}.{}", hex(&Sha256::digest(path)[..4]))
 }

@@ -39,7 +39,14 @@ pub fn manifests<'a>(
             ),
             ("volumes", mounts::volumes(field, &mounts, replica)),
         ];
+        let alternate_name = service.names_of(replica).nth(1);
+        let compose = [
+            ("project", word(project.name)),
+            ("alternateName", alternate_name.and_then(|name| word(name.as_str()))),
+            ("anonymousVolumes", mounts::anonymous_volumes(field, &mounts, replica)),
+        ];
         let spec = process.iter().cloned().chain(per_replica).chain(rest.iter().cloned());
+        let spec = spec.chain([("compose", ManifestValue::mapping(field, compose))]);
         let spec = ManifestValue::mapping(field, spec)?;
         let spec = native.iter().fold(spec, |spec, native| spec.merged_with(native, &[]));
         let metadata = [

@@ -88,7 +88,8 @@ fn compose_keys_equal_their_native_fields() {
         let expected = format!(
             "{{apiVersion: bargee/v1, kind: Workload, \
              metadata: {{name: web, application: my-shop}}, \
-             spec: {{image: app, restart: never, {native}}}}}"
+             spec: {{image: app, restart: never, \
+             compose: {{project: my_shop, alternateName: web-1}}, {native}}}}}"
         );
         let expected = manifest::parse(&[("native".to_owned(), expected)], None).expect(native);
         assert_eq!(decode(&converted).workloads[0], expected.workloads[0], "{compose}");
@@ -169,6 +170,25 @@ fn workload_keys_cover_replicas_and_services_that_do_not_convert() {
     let documents = yaml::read(compose, Bounds::FILE, errors.get_mut());
     let keys = workload_keys(&Field::root(&documents[0], &errors), "my_shop");
     assert_eq!(keys, ["my-shop/a-b", "my-shop/c-1", "my-shop/c-2"]);
+}
+
+#[test]
+fn only_a_first_replica_gets_an_alternate_name_and_never_that_of_another_service() {
+    let compose = "services: {a: {image: a, scale: 2, volumes: [/d]}, b: {image: a}, \
+                   b_1: {image: a, volumes_from: [a]}}";
+    let workloads = decode(&try_convert(compose).unwrap().0).workloads;
+    let actual = workloads.iter().map(|workload| {
+        let compose = workload.spec.compose.as_ref().unwrap();
+        let owners = compose.anonymous_volumes.get("/d");
+        serde_json::json!([workload.key.name, compose.alternate_name, owners]).to_string()
+    });
+    let expected = [
+        r#"["a-1","a",["a-1","a"]]"#,
+        r#"["a-2",null,["a-2"]]"#,
+        r#"["b",null,null]"#,
+        r#"["b-1","b-1-1",["a-1","a"]]"#,
+    ];
+    assert_eq!(actual.collect::<Vec<_>>(), expected);
 }
 
 #[test]

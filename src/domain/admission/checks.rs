@@ -11,6 +11,7 @@ use crate::domain::ports::{self, PortClaim};
 use crate::domain::protocol::{Rejection, WorkloadAction};
 use crate::domain::record::Desired;
 use crate::domain::resources::ResourceManager;
+use crate::domain::spec::ambiguity::project_conflict;
 use crate::domain::spec::{Registries, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
@@ -48,14 +49,21 @@ pub(crate) struct Problem {
     pub message: String,
 }
 
-/// Returns the first dependency cycle, host port conflict or shortage of CPUs that `changes` would
-/// cause. Ports in use by host processes are not checked: the agent does not notice when such a
-/// process exits, so the change would stay rejected.
+/// Returns the first conflict of Compose projects, dependency cycle, host port conflict or shortage
+/// of CPUs that `changes` would cause. Ports in use by host processes are not checked: the agent
+/// does not notice when such a process exits, so the change would stay rejected.
 pub(crate) fn find_problem(
     cx: &Cx,
     resources: &ResourceManager,
     changes: &[PendingChange],
 ) -> Option<Problem> {
+    let changed: BTreeMap<_, _> = changed_manifests(cx, changes).into_iter().collect();
+    let unchanged = cx.workloads.active().filter(|other| !changed.contains_key(other.uid()));
+    let unchanged = unchanged.map(|other| &*other.record().manifest);
+    let applied = changed.values().flatten().map(|manifest| &***manifest);
+    if let Some((key, message)) = project_conflict(applied, unchanged) {
+        return Some(Problem { keys: vec![key.clone()], field: "name", message });
+    }
     if let Some(mut keys) = find_cycle(cx, changes) {
         let message = cycle::describe(&keys);
         keys.retain(|key| changes.iter().any(|change| change.applies_manifest_for(key)));
@@ -66,6 +74,16 @@ pub(crate) fn find_problem(
     }
     let (key, message) = resources.find_cpu_shortage(cx, &changed_manifests(cx, changes))?;
     Some(Problem { keys: vec![key.clone()], field: "spec.resources", message })
+}
+
+/// Rejects `manifests` if they would replace or join the workloads of another Compose project.
+pub(super) fn check_projects(
+    cx: &Cx,
+    manifests: &[Arc<WorkloadManifest>],
+) -> Result<(), Rejection> {
+    let existing = cx.workloads.active().map(|other| &*other.record().manifest);
+    let conflict = project_conflict(manifests.iter().map(|manifest| &**manifest), existing);
+    conflict.map_or(Ok(()), |(_, text)| Err(Rejection::Conflict(text)))
 }
 
 /// Rejects `changes` if a workload would publish the host port of another one.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::change::{PendingChange, classify_change};
 use super::checks::{
-    changed_manifests, check_ports, check_workloads, find_blocked_removal, plan_registry_change,
-    port_claims,
+    changed_manifests, check_ports, check_projects, check_workloads, find_blocked_removal,
+    plan_registry_change, port_claims,
 };
 use super::{Proposal, Reply, Verdict, control_plane, deploy};
 use crate::domain::catalog::Catalog;
@@ -49,7 +49,8 @@ impl Validator<'_> {
         }
         let mut changes = Vec::new();
         let mut applied = Vec::new();
-        let pruned = if apply.prune { self.records_to_prune(&apply) } else { Vec::new() };
+        check_projects(self.cx, &apply.manifests)?;
+        let pruned = self.records_to_prune(&apply);
         for (manifest, new_uid) in apply.manifests.into_iter().zip(apply.uids) {
             let key = manifest.key.clone();
             let is_control_plane = apply.control_plane.as_ref() == Some(&key);
@@ -141,10 +142,15 @@ impl Validator<'_> {
 
     /// Returns the workloads that `deploy --prune` removes: those that have the same source and
     /// application as an applied manifest, but no manifest in the request. Jobs created by `bargee
-    /// run` are never pruned, because they never came from a file.
+    /// run` are never pruned, because they never came from a file. Any deploy removes the first
+    /// replica of a Compose service that it scales, because the replica gets another name.
     fn records_to_prune(&self, apply: &Apply) -> Vec<&WorkloadRecord> {
         let kept: BTreeSet<&WorkloadKey> =
             apply.manifests.iter().map(|manifest| &manifest.key).collect();
+        let alternates = apply.manifests.iter().filter_map(|manifest| {
+            let record = self.cx.workloads.by_key(&manifest.alternate_key()?)?.record();
+            manifest.is_alternate_of(&record.manifest).then_some(record)
+        });
         let workloads = kept.iter().filter(|key| apply.control_plane.as_ref() != Some(**key));
         let applications: BTreeSet<&DnsLabel> = workloads.map(|key| &key.application).collect();
         let is_pruned = |record: &&WorkloadRecord| {
@@ -152,6 +158,9 @@ impl Validator<'_> {
             let is_missing = applications.contains(&key.application) && !kept.contains(key);
             is_missing && record.source == apply.source && record.one_off.is_none()
         };
+        if !apply.prune {
+            return alternates.filter(is_pruned).collect();
+        }
         self.cx.workloads.active().map(Workload::record).filter(is_pruned).collect()
     }
 

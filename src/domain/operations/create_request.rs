@@ -6,7 +6,7 @@ use crate::domain::ids::{EngineKind, ImageId};
 use crate::domain::ports;
 use crate::domain::protocol::CreateRequest;
 use crate::domain::record::ContainerRecord;
-
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
@@ -24,6 +24,7 @@ pub(crate) fn create_request(
         former_tag = Some(manifest.spec.image.clone()).filter(|image| !image.contains('@'));
         Arc::make_mut(&mut manifest).spec.image.clone_from(digest);
     }
+    ignore_unrelated_alternate(cx, &mut manifest);
     CreateRequest {
         name: container.name,
         manifest,
@@ -41,5 +42,19 @@ pub(crate) fn create_request(
         node: env.node.clone(),
         cluster_store: env.cluster_store.clone().filter(|_| workload.is_from_cluster()),
         engine,
+    }
+}
+
+/// Removes the alternate name from `manifest` if an unrelated workload has that name, so that the
+/// container does not mount the volumes of that workload.
+fn ignore_unrelated_alternate(cx: &Cx, manifest: &mut Arc<WorkloadManifest>) {
+    let mut alternates = cx.workloads.alternates(manifest);
+    if alternates.any(|other| !manifest.is_alternate_of(&other.record().manifest))
+        && let Some(compose) = &mut Arc::make_mut(manifest).spec.compose
+        && let Some(name) = compose.alternate_name.take()
+    {
+        for owners in compose.anonymous_volumes.values_mut() {
+            owners.retain(|owner| *owner != name);
+        }
     }
 }

@@ -5,6 +5,7 @@
 //! yields [`Decision::Nothing`].
 
 use super::{drain, network_owner};
+use crate::domain::ids::WorkloadKey;
 use crate::domain::reconcile::blocker::{Query, find_blocker};
 use crate::domain::reconcile::decision::{Decision, DependencyGate, plan_inspect};
 use crate::domain::reconcile::stop::{
@@ -28,6 +29,8 @@ pub struct PlanContext<'a> {
     pub engine_ready: bool,
     /// True if an earlier workload with the same name, or its container, is still being removed.
     pub old_workload_exists: bool,
+    /// The workload whose anonymous volumes this one takes over, if it still exists.
+    pub predecessor: Option<&'a WorkloadKey>,
     /// True if the application's network is being removed.
     pub network_being_removed: bool,
     /// The name of a container that was created for this workload name with another state database,
@@ -262,6 +265,9 @@ fn plan_running(workload: &Workload, inputs: &PlanContext) -> Decision {
 fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Blocker> {
     if inputs.old_workload_exists || inputs.network_being_removed {
         return Some(Blocker::OldWorkload);
+    }
+    if let Some(key) = inputs.predecessor {
+        return Some(Blocker::Predecessor(key.clone()));
     }
     let name = inputs.foreign_container.filter(|_| workload.record().current.is_none())?;
     Some(Blocker::ForeignContainer(name.to_owned()))

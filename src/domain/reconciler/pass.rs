@@ -207,11 +207,13 @@ impl Reconciler {
             is_in_use && other.uid() != workload.uid()
         };
         let waits_for_orphan = workload.has_no_container() && self.engine.has_running_orphan(key);
+        let mut alternates = self.cx.workloads.alternates(&workload.record().manifest);
         PlanContext {
             context: self.cx.env.context(),
             engine_ready: self.engine.is_ready(),
             old_workload_exists: is_active
                 && (waits_for_orphan || self.cx.workloads.being_removed(key).next().is_some()),
+            predecessor: alternates.find(|one| workload.takes_over_from(one)).map(Workload::key),
             network_being_removed: self.gc.is_removing_network(&key.application),
             foreign_container: self.engine.foreign_container(&self.cx, key),
             last_of_application: !is_active

@@ -4,6 +4,10 @@
 //! belongs to one container. bargee mounts its own anonymous volume there instead. Its name is
 //! derived from the workload's name and the path, so every container of the workload gets the same
 //! volume and no data has to be carried over. The names are a stored format and must never change.
+//!
+//! The data of a Compose service can be under several names, because scaling renames its first
+//! replica, and because a path that the Compose file lists gets a named volume. A container mounts
+//! the first of the [`compose_candidates`] that exists, so no volume is ever copied or renamed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +15,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use sha2::{Digest, Sha256};
 
 use super::container::{OwnerLabels, label};
-use super::inventory::{volume_parts, volume_prefix};
-use crate::domain::ids::{Uid, WorkloadKey};
-use crate::domain::spec::Spec;
+use super::inventory::{StoredVolume, volume_parts, volume_prefix};
+use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
+use crate::domain::spec::{Spec, WorkloadManifest};
+use crate::util::text::{hex, truncate};
 
 /// The longest name of an anonymous volume. Engines use the name as a directory name.
 const MAX_NAME_BYTES: usize = 240;
@@ -28,6 +33,8 @@ pub struct VolumeOwner {
     prefix: String,
     /// The engine's names of the named volumes that are deleted with the workload as well.
     named: Vec<String>,
+    /// The [`compose_candidates`] for each path at which the workload has an anonymous volume.
+    candidates: Vec<Vec<String>>,
 }
 
 impl VolumeOwner {
@@ -40,12 +47,28 @@ impl VolumeOwner {
             prefix.push('.');
             prefix.extend(uid.as_str().chars().take(8));
         }
-        Self { prefix, named: Vec::new() }
+        Self { prefix, named: Vec::new(), candidates: Vec::new() }
     }
 
     /// Makes the workload also own the named volumes that have these names on the engine.
     pub fn with_named(self, named: Vec<String>) -> Self {
         Self { named, ..self }
+    }
+
+    /// Makes a Compose workload also own the volumes that it mounts under other names: those that
+    /// `manifest` declares as its own, and those at the image's `VOLUME` `paths`.
+    pub fn with_compose<'a>(
+        self,
+        manifest: &'a WorkloadManifest,
+        paths: impl IntoIterator<Item = &'a String>,
+    ) -> Self {
+        let Some(compose) = &manifest.spec.compose else { return self };
+        let declared = &compose.anonymous_volumes;
+        let is_own = |path: &&String| {
+            declared.get(*path).is_none_or(|owners| owners.first() == Some(&manifest.key.name))
+        };
+        let paths = declared.keys().chain(paths).filter(is_own);
+        Self { candidates: paths.map(|path| compose_candidates(manifest, path)).collect(), ..self }
     }
 
     /// Returns the owner of a container's anonymous volumes, or `None` if the container is not
@@ -70,11 +93,60 @@ impl VolumeOwner {
         name
     }
 
-    /// Returns true if the engine's volume `name` belongs to this workload.
+    /// Returns the volumes among `all` that belong to this workload.
+    pub fn select<'a>(&self, all: &'a [StoredVolume]) -> Vec<&'a StoredVolume> {
+        let exists = |name: &&String| all.iter().any(|volume| volume.name == **name);
+        let used: Vec<&String> =
+            self.candidates.iter().filter_map(|names| names.iter().find(exists)).collect();
+        all.iter().filter(|one| self.owns(&one.name) || used.contains(&&one.name)).collect()
+    }
+
+    /// Returns true if the engine's volume `name` belongs to this workload by its name alone.
     pub fn owns(&self, name: &str) -> bool {
         name.strip_prefix(&self.prefix).is_some_and(|path| path.starts_with('_'))
             || self.named.iter().any(|named| named == name)
     }
+}
+
+/// Returns the engine's names of the volumes that may hold the data which a Compose workload has at
+/// `path`, best first. The first is the one to create if none exists. Returns nothing for another
+/// workload, or if `manifest` mounts something other than an anonymous volume at `path`.
+pub fn compose_candidates(manifest: &WorkloadManifest, path: &str) -> Vec<String> {
+    let WorkloadManifest { key, spec, .. } = manifest;
+    let Some(compose) = &spec.compose else { return Vec::new() };
+    let prefix = volume_prefix(&key.application);
+    let declared = |name: &DnsLabel| format!("{prefix}{}", compose_name(name.as_str(), path));
+    let from_image = |name: &DnsLabel| {
+        let key = WorkloadKey { application: key.application.clone(), name: name.clone() };
+        VolumeOwner::new(&key, None).volume_name(path)
+    };
+    let Some(mount) = spec.mounts.iter().find(|mount| normalize(&mount.target) == normalize(path))
+    else {
+        let owners = [&key.name].into_iter().chain(&compose.alternate_name);
+        return owners.flat_map(|name| [from_image(name), declared(name)]).collect();
+    };
+    let owners = compose.anonymous_volumes.get(path).into_iter().flatten();
+    let names: Vec<_> = owners.flat_map(|name| [declared(name), from_image(name)]).collect();
+    if names.first() == mount.volume_name(&prefix).as_ref() { names } else { Vec::new() }
+}
+
+/// Returns a name such as `db_var-lib-data` for the named volume that stands for an anonymous
+/// volume of a Compose file. If `target` cannot be recovered from the name, its hash is appended.
+pub fn compose_name(workload: &str, target: &str) -> String {
+    const MAX_PATH_BYTES: usize = 48;
+    let path = target.trim_start_matches('/');
+    let is_kept = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let name = truncate(path, MAX_PATH_BYTES).replace(|c| !is_kept(c), "-");
+    if name.replace('-', "/") == path {
+        return format!("{workload}_{name}");
+    }
+    format!("{workload}_{name}.{}", hex(&Sha256::digest(path)[..4]))
+}
+
+/// Returns true if the engine's volume `name` has the [`compose_name`] of some workload for `path`.
+pub fn has_compose_name(name: &str, path: &str) -> bool {
+    let Some((_, name)) = volume_parts(name) else { return false };
+    name.split_once('_').is_some_and(|(owner, _)| compose_name(owner, &normalize(path)) == name)
 }
 
 /// The workload and path that an anonymous volume was created for.
@@ -147,7 +219,7 @@ pub fn normalize(path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::ids::DnsLabel;
+    use crate::domain::spec::{ComposeService, Mount, MountSource};
 
     fn owner(name: &str, temporary: Option<&str>) -> VolumeOwner {
         let label = |text| DnsLabel::parse(text).unwrap();
@@ -174,6 +246,30 @@ mod tests {
         let name = |last| owner("db", None).volume_name(&format!("/{}/{last}", "x".repeat(300)));
         assert_ne!(name("a"), name("b"));
         assert_eq!(name("a").len(), MAX_NAME_BYTES);
+    }
+
+    #[test]
+    fn compose_workload_owns_only_the_volume_that_it_mounts() {
+        let label = |text| DnsLabel::parse(text).unwrap();
+        let mut spec = Spec::new("a");
+        spec.mounts = [("db-1_own", "/own"), ("web_shared", "/shared"), ("named", "/named")]
+            .map(|(name, path)| Mount::new(MountSource::Volume(name.into()), path))
+            .into();
+        spec.compose = Some(Box::new(ComposeService {
+            project: "shop".into(),
+            alternate_name: Some(label("db")),
+            anonymous_volumes: BTreeMap::from([
+                ("/own".into(), vec![label("db-1"), label("db")]),
+                ("/shared".into(), vec![label("web")]),
+            ]),
+        }));
+        let key = WorkloadKey { application: label("shop"), name: label("db-1") };
+        let manifest = WorkloadManifest { key, labels: <_>::default(), spec, json: "{}".into() };
+        let all = ["_db_own", "db-1_image", "_db_image", "web_shared", "named", "_db_named"]
+            .map(|name| StoredVolume { name: format!("bargee-shop.{name}"), path: String::new() });
+        let paths = ["/image", "/shared", "/named"].map(String::from);
+        let owner = owner("db-1", None).with_compose(&manifest, &paths);
+        assert_eq!(owner.select(&all), [&all[0], &all[1]]);
     }
 
     #[test]

@@ -387,6 +387,10 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.models.items"),
     emulated("spec.models.items[].name"),
     emulated("spec.knowledge"),
+    emulated("spec.compose"),
+    emulated("spec.compose.project"),
+    emulated("spec.compose.alternateName"),
+    emulated("spec.compose.anonymousVolumes"),
 ];
 
 /// The log options that Podman applies. It silently ignores those of Docker's log drivers.

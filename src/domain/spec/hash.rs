@@ -35,6 +35,8 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         // These only affect what the agent does.
         registry: _, pull: _, restart: _, rerun: _, update: _, stop: _, depends_on: _,
         schedule: _,
+        // An existing container already has its volumes.
+        compose: _,
         // Limits are changed in place.
         resources: _,
     } = spec;

@@ -1,6 +1,8 @@
 //! Desired state: what a manifest says about a workload or a registry, after validation.
 
+pub mod ambiguity;
 mod catalog;
+mod compose;
 mod dependency;
 pub mod engine_support;
 pub mod hash;
@@ -15,6 +17,7 @@ mod update;
 pub mod workload;
 
 pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, ItemSpec};
+pub use compose::ComposeService;
 pub use dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
 pub use engine_support::{FieldSupport, Support};
 pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};

@@ -9,6 +9,7 @@ use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{CatalogMounts, ItemKey};
+use super::compose::ComposeService;
 use super::dependency::Dependency;
 use super::health_check::HealthCheck;
 use super::image_ref;
@@ -75,6 +76,25 @@ impl WorkloadManifest {
             }
         }
         Cow::Owned(merged)
+    }
+
+    /// Returns the name of the Compose project that the workload belongs to, if any.
+    pub fn compose_project(&self) -> Option<&str> {
+        Some(&self.spec.compose.as_ref()?.project)
+    }
+
+    /// Returns the `application/name` that the first replica of a Compose service has at the other
+    /// scale.
+    pub fn alternate_key(&self) -> Option<WorkloadKey> {
+        let name = self.spec.compose.as_ref()?.alternate_name.clone()?;
+        Some(WorkloadKey { application: self.key.application.clone(), name })
+    }
+
+    /// Returns true if both manifests are the first replica of one Compose service, at different
+    /// scales.
+    pub fn is_alternate_of(&self, other: &Self) -> bool {
+        let names = |one: &Self, other: &Self| one.alternate_key().as_ref() == Some(&other.key);
+        names(self, other) && names(other, self)
     }
 }
 
@@ -146,6 +166,8 @@ pub struct Spec {
     pub schedule: u32,
     /// The container's log driver and log size limits.
     pub log: LogSpec,
+    /// The Compose service that the workload was converted from, if any.
+    pub compose: Option<Box<ComposeService>>,
 }
 
 /// An image to pull: its reference, its platform and the registry to log in to.
@@ -462,6 +484,7 @@ impl Spec {
             depends_on: BTreeMap::new(),
             schedule: limits::DEFAULT_SCHEDULE,
             log: LogSpec::default(),
+            compose: None,
         }
     }
 

@@ -8,6 +8,7 @@ use super::change_log::ChangeLog;
 use super::queue::PriorityQueue;
 use crate::domain::ids::{ContainerId, DnsLabel, Uid, WorkloadKey, format_names};
 use crate::domain::record::Desired;
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 
@@ -128,6 +129,16 @@ impl WorkloadTable {
         self.select(self.removals.get(key).into_iter().flatten())
     }
 
+    /// Returns the workloads, including those being removed, that have the alternate name of the
+    /// Compose workload `manifest`.
+    pub fn alternates<'a>(
+        &'a self,
+        manifest: &WorkloadManifest,
+    ) -> impl Iterator<Item = &'a Workload> + use<'a> {
+        let keys = manifest.alternate_key().into_iter();
+        keys.flat_map(move |key| self.being_removed(&key).chain(self.by_key(&key)))
+    }
+
     /// Returns all workloads of an application, with those that are being removed last.
     pub fn of_application<'a>(
         &'a self,
@@ -152,8 +163,8 @@ impl WorkloadTable {
         self.mark(&uid);
     }
 
-    /// Removes a workload, and queues for reconciliation any new workload of the same name that was
-    /// waiting for the removal.
+    /// Removes a workload, and queues for reconciliation any new workload that was waiting for the
+    /// removal: one of the same name, or the same Compose replica at another scale.
     pub fn remove(&mut self, uid: &Uid) -> Option<Box<Workload>> {
         self.set_requeue(uid, None);
         self.changes.record(uid, self.all.len());
@@ -162,6 +173,13 @@ impl WorkloadTable {
         self.by_container.retain(|_, owner| owner != uid);
         self.unindex_key(workload.key(), uid);
         self.mark_key(workload.key());
+        // Derive the other names, because a manifest from an older agent has no alternate name.
+        let key = workload.key().to_string();
+        let alternates =
+            [key.strip_suffix("-1").unwrap_or_default().to_owned(), format!("{key}-1")];
+        for key in alternates.iter().filter_map(|key| WorkloadKey::parse(key).ok()) {
+            self.mark_key(&key);
+        }
         Some(workload)
     }
 

@@ -27,6 +27,8 @@ pub enum Blocker {
     Volume(String),
     /// A workload with the same name, or the network of the application, is still being removed.
     OldWorkload,
+    /// This workload is the same Compose replica at another scale, and still has its volumes.
+    Predecessor(WorkloadKey),
     /// The container with this name belongs to the workload, but was created by an agent with a
     /// different state store.
     ForeignContainer(String),
@@ -54,6 +56,11 @@ impl fmt::Display for Blocker {
             Self::OldWorkload => {
                 f.write_str("an earlier workload with this name or network is still being removed")
             }
+            Self::Predecessor(key) => write!(
+                f,
+                "waiting for the removal of {key}, to take over its anonymous volumes; if it is \
+                 not being removed, deploy with --prune"
+            ),
             Self::ForeignContainer(name) => write!(
                 f,
                 "container {name} was created by an agent with a different database; restore \

@@ -41,8 +41,12 @@ pub fn anonymous_volume_usage(
     let name = UserName::Workload(key.clone());
     let has_container = containers.iter().any(|container| container.name == name);
     let will_create = !has_container || !status.rollout.kept_images.is_empty();
-    let owners = [VolumeOwner::new(key, None), VolumeOwner::new(key, Some(&status.uid))];
-    let names = volumes.iter().map(|volume| &volume.name);
-    let needed = names.filter(|name| will_create && owners.iter().any(|owner| owner.owns(name)));
-    ResourceUser { name, image: String::new(), volumes: needed.cloned().collect() }
+    let owners = [
+        VolumeOwner::new(key, None)
+            .with_compose(&status.manifest, &status.container.anonymous_volumes),
+        VolumeOwner::new(key, Some(&status.uid)),
+    ];
+    let needed = owners.iter().filter(|_| will_create).flat_map(|owner| owner.select(volumes));
+    let volumes = needed.map(|volume| volume.name.clone()).collect();
+    ResourceUser { name, image: String::new(), volumes }
 }

@@ -174,7 +174,7 @@ pub enum Reason {
     WaitingForDependency,
     /// A stop, removal or update waits for dependent workloads.
     WaitingForDependents,
-    /// A previous workload with this name or network is still being removed.
+    /// A previous workload with this name, network or anonymous volumes is not removed yet.
     WaitingForRemoval,
     /// Another workload has not released a host port yet.
     WaitingForHostPort,

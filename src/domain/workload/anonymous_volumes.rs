@@ -2,8 +2,11 @@
 
 use super::{Slot, Workload};
 use crate::domain::ids::Source;
+use crate::domain::record::Desired;
 use crate::domain::runtime::ContainerDetails;
-use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
+use crate::domain::runtime::anonymous_volume::{
+    VolumeCleanup, VolumeOwner, has_compose_name, normalize,
+};
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::spec::MountSource;
 
@@ -26,7 +29,8 @@ impl Workload {
     /// Identifies the volumes that may be deleted with the workload: its anonymous volumes, and
     /// after `bargee controlplane delete --volumes` also its named volumes.
     pub fn volume_owner(&self) -> VolumeOwner {
-        let owner = VolumeOwner::new(self.key(), self.is_auto_removed().then_some(self.uid()));
+        let owner = VolumeOwner::new(self.key(), self.is_auto_removed().then_some(self.uid()))
+            .with_compose(&self.record.manifest, &self.record.anonymous_volumes);
         if self.record.source != Source::ControlPlane || !self.record.remove_volumes {
             return owner;
         }
@@ -39,10 +43,37 @@ impl Workload {
         owner.with_named(named.collect())
     }
 
+    /// Returns true if the workload must not start for the first time before `alternate`, which has
+    /// its alternate name, is gone. Until then, `alternate` may write to the volumes that the
+    /// workload takes over.
+    pub fn takes_over_from(&self, alternate: &Self) -> bool {
+        let manifest = &alternate.record.manifest;
+        // A manifest from an older agent does not say which Compose service it belongs to.
+        let may_be_same_service =
+            manifest.spec.compose.is_none() && alternate.has_anonymous_volumes();
+        !self.ran_before()
+            && (alternate.record.desired == Desired::Deleted
+                || self.record.manifest.is_alternate_of(manifest)
+                || may_be_same_service)
+    }
+
+    /// Returns true if the workload has an image's volume, or an anonymous one of a Compose file.
+    fn has_anonymous_volumes(&self) -> bool {
+        let prefix = volume_prefix(&self.key().application);
+        !self.record.anonymous_volumes.is_empty()
+            || self.record.manifest.spec.mounts.iter().any(|mount| {
+                let name = mount.volume_name(&prefix);
+                name.is_some_and(|name| has_compose_name(&name, &mount.target))
+            })
+    }
+
     /// Records the image `VOLUME` paths at which an inspected container has a volume.
     pub(super) fn record_anonymous_volumes(&mut self, details: &ContainerDetails) {
         for path in &details.anonymous_volumes {
-            if !self.record.anonymous_volumes.contains(path) {
+            // A named volume of the manifest can have a name that looks like an anonymous one's.
+            let mut mounts = self.record.manifest.spec.mounts.iter();
+            let is_declared = mounts.any(|mount| normalize(&mount.target) == *path);
+            if !is_declared && !self.record.anonymous_volumes.contains(path) {
                 self.record.edit().anonymous_volumes.insert(path.clone());
             }
         }

@@ -56,7 +56,7 @@ impl Workload {
 
     /// Returns true if the workload has run before. In that case everything it needs to start once
     /// existed, so anything that is missing now is likely to come back.
-    pub(super) fn ran_before(&self) -> bool {
+    pub fn ran_before(&self) -> bool {
         let exit = self.record.runs.last_exit.as_ref();
         self.record.current_run().is_some() || exit.is_some_and(|exit| exit.started_at_ns.is_some())
     }

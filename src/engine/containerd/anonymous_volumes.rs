@@ -11,6 +11,7 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::json;
@@ -22,9 +23,10 @@ use super::{Containerd, runtime_spec};
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{ContainerNotFound, InvalidSpec, Transient};
 use crate::domain::runtime::anonymous_volume::{
-    VolumeOrigin, VolumeOwner, normalize, uncovered_paths,
+    VolumeOrigin, VolumeOwner, compose_candidates, has_compose_name, normalize, uncovered_paths,
 };
 use crate::domain::runtime::{ContainerState, ContainerSummary, EngineResult};
+use crate::domain::spec::MountSource;
 use crate::os::{atomic_file, sync};
 
 /// Whether a directory that the CRI created for a `VOLUME` path may hold data from the container.
@@ -54,14 +56,13 @@ impl OciMounts {
     /// Returns the image `VOLUME` paths at which the container has a volume, whether its directory
     /// still belongs to the CRI or the agent has taken it over.
     pub fn anonymous_volume_paths(&self) -> Vec<String> {
-        let is_adopted = |source: &str| source.rsplit('/').next().and_then(VolumeOrigin::parse);
-        let mounts = self.mounts.iter();
-        mounts
-            .filter(|mount| {
-                cri_owner(&mount.source).is_some() || is_adopted(&mount.source).is_some()
-            })
-            .map(|mount| normalize(&mount.destination))
-            .collect()
+        let is_anonymous = |mount: &&OciMount| {
+            let name = mount.source.rsplit('/').next().unwrap_or_default();
+            cri_owner(&mount.source).is_some()
+                || VolumeOrigin::parse(name).is_some()
+                || has_compose_name(name, &mount.destination)
+        };
+        self.mounts.iter().filter(is_anonymous).map(|mount| normalize(&mount.destination)).collect()
     }
 }
 
@@ -104,7 +105,7 @@ impl Containerd {
         let paths = uncovered_paths(&new.manifest.spec, declared);
         let owner = VolumeOwner::from_labels(&new.labels);
         let Some((owner, first)) = owner.zip(paths.first()) else { return Ok(Vec::new()) };
-        let dirs = self.anonymous_volume_dirs()?.ok_or_else(|| {
+        self.anonymous_volume_dirs()?.ok_or_else(|| {
             let message = format!(
                 "the image declares the volume {first}, whose data cannot be kept without access \
                  to containerd's data directory; mount a volume or tmpfs there in the manifest"
@@ -113,15 +114,37 @@ impl Containerd {
         })?;
         let mut mounts = Vec::new();
         for container_path in paths {
-            let dir = dirs.volume_dir(&owner.volume_name(&container_path));
-            let host_path = dir.display().to_string();
-            let failed =
-                |error| rpc.error(Transient, format!("failed to read {host_path}: {error}"));
-            if dir.try_exists().map_err(failed)? {
+            let mut names = compose_candidates(&new.manifest, &container_path);
+            names.push(owner.volume_name(&container_path));
+            if let Some(host_path) = self.first_existing_volume(&names)? {
                 mounts.push(cri::Mount { container_path, host_path, ..Default::default() });
             }
         }
         Ok(mounts)
+    }
+
+    /// Returns `new` with a bind mount for each anonymous volume of a Compose file whose data
+    /// already exists, possibly under another name than the manifest's.
+    pub(crate) fn resolve_compose_volumes(&self, new: &NewContainer) -> EngineResult<NewContainer> {
+        let mut resolved = new.clone();
+        for (index, mount) in new.manifest.spec.mounts.iter().enumerate() {
+            let names = compose_candidates(&new.manifest, &mount.target);
+            if let Some(path) = self.first_existing_volume(&names)? {
+                Arc::make_mut(&mut resolved.manifest).spec.mounts[index].source =
+                    MountSource::Host { path, mounted: false };
+            }
+        }
+        Ok(resolved)
+    }
+
+    /// Returns the directory of the first of the volumes `names` that exists.
+    fn first_existing_volume(&self, names: &[String]) -> EngineResult<Option<String>> {
+        for name in names {
+            if let Some(volume) = self.find_volume(name)? {
+                return Ok(Some(volume.path));
+            }
+        }
+        Ok(None)
     }
 
     /// Moves the `VOLUME` directories of the listed containers that have run out of the CRI's

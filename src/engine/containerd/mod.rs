@@ -185,7 +185,10 @@ impl Containerd {
     }
 
     pub(super) fn find_volume(&self, name: &str) -> EngineResult<Option<StoredVolume>> {
-        self.dirs.find_volume(name)
+        if VolumeOrigin::parse(name).is_none() {
+            return self.dirs.find_volume(name);
+        }
+        self.anonymous_volume_dirs()?.map_or(Ok(None), |dirs| dirs.find_volume(name))
     }
 
     pub(super) fn remove_volume(&self, name: &str) -> EngineResult<()> {

@@ -22,7 +22,8 @@ use crate::domain::ids::ContainerId;
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{ImageNotFound, InvalidSpec};
 use crate::domain::runtime::anonymous_volume::{
-    VolumeOrigin, VolumeOwner, has_random_name, is_anonymous, normalize, uncovered_paths,
+    VolumeOrigin, VolumeOwner, compose_candidates, has_compose_name, has_random_name, is_anonymous,
+    normalize, uncovered_paths,
 };
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineResult};
@@ -107,16 +108,35 @@ impl Docker {
         spec.image = reference;
         for mount in &mut spec.mounts {
             if let Some(name) = mount.volume_name(&new.volume_prefix) {
-                mount.source = MountSource::Volume(name);
+                let existing = self.existing_compose_volume(new, &mount.target)?;
+                mount.source = MountSource::Volume(existing.unwrap_or(name));
             }
         }
         let Some(owner) = VolumeOwner::from_labels(&new.labels) else { return Ok(resolved) };
         let declared = image.config.and_then(|config| config.volumes).unwrap_or_default();
         for target in uncovered_paths(spec, declared.keys()) {
-            let source = MountSource::Volume(self.volume_to_mount(owner.volume_name(&target))?);
-            spec.mounts.push(Mount::new(source, target));
+            let name = match self.existing_compose_volume(new, &target)? {
+                Some(name) => name,
+                None => self.volume_to_mount(owner.volume_name(&target))?,
+            };
+            spec.mounts.push(Mount::new(MountSource::Volume(name), target));
         }
         Ok(resolved)
+    }
+
+    /// Returns the volume that already holds the data of a Compose service at `path`, if any.
+    fn existing_compose_volume(
+        &self,
+        new: &NewContainer,
+        path: &str,
+    ) -> EngineResult<Option<String>> {
+        for name in compose_candidates(&new.manifest, path) {
+            let is_legacy = self.legacy_volumes.listed.lock().contains_key(&name);
+            if is_legacy || self.find_volume(&name)?.is_some() {
+                return self.volume_to_mount(name).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the image for a new container, and the reference to create the container with. That
@@ -283,7 +303,9 @@ impl Docker {
 
 /// Returns the paths at which a container has an anonymous volume or a legacy volume.
 pub(super) fn paths(mounts: &[MountPoint]) -> Vec<String> {
-    let mounts = mounts.iter().filter(|mount| is_anonymous(&mount.name));
+    let mounts = mounts.iter().filter(|mount| {
+        is_anonymous(&mount.name) || has_compose_name(&mount.name, &mount.destination)
+    });
     mounts.map(|mount| normalize(&mount.destination)).collect()
 }
 

@@ -147,3 +147,27 @@ fn containerd_accepts_aliases_on_the_application_network() {
     let text = workload("  networks: {default: {aliases: [db]}}\n  expose: [80]\n");
     assert_eq!(errors(&text, Some(EngineKind::Containerd)), []);
 }
+
+#[test]
+fn host_name_of_two_applications_on_a_shared_network_gets_a_warning() {
+    let workload = |key: &str, networks: &str| WorkloadManifest {
+        key: crate::domain::ids::WorkloadKey::parse(key).unwrap(),
+        ..accepted(&workload(&format!("  networks: {{{networks}}}\n")))
+    };
+    let shared = "proxy: {external: true}";
+    let web = workload("shop/web", &format!("default: {{}}, {shared}"));
+    let db = workload("shop/db", "default: {}");
+    for (other, networks, expected) in [
+        ("blog/db", shared, 1),
+        ("blog/web", "front: {engineName: proxy}", 1),
+        ("blog/pg", "proxy: {external: true, aliases: [db]}", 1),
+        ("blog/pg", shared, 0),
+        ("blog/db", "proxy: {}", 0),
+        ("shop/pg", "proxy: {external: true, aliases: [web]}", 0),
+    ] {
+        let other = workload(other, networks);
+        let warnings = crate::domain::spec::ambiguity::host_name_warnings;
+        assert_eq!(warnings(&[&other], vec![&web, &db]).len(), expected, "{networks}");
+        assert_eq!(warnings(&[&web, &db], vec![&other]).len(), expected, "{networks}");
+    }
+}

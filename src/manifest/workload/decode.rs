@@ -10,9 +10,9 @@ use super::{
 use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
-    CatalogItem, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources, RestartPolicy,
-    RestartSpec, Spec, StopSpec, StringMap, UpdateSpec, UpdateStrategy, WorkloadManifest,
-    engine_support, image_ref, string_map,
+    CatalogItem, ComposeService, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources,
+    RestartPolicy, RestartSpec, Spec, StopSpec, StringMap, UpdateSpec, UpdateStrategy,
+    WorkloadManifest, engine_support, image_ref, string_map,
 };
 use crate::limits::{DEFAULT_SCHEDULE, MIN_STABLE_MS, MIN_UPDATE_PERIOD_MS, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
@@ -244,6 +244,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         catalog: catalog::mounts(&members, context),
         resources: members.or_default("resources", resources),
         log: members.or_default("log", log),
+        compose: members.optional("compose", compose).map(Box::new),
         rerun: members.or_default("rerun", |field| rerun(field, policy)),
         update: members.or_default("update", |field| update(field, pull)),
         stop: members.or_default("stop", stop),
@@ -274,6 +275,22 @@ fn registry_name(field: &Field, context: &ParseContext) -> Option<DnsLabel> {
         return field.reject(message);
     }
     label(field)
+}
+
+/// Decodes `spec.compose`.
+fn compose(field: &Field) -> Option<ComposeService> {
+    let members = field.members(&schema::COMPOSE)?;
+    let project = members.required("project", |field| {
+        field.parse_opt("a Compose project name such as my_shop", |text| {
+            strings::is_object_name(text).then(|| text.to_owned())
+        })
+    });
+    let alternate_name = members.optional("alternateName", label);
+    let anonymous_volumes = members.or_default("anonymousVolumes", |field| {
+        let owners = |list: &Field| list.list_of("a list of workloads", |_, item| label(item));
+        field.map_of("a mapping such as {/data: [db, db-1]}", |_| None, owners)
+    });
+    members.if_valid(ComposeService { project: project?, alternate_name, anonymous_volumes })
 }
 
 /// Decodes `spec.restart`: either just a policy such as `always`, or a mapping.

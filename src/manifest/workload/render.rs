@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
-    Check, EnvFile, HealthCheck, ItemKind, LogSpec, Resources, RestartSpec, SecurityContext, Spec,
-    StopSpec, StringMap, Ulimit, UpdateSpec,
+    Check, ComposeService, EnvFile, HealthCheck, ItemKind, LogSpec, Resources, RestartSpec,
+    SecurityContext, Spec, StopSpec, StringMap, Ulimit, UpdateSpec,
 };
 use crate::manifest::enums;
 use crate::util::size::format_size;
@@ -95,7 +95,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
         runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
         restart, rerun, update, stop, health_check, resources, security_context,
-        depends_on, schedule, log,
+        depends_on, schedule, log, compose,
     } = spec;
     let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy } = restart;
     let restart = Object::default()
@@ -144,6 +144,15 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("dependsOn", depends::render(depends_on, &key.application))
         .with("schedule", schedule)
         .with("log", log)
+        .with("compose", compose.as_deref().map(compose_json))
+}
+
+fn compose_json(compose: &ComposeService) -> Object {
+    let ComposeService { project, alternate_name, anonymous_volumes } = compose;
+    Object::default()
+        .with("project", project)
+        .with("alternateName", alternate_name)
+        .with("anonymousVolumes", anonymous_volumes)
 }
 
 /// Renders `spec.update` without its defaults, so that manifests which an older agent has stored

@@ -119,3 +119,19 @@ fn compose_services_that_are_not_deployed_are_skipped() {
         }
     }
 }
+
+#[test]
+fn workloads_of_another_project_with_the_same_application_are_kept() {
+    let text = "{apiVersion: bargee/v1, kind: Workload, metadata: {name: db, application: my-app}, \
+                spec: {image: a, compose: {project: my_app}}}";
+    let manifest = Arc::new(manifest::parse_stored(text).unwrap());
+    let db = WorkloadStatus { manifest, ..view("my-app", "db", DB) };
+    let server = serve(FakeBackend::new().with([db]));
+    server.fake.set(|state| state.removes_at_once = true);
+    let delete = |options: &str| {
+        let terminal = Terminal { stdin: "services: {db: {image: a}}", ..Terminal::of(&server) };
+        terminal.run(&format!("delete -f - {options}")).exit
+    };
+    assert_eq!([delete("-p my-app"), delete("-p my-app --volumes")], [5, 5]);
+    assert_eq!(delete("-p my_app"), 0);
+}

@@ -58,3 +58,48 @@ fn data_outlives_containers_until_the_user_deletes_it() {
     assert_eq!(volume_paths(&agent, &application), [""; 0]);
     agent.ok(&["image", "rm", IMAGE]);
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn data_follows_a_compose_service_that_is_scaled_or_declares_the_path() {
+    const IMAGE: &str = "archive.test/shop/compose-volumes:1";
+    let agent = Agent::on(shared());
+    let file = agent.data_dir().join("image.tar");
+    write_file(&file, &archive_with_volumes(IMAGE));
+    agent.ok(&["image", "load", file.to_str().unwrap()]);
+    // The data at /data starts in the image's volume, and that at /empty in a declared one.
+    let steps = [
+        ("db", "volumes: [/empty]"),
+        ("db", "volumes: [/data, /empty]"),
+        ("db-1", "volumes: [/data, /empty], scale: 2"),
+        ("db-1", "scale: 2"),
+        ("db", ""),
+    ];
+    for (step, (first, keys)) in steps.into_iter().enumerate() {
+        let line = format!(
+            "echo -n {step} | /busybox tee -a /data/log /empty/log; exec /busybox sleep 9999"
+        );
+        let project = format!(
+            "name: follow\nservices: {{db: {{image: '{IMAGE}', network_mode: host, \
+             stop_signal: SIGKILL, command: [/busybox, sh, -c, '{line}'], {keys}}}}}"
+        );
+        let args = ["deploy", "-f", "-"];
+        agent.run_with_stdin(&args, &project).expect(0, &args);
+        let logs = |name: &str| {
+            crate::support::until(format_args!("{name} to write step {step}"), || {
+                let read = ["exec", name, "--", "/busybox", "cat", "/data/log", "/empty/log"];
+                let text = agent.run(&read).out;
+                (text.matches(&step.to_string()).count() == 2).then_some(text)
+            })
+        };
+        assert_eq!(logs(first), "01234"[..=step].repeat(2));
+        if first == "db-1" {
+            assert_eq!(logs("db-2"), "01234"[2..=step].repeat(2));
+        }
+    }
+    agent.ok(&["rm", "--volumes", "db", "db-2"]);
+    let volumes: List<Volume> = agent.json(&["volume", "ls"]);
+    let kept: Vec<_> = volumes.items.iter().filter(|it| it.application == "follow").collect();
+    assert!(kept.is_empty(), "{kept:?}");
+    agent.ok(&["image", "rm", IMAGE]);
+}

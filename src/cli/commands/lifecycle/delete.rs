@@ -7,7 +7,7 @@ use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::input::{Contents, InputArgs};
 use crate::cli::scope::Scope;
-use crate::cli::{text, volumes};
+use crate::cli::{compose_checks, text, volumes};
 
 const HELP: &str = "\
 Dependent workloads are removed first. Registries, models and other objects in the files are kept. \
@@ -42,13 +42,17 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let scope = Scope::without_node(self.cluster);
         let deletes_named_volumes = self.volumes && !self.cluster;
-        let Contents { workloads: keys, services, other_objects, volumes: declared } =
+        let Contents { workloads: keys, services, project, other_objects, volumes: declared } =
             match deletes_named_volumes {
                 true => self.input.read(cx.io)?.validate(cx.io, &scope, None)?,
                 false => self.input.read_names(cx.io, &scope)?,
             };
         let mut existing = scope.list(cx).map_err(|error| scope.error(error))?;
         existing.retain(|workload| keys.contains(&workload.key()));
+        if let Some(project) = project {
+            let own = existing.iter().filter(|workload| services.contains(&workload.key()));
+            compose_checks::reject_other_project(&project, own)?;
+        }
         let order = stages::plan(&existing, &[], Action::Remove).into_iter().flatten();
         let names: Vec<_> = order.map(|target| target.name).collect();
         let mut errors = ErrorCollector::new(cx.io.stderr_style());

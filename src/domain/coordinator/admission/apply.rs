@@ -17,6 +17,7 @@ use crate::domain::dependencies::cycle;
 use crate::domain::dependencies::warnings::missing_health_checks;
 use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::{AppliedRegistry, Change, Rejection};
+use crate::domain::spec::ambiguity::{host_name_warnings, project_conflict};
 use crate::domain::spec::hash::needs_new_container;
 use crate::domain::spec::{OnUpdate, RestartPolicy, WorkloadManifest};
 use crate::limits;
@@ -46,24 +47,29 @@ pub(super) fn apply(
         updated.push((workload, manifest));
     }
     let mut all = active_workloads(view);
-    if request.prune {
-        let kept: BTreeSet<_> = updated.iter().map(|(_, manifest)| &manifest.key).collect();
-        let applications: BTreeSet<_> = kept.iter().map(|key| &key.application).collect();
-        for (key, (workload, _)) in active_workloads(view) {
-            let is_missing = applications.contains(&key.application) && !kept.contains(key);
-            // A job of `bargee run` has no manifest file, so it is never pruned.
-            if is_missing && workload.one_off.is_none() {
-                let deletion = Some(Deletion::default());
-                let removed = ClusterWorkload { deletion, ..workload.clone() };
-                proposal.set_workload(key, &removed, Change::Removed)?;
-                all.remove(key);
-            }
+    let applied: Vec<_> = updated.iter().map(|(_, manifest)| *manifest).collect();
+    if let Some((_, text)) = project_conflict(applied.clone(), all.values().map(|one| one.1)) {
+        return Err(Rejection::Conflict(text));
+    }
+    let kept: BTreeMap<_, _> = applied.iter().map(|manifest| (&manifest.key, *manifest)).collect();
+    let applications: BTreeSet<_> = kept.keys().map(|key| &key.application).collect();
+    for (key, (workload, manifest)) in active_workloads(view) {
+        let is_missing = applications.contains(&key.application) && !kept.contains_key(key);
+        // Scaling a Compose service gives its first replica another name.
+        let successor = manifest.alternate_key().and_then(|key| kept.get(&key).copied());
+        let is_renamed = successor.is_some_and(|successor| successor.is_alternate_of(manifest));
+        // A job of `bargee run` has no manifest file, so it is never pruned.
+        if (request.prune || is_renamed) && is_missing && workload.one_off.is_none() {
+            let deletion = Some(Deletion::default());
+            let removed = ClusterWorkload { deletion, ..workload.clone() };
+            proposal.set_workload(key, &removed, Change::Removed)?;
+            all.remove(key);
         }
     }
-    let applied: Vec<_> = updated.iter().map(|(_, manifest)| *manifest).collect();
     let existing = |key: &WorkloadKey| all.get(key).map(|(_, manifest)| *manifest);
     proposal.response.warnings = placement_warnings(view, &updated);
     proposal.response.warnings.extend(missing_health_checks(&applied, existing, |_| false));
+    proposal.response.warnings.extend(host_name_warnings(&applied, all.values().map(|one| one.1)));
     check_workloads(view, all, &updated)?;
     merge_registries(view, &request.documents.registries, &mut proposal)?;
     for (name, settings) in &request.documents.nodes {

@@ -1,8 +1,10 @@
-//! Tests which anonymous volumes are deleted with a workload.
+//! Tests which anonymous volumes are deleted with a workload, and how a scaled Compose service takes
+//! them over.
 
 use super::*;
 use crate::domain::protocol::Rejection;
 use crate::domain::record::OneOffRun;
+use crate::domain::spec::{Condition, Dependency};
 
 /// Returns a test world with the workload `db`, whose container has an anonymous volume.
 fn world_with_anonymous_volume() -> World {
@@ -54,4 +56,43 @@ fn volumes_of_auto_removed_run_cannot_be_made_permanent_and_are_deleted() {
     assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");
     world.request_action("job", WorkloadAction::Remove);
     assert_eq!(volume_calls(&world), ["All"]);
+}
+
+/// Returns the first replica of a Compose service, named `name` at its current scale.
+fn replica(name: &str, alternate: &str) -> Arc<WorkloadManifest> {
+    workload(name, |spec| spec.compose = compose_service("default", Some(alternate)))
+}
+
+fn waits_for(world: &World, name: &str, predecessor: &str) -> bool {
+    let blocker = Blocker::Predecessor(world.status_of(predecessor).manifest.key.clone());
+    world.status_of(name).reason == StatusReason::Blocked(blocker)
+}
+
+#[test]
+fn scaling_replaces_the_first_replica_and_never_runs_both() {
+    let web = |db: &WorkloadManifest| {
+        let condition = Condition::Running;
+        let dependency = Dependency { condition, on_update: condition.default_on_update() };
+        workload("web", |spec| spec.depends_on = [(db.key.clone(), dependency)].into())
+    };
+    let (single, scaled) = (replica("db", "db-1"), replica("db-1", "db"));
+    let mut world = World::new();
+    world.apply(&[&single, &web(&single)]);
+    for (old, new) in [(&single, &scaled), (&scaled, &single)] {
+        world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
+        assert_eq!(world.apply(&[new, &web(new)])[2].1, Change::Removed);
+        assert!(waits_for(&world, new.key.name.as_str(), old.key.name.as_str()));
+        world.advance(20_000);
+        assert_eq!(world.state(new.key.name.as_str()), State::RunningOk);
+        assert_eq!(world.container_count(), 2);
+    }
+}
+
+#[test]
+fn replica_from_an_older_agent_is_awaited_but_not_removed() {
+    let mut world = world_with_anonymous_volume();
+    assert_eq!(world.apply(&[&replica("db-1", "db")]), [(1, Change::Created)]);
+    assert!(waits_for(&world, "db-1", "db"));
+    world.request_action("db", WorkloadAction::Remove);
+    assert_eq!(world.state("db-1"), State::RunningOk);
 }

@@ -375,3 +375,20 @@ fn apply_with_start_flag_starts_stopped_workloads() {
         assert_eq!(world.stored_record(name).generation, generation);
     }
 }
+
+#[test]
+fn application_belongs_to_one_compose_project() {
+    let of = |name, project| workload(name, |spec| spec.compose = compose_service(project, None));
+    let (own, other) = (valid_file(&[&of("web", "my_app")]), valid_file(&[&of("db", "my-app")]));
+    let mut world = World::new();
+    world.scan_files(&[("my_app", own.clone())]);
+    world.scan_files(&[("my_app", own), ("my-app", other.clone())]);
+    assert!(world.condition(ConditionType::ManifestsRejected).unwrap().contains("/my-app"));
+    let apply = world.build_apply(&[&of("db", "my-app")]);
+    assert!(matches!(world.send_request(apply), Response::Rejected(Rejection::Conflict(_))));
+    assert_eq!(world.container_count(), 1);
+
+    world.scan_files(&[("my-app", other)]);
+    assert_eq!(world.condition(ConditionType::ManifestsRejected), None);
+    assert_eq!((world.state("db"), world.container_count()), (State::RunningOk, 1));
+}

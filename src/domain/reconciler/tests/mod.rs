@@ -15,7 +15,8 @@ use crate::domain::runtime::{
     ContainerState, EngineError, EngineErrorKind, EngineInfo, OwnerLabels,
 };
 use crate::domain::spec::{
-    Mount, MountSource, Port, Protocol, PullPolicy, RestartPolicy, Spec, Tmpfs, WorkloadManifest,
+    ComposeService, Mount, MountSource, Port, Protocol, PullPolicy, RestartPolicy, Spec, Tmpfs,
+    WorkloadManifest,
 };
 use crate::domain::status::{
     Blocker, Pull, PullStage, RolloutPhase, RuntimeState, State, StatusReason, StopCause,
@@ -101,6 +102,15 @@ fn disk_mount() -> Mount {
         read_only: false,
         options: Default::default(),
     }
+}
+
+/// Returns the `spec.compose` of a workload of `project`.
+fn compose_service(project: &str, alternate_name: Option<&str>) -> Option<Box<ComposeService>> {
+    Some(Box::new(ComposeService {
+        project: project.to_owned(),
+        alternate_name: alternate_name.map(|name| DnsLabel::parse(name).unwrap()),
+        anonymous_volumes: BTreeMap::new(),
+    }))
 }
 
 fn add_tmpfs(spec: &mut Spec) {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::schedule::SyncSchedule;
 use super::update_condition;
 use crate::domain::admission::{
-    ChangeSet, PendingChange, Proposal, Requester, check_workloads, classify_change,
-    find_blocked_removal, find_problem, plan_registry_change, summarize_changes,
+    ChangeSet, PendingChange, Proposal, Requester, changed_manifests, check_workloads,
+    classify_change, find_blocked_removal, find_problem, plan_registry_change, summarize_changes,
 };
 use crate::domain::catalog::{Catalog, check_item_count};
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
@@ -20,6 +20,7 @@ use crate::domain::protocol::{
 };
 use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
+use crate::domain::spec::ambiguity::host_name_warnings;
 use crate::domain::spec::{CatalogItem, Registries, Registry};
 use crate::domain::state::Cx;
 use crate::domain::status::{ConditionType, ManifestDirStatus};
@@ -269,8 +270,17 @@ impl DirectorySource {
             .then(|| message.and("anything previously applied from these files is unchanged"));
         let resolved = "manifests directory: all files are valid again";
         update_condition(cx, ConditionType::ManifestsRejected, text, resolved);
+        ambiguous_name_warnings(cx, &changes).into_iter().for_each(|text| cx.out.warn(text));
         changes
     }
+}
+
+/// Returns a warning for each host name that a changed application shares with another one.
+fn ambiguous_name_warnings(cx: &Cx, changes: &[PendingChange]) -> Vec<String> {
+    let changed: BTreeMap<_, _> = changed_manifests(cx, changes).into_iter().collect();
+    let applied: Vec<_> = changed.values().flatten().map(|manifest| &***manifest).collect();
+    let unchanged = cx.workloads.active().filter(|other| !changed.contains_key(other.uid()));
+    host_name_warnings(&applied, unchanged.map(|other| &*other.record().manifest))
 }
 
 fn directory_registries(all: &Registries) -> impl Iterator<Item = &Registry> {

@@ -215,3 +215,15 @@ fn node_edit_changes_only_the_settings_that_it_mentions() {
     let settings = NodeSettings { labels, pool, bypass: true, ..Default::default() };
     assert_eq!(a.handle.export().unwrap().nodes, [(node("n0"), settings)]);
 }
+
+#[test]
+fn scaling_replaces_the_first_replica_and_another_compose_project_is_rejected() {
+    let (_cluster, a) = start();
+    let replica = |name, project: &str, alternate: &str| {
+        let compose = format!("compose: {{project: {project}, alternateName: {alternate}}}");
+        apply(&[workload(name, &compose)])
+    };
+    assert_eq!(accept(&a, replica("db", "my_app", "db-1")), ["db 1 Created"]);
+    assert!(matches!(reject(&a, replica("db", "my-app", "db-1")), Rejection::Conflict(_)));
+    assert_eq!(accept(&a, replica("db-1", "my_app", "db")), ["db-1 1 Created", "db 1 Removed"]);
+}
