@@ -40,6 +40,7 @@ mod inventory;
 #[cfg_attr(not(feature = "iofog"), path = "iofog/disabled.rs")]
 mod iofog;
 mod monitor;
+mod other_writers;
 mod own_files;
 mod panic;
 mod pools;

@@ -16,6 +16,7 @@ use crate::domain::ids::{ContainerId, EngineId, EngineKind, StoreId, Uid};
 use crate::domain::protocol::{ContainerEvent, NewContainer};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::other_writers::UnmanagedContainer;
 use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerSummary, EngineError, EngineInfo, EngineResult, Environment,
     ExecCommand, ResourceUser, StoredImage, StoredVolume,
@@ -243,6 +244,12 @@ impl Engine {
             Self::Docker(docker) => docker.unmanaged_ports(),
             Self::Containerd(_) => Ok(Vec::new()),
         }
+    }
+
+    /// Lists the running and paused containers that bargee does not manage. On containerd, those of
+    /// all namespaces. Never returns a partial list.
+    pub fn unmanaged_containers(&self) -> EngineResult<Vec<UnmanagedContainer>> {
+        dispatch!(self, client => client.unmanaged_containers())
     }
 
     /// Prepares the start of a container whose manifest has [customized] networks: creates those

@@ -15,7 +15,7 @@ use crate::agent::iofog::ControllerLink;
 use crate::agent::sources::directory::random_uid;
 use crate::agent::stats::stale_mounts;
 use crate::agent::stats::usage::UsageSamples;
-use crate::agent::{AgentContext, now};
+use crate::agent::{AgentContext, now, other_writers};
 use crate::api::backend::counters::Counters;
 use crate::api::backend::role::Role;
 use crate::api::backend::usage_history::UsageHistory;
@@ -31,7 +31,7 @@ use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::protocol::{Apply, Found, HostListener, Rejection, Request, Response};
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
-use crate::domain::runtime::{Attach, EngineResult, ExecCommand, Size};
+use crate::domain::runtime::{Attach, EngineErrorKind, EngineResult, ExecCommand, Size};
 use crate::domain::spec::{ItemKind, WorkloadManifest};
 use crate::domain::status::{ItemStatus, NodeStatus, Task, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
@@ -102,6 +102,19 @@ impl AgentBackend {
         let deployed = workloads.iter().filter(|status| keys.contains(&status.manifest.key));
         if let Some(event) = stale_mounts::check(deployed) {
             self.context.try_send(event);
+        }
+    }
+
+    /// Rejects `manifests` if a container outside bargee uses their data. A deploy must work while
+    /// the engine is unreachable, so a failed check is left to the one before each start.
+    fn check_other_writers(&self, manifests: &[WorkloadManifest]) -> Result<(), Rejection> {
+        let is_up = self.context.status_cache.status().engine_up;
+        let Some(engine) = self.context.engine.get().ok().filter(|_| is_up) else { return Ok(()) };
+        match other_writers::check(engine, &Vec::from_iter(manifests)) {
+            Err(error) if error.kind == EngineErrorKind::DataInUse => {
+                Err(Rejection::Conflict(format!("{}: {}", error.object, error.message)))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -213,6 +226,7 @@ impl Commands for AgentBackend {
         let control_plane_key = control_plane.as_ref().map(|manifest| manifest.key.clone());
         workloads.splice(..0, control_plane);
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
+        self.check_other_writers(&workloads)?;
         let host_listeners = self.find_listeners(&workloads);
         self.check_mounts(&workloads);
         let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();

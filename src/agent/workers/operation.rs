@@ -14,6 +14,7 @@ use crate::agent::attach::Client;
 use crate::agent::credentials::secret_files::FileValues;
 use crate::agent::images::journaled_pull::Puller;
 use crate::agent::inventory::report_disk_usage;
+use crate::agent::other_writers;
 use crate::agent::panic::catch_panic;
 use crate::domain::ids::{ContainerId, ListId, StoreId, Uid};
 use crate::domain::protocol::{
@@ -57,6 +58,7 @@ fn run(context: &AgentContext, job: Job) -> Event {
             let result = catch_panic("run an engine operation", || {
                 let engine = context.engine.get()?;
                 check_image_is_synced(context, engine, &kind)?;
+                check_other_writers(engine, &kind)?;
                 if matches!(kind, OperationKind::Remove(..) | OperationKind::RemoveNetwork(_)) {
                     context.removal_reserve.make_room(removal_requester(context));
                 }
@@ -182,6 +184,20 @@ fn check_image_is_synced(
         _ => return Ok(()),
     };
     Puller::new(context, engine).check_is_synced(&manifest.spec.image)
+}
+
+/// Fails with `DataInUse` if `op` prepares or starts a container whose data another tool's container
+/// writes to. The check before a create lets an update fail while the old container still runs.
+fn check_other_writers(engine: &Engine, op: &OperationKind) -> EngineResult<()> {
+    let manifest = match op {
+        OperationKind::CheckPaths(manifest)
+        | OperationKind::Preflight(manifest, ..)
+        | OperationKind::FindRepoDigest(manifest, ..)
+        | OperationKind::Start(_, Some(manifest), _) => manifest,
+        OperationKind::Create(request) => &request.manifest,
+        _ => return Ok(()),
+    };
+    other_writers::check(engine, &[manifest])
 }
 
 /// Checks that a container can be created from `spec` and that `ports` are free. Returns the

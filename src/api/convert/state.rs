@@ -86,6 +86,7 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::Dependencies(_) => Reason::WaitingForDependency,
         Blocker::HostPath(_) => Reason::HostPathUnavailable,
         Blocker::Volume(_) => Reason::VolumeNotFound,
+        Blocker::DataInUse(_) => Reason::DataInUse,
         Blocker::OldWorkload | Blocker::Predecessor(_) => Reason::WaitingForRemoval,
         Blocker::ForeignContainer(_) => Reason::ForeignContainer,
         Blocker::Catalog(wait) if wait.is_failure() => Reason::CatalogItemFailed,

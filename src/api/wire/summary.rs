@@ -221,6 +221,7 @@ fn is_failure(reason: Reason) -> bool {
         HostPathUnavailable
         | StaleMount
         | VolumeNotFound
+        | DataInUse
         | ForeignContainer
         | EngineReplaced
         | CatalogItemFailed

@@ -62,6 +62,9 @@ pub enum EngineErrorKind {
     HostPathSlow,
     /// An external volume that the manifest mounts does not exist.
     VolumeNotFound,
+    /// A container that bargee does not manage writes to the workload's data, or belongs to its
+    /// Compose project.
+    DataInUse,
     /// The code that ran the engine operation panicked. This is a bug in the agent.
     Panicked,
 }

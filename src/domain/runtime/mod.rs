@@ -7,6 +7,7 @@ pub mod detect;
 pub mod error;
 pub mod health;
 pub mod inventory;
+pub mod other_writers;
 mod probe;
 mod published_port;
 pub mod redact;

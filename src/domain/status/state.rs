@@ -184,6 +184,8 @@ pub enum Reason {
     StaleMount,
     /// An external volume does not exist.
     VolumeNotFound,
+    /// A container outside bargee writes to the workload's data, or belongs to its Compose project.
+    DataInUse,
     /// The workload's container was created by an agent with a different database.
     ForeignContainer,
     /// The engine was replaced and does not have the workload's container.

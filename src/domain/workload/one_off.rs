@@ -70,6 +70,7 @@ impl Workload {
                 | EngineErrorKind::Pull(_)
                 | EngineErrorKind::HostPath
                 | EngineErrorKind::VolumeNotFound
+                | EngineErrorKind::DataInUse
         );
         let is_last = is_final || self.record.backoff.failures >= limits::MAX_ONE_OFF_ATTEMPTS;
         if self.record.one_off.is_none() || !is_last {

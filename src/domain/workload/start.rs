@@ -31,9 +31,12 @@ impl Workload {
         self.blocked_on.as_deref()
     }
 
-    /// Returns true if the workload is waiting for a host path or an external volume to appear.
+    /// Returns true if the workload is waiting for a host path or a volume to be available.
     pub fn awaits_host_path(&self) -> bool {
-        matches!(self.blocked_on(), Some(Blocker::HostPath(_) | Blocker::Volume(_)))
+        matches!(
+            self.blocked_on(),
+            Some(Blocker::HostPath(_) | Blocker::Volume(_) | Blocker::DataInUse(_))
+        )
     }
 
     /// Records the external condition that keeps the workload from starting, or that it has cleared.
@@ -123,9 +126,9 @@ impl Workload {
             EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
             EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
             EngineErrorKind::HostPathSlow => self.wait_for_host_path(error, context),
-            EngineErrorKind::HostPath | EngineErrorKind::VolumeNotFound => {
-                self.on_host_path_missing(error, context)
-            }
+            EngineErrorKind::HostPath
+            | EngineErrorKind::VolumeNotFound
+            | EngineErrorKind::DataInUse => self.on_host_path_missing(error, context),
             // The create failed because the engine needs a restart, so an update waits for that
             // restart instead of failing.
             EngineErrorKind::RestartRequired if self.record.one_off.is_none() => {
@@ -147,7 +150,7 @@ impl Workload {
         self.on_attempt_failed(Slot::Next, error, context);
     }
 
-    /// Handles a missing host path or external volume. A workload normally waits for it to appear.
+    /// Handles a host path or volume that is missing or in use. A workload normally waits for it.
     /// An update fails instead, because the old revision can keep the service running.
     fn on_host_path_missing(&mut self, error: &EngineError, context: Context) {
         self.blocked_on = None;
@@ -174,6 +177,7 @@ impl Workload {
         self.release_reserved_name();
         self.block(Some(match error.kind {
             EngineErrorKind::VolumeNotFound => Blocker::Volume(error.object.clone()),
+            EngineErrorKind::DataInUse => Blocker::DataInUse(error.message.clone()),
             _ => Blocker::HostPath(format!("{}: {}", error.object, error.message)),
         }));
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
@@ -245,7 +249,9 @@ impl Workload {
             // against the newer spec.
             _ if self.is_superseded(slot) => return self.mark_stale(slot),
             EngineErrorKind::HostPathSlow => return self.wait_for_host_path(error, context),
-            EngineErrorKind::HostPath => return self.on_host_path_missing(error, context),
+            EngineErrorKind::HostPath | EngineErrorKind::DataInUse => {
+                return self.on_host_path_missing(error, context);
+            }
             // Host paths are checked before the start call, so they exist now.
             _ => self.on_host_paths_found(),
         }

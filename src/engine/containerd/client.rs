@@ -34,6 +34,8 @@ pub(super) struct Rpc<'a> {
     pub method: &'static str,
     /// Whether the gRPC call changes state in containerd, and so gets the longer write timeout.
     pub is_write: bool,
+    /// The containerd namespace that a native service acts in.
+    pub namespace: &'a str,
 }
 
 /// The containerd namespace that holds the CRI's objects. containerd's native services require it
@@ -43,12 +45,12 @@ const NAMESPACE: &str = "k8s.io";
 impl<'a> Rpc<'a> {
     /// Describes a read-only gRPC call to containerd, which uses the short read timeout.
     pub fn read(call: &'static str, object: &'a str, method: &'static str) -> Self {
-        Self { call, object, method, is_write: false }
+        Self { call, object, method, is_write: false, namespace: NAMESPACE }
     }
 
     /// Describes a gRPC call to containerd that changes state and uses the longer write timeout.
     pub fn write(call: &'static str, object: &'a str, method: &'static str) -> Self {
-        Self { call, object, method, is_write: true }
+        Self { call, object, method, is_write: true, namespace: NAMESPACE }
     }
 
     /// Builds an engine error that names this gRPC call and the object that it acts on.
@@ -78,7 +80,7 @@ impl<'a> Rpc<'a> {
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .header("user-agent", concat!("bargee/", env!("CARGO_PKG_VERSION")))
-            .header("containerd-namespace", NAMESPACE);
+            .header("containerd-namespace", self.namespace);
         if let Some(timeout) = timeout {
             head = head.header("grpc-timeout", format!("{}m", timeout.as_millis()));
         }

@@ -5,11 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 
 use super::client::{Client, Rpc};
-use super::wire::{containerd, cri};
+use super::grpc::Code;
+use super::wire::{Id, containerd, cri};
 use super::{Containerd, convert};
+use crate::domain::runtime::container::label;
+use crate::domain::runtime::other_writers::{
+    COMPOSE_PROJECT_LABEL, UnmanagedContainer, WritableMount,
+};
 use crate::domain::runtime::{
     EngineError, EngineErrorKind, EngineResult, ResourceUser, StoredImage, UserName,
 };
+
+const LIST_CONTAINERS: &str = "/containerd.services.containers.v1.Containers/List";
 
 impl Containerd {
     /// Lists all images in containerd. Never returns a partial list.
@@ -56,8 +63,7 @@ impl Containerd {
     /// Lists everything that uses an image or volume in containerd. This includes all containers
     /// and sandboxes in the CRI's namespace, and containerd itself, which needs the sandbox image.
     pub(crate) fn resource_users(&self) -> EngineResult<Vec<ResourceUser>> {
-        let method = "/containerd.services.containers.v1.Containers/List";
-        let rpc = Rpc::read("list all containers", "", method);
+        let rpc = Rpc::read("list all containers", "", LIST_CONTAINERS);
         let all: containerd::ListContainersResponse = self.client.request(&rpc, &())?;
         // Prefer the image ID from the CRI. The native container record only has an image name,
         // which may refer to a newer image by now.
@@ -80,12 +86,8 @@ impl Containerd {
         for container in all.containers {
             let image = ids.get(&container.id).cloned();
             let image = image.unwrap_or_else(|| by_name(&container.image));
-            let sources = mount_sources(&container).map_err(|error| {
-                let message =
-                    format!("failed to read the mounts of container {}: {error}", container.id);
-                rpc.error(EngineErrorKind::InvalidResponse, message)
-            })?;
-            let volumes = sources.iter().filter_map(volume_at).collect();
+            let mounts = mounts(&rpc, &container)?;
+            let volumes = mounts.iter().filter_map(|mount| volume_at(&mount.source)).collect();
             users.push(ResourceUser { name: convert::user_name(&container), image, volumes });
         }
         let sandbox_image_id = match self.client.settings()?.sandbox_image {
@@ -101,6 +103,39 @@ impl Containerd {
         );
         Ok(users)
     }
+
+    /// Lists the containers that have a live task and no bargee labels. Covers all namespaces,
+    /// because nerdctl and Docker have their own.
+    pub(crate) fn unmanaged_containers(&self) -> EngineResult<Vec<UnmanagedContainer>> {
+        let method = "/containerd.services.namespaces.v1.Namespaces/List";
+        let all: containerd::ListNamespacesResponse =
+            self.client.request(&Rpc::read("list namespaces", "", method), &())?;
+        let filters = vec![format!(r#"labels."{}"~="^$""#, label::UID)];
+        let unlabeled = containerd::FilterRequest { filters };
+        let mut found = Vec::new();
+        for containerd::Namespace { name: namespace } in &all.namespaces {
+            let rpc = Rpc { namespace, ..Rpc::read("list all containers", "", LIST_CONTAINERS) };
+            let listed: containerd::ListContainersResponse =
+                self.client.request(&rpc, &unlabeled)?;
+            for container in &listed.containers {
+                if let UserName::Container(name) = convert::user_name(container)
+                    && has_live_task(&self.client, namespace, &container.id)?
+                {
+                    let writable = mounts(&rpc, container)?.into_iter();
+                    let writable = writable.filter(|it| !it.options.iter().any(|one| one == "ro"));
+                    let mounts = writable.map(|Mount { source, destination: target, .. }| {
+                        WritableMount { volume: self.dirs.volume_at(&source), source, target }
+                    });
+                    found.push(UnmanagedContainer {
+                        name: container.labels.get("nerdctl/name").cloned().unwrap_or(name),
+                        compose_project: container.labels.get(COMPOSE_PROJECT_LABEL).cloned(),
+                        mounts: mounts.collect(),
+                    });
+                }
+            }
+        }
+        Ok(found)
+    }
 }
 
 fn list(client: &Client) -> EngineResult<Vec<cri::Image>> {
@@ -115,21 +150,38 @@ fn system_images(images: &[cri::Image], sandbox_image_id: Option<String>) -> BTr
     pinned.chain(sandbox_image_id).collect()
 }
 
-/// Returns the source paths of all mounts in a container's OCI spec.
-fn mount_sources(container: &containerd::Container) -> serde_json::Result<Vec<String>> {
+/// Returns true if the container `id` has a task whose process has not exited.
+fn has_live_task(client: &Client, namespace: &str, id: &str) -> EngineResult<bool> {
+    let method = "/containerd.services.tasks.v1.Tasks/Get";
+    let rpc = Rpc { namespace, ..Rpc::read("inspect container", id, method) };
+    match client.call::<containerd::GetTaskResponse>(&rpc, &Id { id: id.to_owned() })? {
+        Ok(task) => Ok(task.process.is_some_and(|task| task.status != containerd::TASK_STOPPED)),
+        Err(status) if status.code == Code::NotFound => Ok(false),
+        Err(status) => Err(rpc.status_error(EngineErrorKind::Transient, status)),
+    }
+}
+
+/// A mount in a container's OCI spec.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Mount {
+    source: String,
+    destination: String,
+    options: Vec<String>,
+}
+
+/// Returns all mounts of a container that the call `rpc` has listed.
+fn mounts(rpc: &Rpc, container: &containerd::Container) -> EngineResult<Vec<Mount>> {
     #[derive(Deserialize, Default)]
     #[serde(default)]
     struct Spec {
         mounts: Vec<Mount>,
     }
-    #[derive(Deserialize)]
-    struct Mount {
-        #[serde(default)]
-        source: String,
-    }
     let Some(spec) = &container.spec else { return Ok(Vec::new()) };
-    let spec: Spec = serde_json::from_slice(&spec.value)?;
-    Ok(spec.mounts.into_iter().map(|mount| mount.source).collect())
+    serde_json::from_slice::<Spec>(&spec.value).map(|spec| spec.mounts).map_err(|error| {
+        let message = format!("failed to read the mounts of container {}: {error}", container.id);
+        rpc.error(EngineErrorKind::InvalidResponse, message)
+    })
 }
 
 #[cfg(test)]

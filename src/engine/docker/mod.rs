@@ -27,6 +27,7 @@ mod stale_state;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod unmanaged;
 mod url;
 mod version;
 mod wire;

@@ -53,6 +53,9 @@ pub(super) struct ListedContainer {
     pub labels: BTreeMap<String, String>,
     #[serde(default, deserialize_with = "lenient")]
     pub network_settings: NetworkSettings,
+    /// The container's mounts. Empty in Podman's native list, which has only their targets.
+    #[serde(default, deserialize_with = "lenient")]
+    pub mounts: Vec<MountPoint>,
 }
 
 /// The response of `GET /containers/{id}/json`.
@@ -81,7 +84,10 @@ pub(super) struct Container {
 pub(super) struct MountPoint {
     /// The volume's name, or empty if the mount is not a volume.
     pub name: String,
+    pub source: String,
     pub destination: String,
+    #[serde(rename = "RW")]
+    pub is_writable: bool,
 }
 
 /// The `State` section of Docker's inspect response. The status, exit code and start time are

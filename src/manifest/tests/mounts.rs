@@ -105,3 +105,32 @@ fn manifest_with_many_short_mounts_can_be_read_back() {
     let manifest = with(&format!("volumes: [{}]", mounts.join(",")));
     assert_eq!(crate::manifest::parse_stored(&manifest.json).unwrap().spec.mounts.len(), 10_000);
 }
+
+#[test]
+fn only_a_writer_of_the_same_data_at_the_same_path_conflicts() {
+    use crate::domain::runtime::other_writers::{UnmanagedContainer, WritableMount, find_conflict};
+    let mounts = [(None, "/srv/pg", "/data/"), (Some("pg"), "/v", "/db"), (None, "/dev", "/dev")];
+    let mounts = mounts.map(|(volume, source, target)| WritableMount {
+        volume: volume.map(str::to_owned),
+        source: source.to_owned(),
+        target: target.to_owned(),
+    });
+    let compose_project = Some("my_app".to_owned());
+    let others = [UnmanagedContainer { name: "pg".into(), compose_project, mounts: mounts.into() }];
+    for (line, conflicts) in [
+        ("compose: {project: my_app}", true),
+        ("compose: {project: my-app}", false),
+        ("volumes: ['/srv/pg:/data']", true),
+        ("volumes: ['/srv/pg:/data:ro']", false),
+        ("volumes: ['/srv/pg:/backup']", false),
+        ("volumes: ['/srv/other:/data']", false),
+        ("volumes: [{source: a, target: /data, driverOptions: {o: bind, device: /srv/pg}}]", true),
+        ("volumes: [{source: a, target: /db, engineName: pg}]", true),
+        ("volumes: ['pg:/db']", false),
+        ("volumes: ['pg:/db:external']", false),
+        ("volumes: ['/dev:/dev']", false),
+    ] {
+        let conflict = find_conflict(&with(line), &others, |a, b| Ok::<_, ()>(a == b));
+        assert_eq!(conflict.unwrap().is_some(), conflicts, "{line}");
+    }
+}

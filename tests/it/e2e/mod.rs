@@ -30,6 +30,7 @@ mod logs;
 mod lost_processes;
 mod manifests_directory;
 mod orphans;
+mod other_writers;
 mod parity;
 mod podman;
 mod quiesce;

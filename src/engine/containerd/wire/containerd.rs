@@ -163,6 +163,37 @@ pub struct Container {
     pub spec: Option<Any>,
 }
 
+/// The response that lists containerd's namespaces (`services.namespaces.v1`).
+#[derive(Clone, PartialEq, Message)]
+pub struct ListNamespacesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub namespaces: Vec<Namespace>,
+}
+
+/// A containerd namespace, which holds the containers and images of one client.
+#[derive(Clone, PartialEq, Message)]
+pub struct Namespace {
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+/// The response with the task of a container (`services.tasks.v1`).
+#[derive(Clone, PartialEq, Message)]
+pub struct GetTaskResponse {
+    #[prost(message, optional, tag = "1")]
+    pub process: Option<Task>,
+}
+
+/// The main process of a container (`containerd.v1.types.Process`).
+#[derive(Clone, PartialEq, Message)]
+pub struct Task {
+    #[prost(int32, tag = "4")]
+    pub status: i32,
+}
+
+/// The status of a task whose process has exited.
+pub const TASK_STOPPED: i32 = 3;
+
 /// The request to change the fields of a container record that `update_mask` names
 /// (`services.containers.v1`).
 #[derive(Clone, PartialEq, Message)]

@@ -39,6 +39,7 @@ const RUNNING: &[Row] = &[
     (ALL, "not inspected since the agent started", not_yet_inspected),
     (ALL, "a mount source is missing", mount_missing),
     (ALL, "an external volume is missing", volume_missing),
+    (ALL, "a container outside bargee uses its data", data_in_use),
     (ALL, "a dependency is not met", waiting_for_dependency),
     (ALWAYS, "stopped while a dependency is updated", stopped_for_dependency_update),
     (ALL, "an old workload still has its name", waiting_for_old_workload),
@@ -215,7 +216,7 @@ fn insert_placeholders(info: &str) -> String {
     let info = info.replace("exitCode=1 output=bad", "CAUSE");
     let mut info =
         info.replace("x: HostPath", "PATH: CAUSE").replace("start x: InvalidSpec", "CAUSE");
-    info = info.replace("volume x ", "volume NAME ");
+    info = info.replace("volume x ", "volume NAME ").replace("DataInUse", "CAUSE");
     for error in fake_errors {
         info = info.replace(error, "CAUSE");
     }

@@ -72,6 +72,13 @@ pub(super) fn volume_missing(policy: RestartPolicy) -> World {
     world
 }
 
+pub(super) fn data_in_use(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    world.fail_next(FaultPoint::Start, &[EngineErrorKind::DataInUse]);
+    world.apply(&[&base_manifest(policy, |_| {})]);
+    world
+}
+
 /// Returns a copy of the manifest that depends on the workload `other` being running.
 fn with_dependency(manifest: Arc<WorkloadManifest>, other: &str) -> Arc<WorkloadManifest> {
     let condition = Condition::Running;
