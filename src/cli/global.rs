@@ -1,7 +1,6 @@
 //! Options that every command accepts, and value parsers that several commands share.
 
 use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use super::client::Client;
@@ -11,6 +10,7 @@ use super::output::Format;
 use crate::domain::time::Millis;
 use crate::limits::TOKEN_FILE_BYTES;
 use crate::os::http::remote::{Remote, RemoteUrl};
+use crate::os::open;
 use crate::os::tls::ClientOptions;
 
 const DEFAULT_SOCKET: &str = "/run/bargee/bargee.sock";
@@ -108,9 +108,8 @@ fn read_token(path: &Path) -> Result<String, CliError> {
     let failed = |cause: String| {
         CliError::failed(format!("failed to read a token from {}: {cause}", path.display()))
     };
-    let mut text = String::new();
-    File::open(path)
-        .and_then(|file| file.take(TOKEN_FILE_BYTES).read_to_string(&mut text))
+    let text = File::open(path)
+        .and_then(|file| open::read_text(file, TOKEN_FILE_BYTES))
         .map_err(|error| failed(error.to_string()))?;
     let token = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
     token.map(str::to_owned).ok_or_else(|| failed("the file contains no token".to_owned()))

@@ -8,6 +8,7 @@ use super::error::{CliError, Exit, Result};
 use crate::api::wire::{ApplyBody, ApplyFile};
 use crate::compose;
 use crate::limits::BODY_BYTES;
+use crate::util::text::encoding_error;
 
 /// Reads manifests from files, directories and `-` (stdin). Their total size must fit in one API
 /// request.
@@ -74,7 +75,7 @@ fn read_one(name: String, reader: &mut dyn Read, remaining: &mut usize) -> Resul
     let text = String::from_utf8(bytes).map_err(|error| {
         let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let line = valid.split(|byte| *byte == b'\n').count();
-        CliError::failed(format!("{name}:{line}: invalid UTF-8"))
+        CliError::failed(format!("{name}:{line}: the file {}", encoding_error(error.as_bytes())))
     })?;
     Ok(ApplyFile { name, text })
 }

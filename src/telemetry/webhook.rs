@@ -2,7 +2,6 @@
 //! from this module contains more of the URL than its scheme, host and port.
 
 use std::fmt;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use ureq::http::{StatusCode, Uri};
@@ -130,16 +129,13 @@ fn read_secret<T>(
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Result<T, String> {
     let read = || {
-        let mut text = String::new();
-        open::file(path)
-            .and_then(|file| file.take(WEBHOOK_SECRET_BYTES as u64 + 1).read_to_string(&mut text))
+        let text = open::file(path)
+            .and_then(|file| open::read_text(file, WEBHOOK_SECRET_BYTES as u64))
             .map_err(|error| error.to_string())?;
         let word = text.trim();
         let is_word = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_graphic());
-        if !is_word || text.len() > WEBHOOK_SECRET_BYTES {
-            return Err(format!(
-                "expected one line without spaces, of at most {WEBHOOK_SECRET_BYTES} bytes"
-            ));
+        if !is_word {
+            return Err("expected one line without spaces".to_owned());
         }
         parse(word)
     };

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::interpolate::{self, Interpolator, Lookup};
+use super::text::BOM;
 
 /// An error in an env file.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -34,7 +35,7 @@ pub fn parse_into(
     variables: &mut BTreeMap<String, String>,
 ) -> Result<Vec<usize>, Error> {
     let (mut lines_with_unset, mut interpolator) = (Vec::new(), Interpolator::default());
-    let (mut rest, mut line) = (text.trim_start_matches('\u{feff}'), 1);
+    let (mut rest, mut line) = (text, 1);
     while !rest.is_empty() {
         let error = move |message: String| Error { line, message };
         let (statement, after) = statement(rest).map_err(|message| error(message.to_owned()))?;
@@ -63,9 +64,9 @@ pub fn parse_into(
 /// calls `raw`: everything after the first `=` is the value.
 pub fn parse_raw(text: &str, lookup: Lookup<'_>) -> Result<BTreeMap<String, String>, Error> {
     let (mut variables, mut interpolator) = (BTreeMap::new(), Interpolator::default());
-    for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+    for (index, line) in text.lines().enumerate() {
         let error = |message| Error { line: index + 1, message };
-        let line = line.trim_start();
+        let line = line.trim_start_matches(BOM).trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
@@ -107,7 +108,8 @@ enum Statement<'a> {
 /// Parses the first statement of an env file, and returns it with the text that follows it.
 fn statement(text: &str) -> Result<(Statement<'_>, &str), &'static str> {
     let is_space = |c: char| c.is_whitespace() && c != '\n';
-    let text = text.trim_start_matches(is_space);
+    // A file that was joined from several can have a byte order mark on any line.
+    let text = text.trim_start_matches(BOM).trim_start_matches(is_space);
     if text.is_empty() || text.starts_with(['#', '\n']) {
         return Ok((Statement::Blank, split_line(text).1));
     }
@@ -178,6 +180,7 @@ mod tests {
     fn parses_comments_quotes_and_references() {
         for (text, expected) in [
             ("\u{feff}# comment\n\n  export A = b c # comment\r\n", "b c"),
+            ("\u{feff}A=a\r\n\u{feff}A='b'\r\n", "b"),
             ("A: b#c", "b#c"),
             ("A=1\nA=", ""),
             (r"A='$OUTER \n \' # b' # comment", r"$OUTER \n ' # b"),

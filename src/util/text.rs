@@ -1,4 +1,4 @@
-//! Parses numbers, and formats text and lists for messages.
+//! Decodes text files, parses numbers, and formats text and lists for messages.
 
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -16,6 +16,26 @@ pub struct FileLine {
 impl Display for FileLine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:{}", self.file, self.line)
+    }
+}
+
+/// The byte order mark, which Windows tools write at the start of a text file.
+pub(crate) const BOM: char = '\u{feff}';
+
+/// Decodes the contents of a text file without its byte order mark. The error is phrased to follow
+/// "the file", and contains nothing from the file.
+pub(crate) fn decode(bytes: &[u8]) -> Result<&str, &'static str> {
+    let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    Ok(text.ok_or_else(|| encoding_error(bytes))?.trim_start_matches(BOM))
+}
+
+/// Explains why a file with these contents is not text, phrased to follow "the file".
+pub(crate) fn encoding_error(bytes: &[u8]) -> &'static str {
+    match bytes {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, _, ..] => {
+            "is UTF-16 text; save it as UTF-8"
+        }
+        _ => "is not UTF-8 text",
     }
 }
 

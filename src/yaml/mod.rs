@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 pub(crate) use self::write::from_json;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, MANIFEST_INDICATORS, MANIFEST_NODES};
-use crate::util::text::{FileLine, quoted};
+use crate::util::text::{FileLine, encoding_error, quoted};
 
 mod brackets;
 pub(crate) mod field;
@@ -205,7 +205,7 @@ pub(crate) fn text(bytes: Vec<u8>, bytes_max: usize) -> Result<String, Diagnosti
     String::from_utf8(bytes).map_err(|error| {
         let end = error.utf8_error().valid_up_to();
         let breaks = error.as_bytes().iter().take(end).filter(|byte| **byte == b'\n').count();
-        Diagnostic { line: breaks + 1, ..file_error("is not UTF-8 text".to_owned()) }
+        Diagnostic { line: breaks + 1, ..file_error(encoding_error(error.as_bytes()).to_owned()) }
     })
 }
 

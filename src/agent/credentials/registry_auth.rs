@@ -19,6 +19,7 @@ use crate::engine::trust::Trust;
 use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;
 use crate::os::writable_mounts::WritableMounts;
+use crate::util::text::BOM;
 
 /// The configured image registries as of the last committed change, and the files written to make
 /// the engine trust them.
@@ -148,7 +149,10 @@ fn read_certificate(path: &str, mounts: &WritableMounts) -> Result<String, Trust
     let text =
         secret_files::read(path, mounts).map_err(|e| TrustError::UnreadableCa(path.into(), e))?;
     let has_certificate = text.contains(PEM_CERTIFICATE_HEADER);
-    has_certificate.then_some(text).ok_or_else(|| TrustError::NoCertificate(path.into()))
+    // Engines skip a certificate that follows a byte order mark, as in a file joined from several.
+    has_certificate
+        .then(|| text.replace(BOM, ""))
+        .ok_or_else(|| TrustError::NoCertificate(path.into()))
 }
 
 /// Builds the request to pull `image` with the given credentials.

@@ -23,6 +23,7 @@ use crate::os::links::ResolvedPath;
 use crate::os::writable_mounts::WritableMounts;
 use crate::os::{atomic_file, path_guard, random};
 use crate::util::dotenv;
+use crate::util::text::{BOM, encoding_error};
 
 /// Holds the key for secret digests, the keyed hashes that detect a changed secret file. The key is
 /// generated when the first secret is applied.
@@ -82,7 +83,8 @@ impl Secrets {
         // If a secret file is unreadable, the manifest is still applied, but without a hash of that
         // file. The agent creates the container once the file can be read.
         for (name, file) in &mut manifest.spec.env_files {
-            let Ok(value) = read(&file.path, mounts) else { continue };
+            // Older agents hashed the byte order mark too, and another hash replaces the container.
+            let Ok(value) = read_with_bom(&file.path, mounts) else { continue };
             file.secret_digest = digest(name, &value)?;
         }
         for file in &mut manifest.spec.dotenv_files {
@@ -197,12 +199,16 @@ pub enum SecretFileError {
     NotRegular,
     #[error("secret file is larger than {} KiB", SECRET_BYTES >> 10)]
     TooLarge,
-    #[error("secret file must be UTF-8 text without NUL characters")]
-    NotText,
+    #[error("secret file {0}")]
+    NotText(&'static str),
 }
 
-/// Reads a secret file and strips the trailing newline that editors and `echo` add.
+/// Reads a secret file, without the byte order mark and trailing newline that editors add.
 pub fn read(path: &str, mounts: &WritableMounts) -> Result<String, SecretFileError> {
+    Ok(read_with_bom(path, mounts)?.trim_start_matches(BOM).to_owned())
+}
+
+fn read_with_bom(path: &str, mounts: &WritableMounts) -> Result<String, SecretFileError> {
     let resolved = ResolvedPath::with_timeout(path)?;
     mounts.check_no_links(&resolved).map_err(io::Error::other)?;
     path_guard::run(path, move |_| Ok(read_blocking(&resolved)))?
@@ -215,7 +221,7 @@ fn read_blocking(path: &ResolvedPath) -> Result<String, SecretFileError> {
         return Err(SecretFileError::TooLarge);
     }
     let text = str::from_utf8(&bytes).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or(SecretFileError::NotText)?;
+    let text = text.ok_or_else(|| SecretFileError::NotText(encoding_error(&bytes)))?;
     Ok(text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(text).to_owned())
 }
 
@@ -281,12 +287,12 @@ mod tests {
             assert!(error.to_string().contains(part), "{error}");
         };
         assert_error("failed to read the file for environment variable PW: No such file");
-        for (text, value) in [("a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
+        for (text, value) in [("\u{feff}a b\r\n", "a b"), ("\n\n", "\n"), ("", "")] {
             write(&file, text);
             assert_eq!(values(&spec, &Default::default()).unwrap()["PW"], value);
         }
         write(&file, "hunter2\0");
-        assert_error("must be UTF-8 text without NUL");
+        assert_error("is not UTF-8 text");
         assert!(!values(&spec, &Default::default()).unwrap_err().to_string().contains("hunter2"));
         write(&file, &"x".repeat(SECRET_BYTES + 1));
         assert_error("is larger than 64 KiB");

@@ -2,7 +2,7 @@
 //! accessible only to its owner.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -106,8 +106,7 @@ fn read(file: File) -> io::Result<Vec<String>> {
         );
         return Err(io::Error::other(text));
     }
-    let mut text = String::new();
-    file.take(TOKEN_FILE_BYTES).read_to_string(&mut text)?;
+    let text = open::read_text(file, TOKEN_FILE_BYTES)?;
     let lines = (1..).zip(text.lines().map(str::trim));
     let token = |(number, line): (usize, &str)| {
         if line.len() >= TOKEN_MIN_BYTES && line.bytes().all(|byte| byte.is_ascii_graphic()) {

@@ -7,6 +7,7 @@ use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::wire;
 use crate::domain::spec::ValidationError;
 use crate::limits::{BODY_BYTES, MAX_EXEC_ARGS};
+use crate::util::text::encoding_error;
 
 /// The file name shown in errors when the request body itself is the manifest.
 const RAW_BODY_FILE_NAME: &str = "request body";
@@ -105,7 +106,7 @@ fn invalid_utf8_error(error: &std::string::FromUtf8Error) -> ApiError {
         file: RAW_BODY_FILE_NAME.to_owned(),
         line,
         field: String::new(),
-        message: "is not UTF-8 text".to_owned(),
+        message: encoding_error(error.as_bytes()).to_owned(),
         conflict: None,
     }])
 }

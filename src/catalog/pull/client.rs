@@ -289,14 +289,12 @@ fn read_password(password: &Password) -> Result<String> {
         Password::Text(secret) => return Ok(secret.reveal().to_owned()),
         Password::File(path) => path,
     };
-    let mut text = String::new();
-    let file = open::file(Path::new(path));
-    file.and_then(|file| file.take(SECRET_BYTES as u64).read_to_string(&mut text)).map_err(
-        |cause| {
+    let text = open::file(Path::new(path))
+        .and_then(|file| open::read_text(file, SECRET_BYTES as u64))
+        .map_err(|cause| {
             let message = format!("failed to read the registry's password file {path}: {cause}");
             error::pull(PullErrorReason::Auth, message)
-        },
-    )?;
+        })?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 

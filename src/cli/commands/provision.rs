@@ -1,7 +1,7 @@
 //! Implements `bargee provision` and `bargee deprovision`, which connect the node to an ioFog
 //! Controller and disconnect it.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::api::wire::{ControllerErrorReason, ControllerFailure, MessageResponse, ProvisionBody};
@@ -64,11 +64,8 @@ impl Command {
 }
 
 fn read_ca(path: &Path) -> Result<String> {
-    let mut pem = String::new();
-    match open::file(path).and_then(|file| file.take(PEM_FILE_BYTES).read_to_string(&mut pem)) {
-        Ok(_) => Ok(pem),
-        Err(error) => Err(CliError::failed(format!("failed to read {}: {error}", path.display()))),
-    }
+    let pem = open::file(path).and_then(|file| open::read_text(file, PEM_FILE_BYTES));
+    pem.map_err(|error| CliError::failed(format!("failed to read {}: {error}", path.display())))
 }
 
 fn with_hint(error: ApiError) -> CliError {

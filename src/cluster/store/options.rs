@@ -1,7 +1,6 @@
 //! The settings of a cluster store's client.
 
 use std::fmt;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
@@ -49,9 +48,8 @@ impl Credentials {
     /// Reads a file that contains the single line `user:password`.
     pub fn read(path: &Path) -> Result<Self, ConnectError> {
         let fail = |cause| ConnectError::Credentials { path: path.to_owned(), cause };
-        let mut text = String::new();
-        open::file(path)
-            .and_then(|file| file.take(CREDENTIALS_FILE_BYTES as u64).read_to_string(&mut text))
+        let text = open::file(path)
+            .and_then(|file| open::read_text(file, CREDENTIALS_FILE_BYTES as u64))
             .map_err(|error| fail(error.to_string()))?;
         Self::parse(&text).ok_or_else(|| fail("expected one line with USER:PASSWORD".to_owned()))
     }

@@ -19,6 +19,7 @@ use super::relay::RelayThread;
 use super::{CertificateProblem, ClientOptions, TlsError, explain};
 use crate::limits::PEM_FILE_BYTES;
 use crate::os::{clock, open};
+use crate::util::text::BOM;
 
 /// A certificate chain and the private key that belongs to it.
 struct Identity {
@@ -181,7 +182,8 @@ impl ClientOptions {
 
 impl Identity {
     fn load(cert_file: &Path, key_file: &Path) -> Result<Self, TlsError> {
-        let (chain, key_pem) = (read_certificates(cert_file)?, read(key_file)?);
+        let (chain, key_pem) =
+            (read_certificates(cert_file)?, without_byte_order_marks(&read(key_file)?));
         // The PEM parser's error is left out, because it may quote a line of the key.
         let key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(|_| {
             TlsError::new(key_file, "the file contains no unencrypted private key in PEM format")
@@ -214,11 +216,18 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErr
 }
 
 fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let pem = without_byte_order_marks(pem);
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     match certificates {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         _ => Err(TlsError::new(path, "the file is not a list of certificates in PEM format")),
     }
+}
+
+/// Removes the byte order marks from PEM text, which has one for each file that it was joined from.
+/// The parser would silently skip the certificate after a mark.
+fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
+    String::from_utf8_lossy(pem).replace(BOM, "").into_bytes()
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {

@@ -106,7 +106,7 @@ fn unusable_files_fail_before_anything_is_sent() {
     for (name, message) in [
         ("missing", "missing: No such file or directory"),
         ("empty", "no *.yaml, *.yml or *.json files in"),
-        ("binary", "binary:2: invalid UTF-8"),
+        ("binary", "binary:2: the file is not UTF-8 text"),
         ("large", "large: the manifests exceed 1048576 bytes"),
         ("quotes", "the manifests exceed 1048576 bytes"),
     ] {
