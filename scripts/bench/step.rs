@@ -589,5 +589,6 @@ fn container_details(listed: &ContainerSummary, phase: ContainerState) -> Contai
         stop_signal: None,
         health: None,
         anonymous_volumes: Vec::new(),
+        has_linked_devices: false,
     }
 }

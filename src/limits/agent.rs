@@ -43,6 +43,8 @@ pub const SHUTDOWN_OPERATIONS_TIMEOUT_MS: u64 = 2_000;
 pub const PROBES_STOP_MS: u64 = 1_000;
 /// Total time allowed for an agent shutdown that leaves the workloads running.
 pub const SHUTDOWN_TIMEOUT_MS: u64 = 4_000;
+/// Maximum number of entries that are searched for links in a directory of devices.
+pub const MAX_DEVICE_DIRECTORY_ENTRIES: usize = 4_096;
 /// Interval between samples of the workloads' CPU and memory usage.
 pub const STATS_INTERVAL_MS: u64 = 10_000;
 /// Number of CPU and memory usage samples between checks that the processes of all running

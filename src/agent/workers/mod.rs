@@ -2,7 +2,8 @@
 //! store commits.
 
 pub(crate) mod catalog;
-pub(crate) mod failure_output;
+pub(crate) mod devices;
+mod failure_output;
 mod image_swap;
 pub(crate) mod inline_configs;
 pub(crate) mod operation;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{
-    catalog, failure_output, image_swap, path_watch, preflight, restart_policy, undo_update,
-    volume_cleanup,
+    catalog, devices, failure_output, image_swap, path_watch, preflight, restart_policy,
+    undo_update, volume_cleanup,
 };
 use crate::agent::AgentContext;
 use crate::agent::attach::Client;
@@ -227,6 +227,7 @@ fn check_preconditions(
 /// agent provides, and creates the container.
 fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<OperationResult> {
     add_catalog_mounts(context, &mut new);
+    devices::add_linked_devices(&mut new);
     new.attach = waiting_client(context, &new.manifest)?.map(|client| client.attach);
     check_preconditions(context, &new.manifest.spec, &new.ports_to_check)?.add_to(&mut new);
     if !new.manifest.spec.configs.is_empty() {

@@ -5,6 +5,7 @@ use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
 
+use super::devices::Contents;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{Mount, MountSource, Spec, VolumeNaming};
 use crate::engine::Engine;
@@ -124,6 +125,9 @@ fn check_mount(path: &str, must_be_mounted: bool) -> EngineResult<()> {
 /// Checks that `path` is a device or a directory of devices, following symlinks.
 fn check_device(path: &str) -> EngineResult<()> {
     let text = match metadata("device", path)?.map(|meta| meta.file_type()) {
+        Ok(kind) if kind.is_dir() && Contents::read(path).is_some_and(|it| it.is_empty()) => {
+            "the directory has no device; the workload starts once it has one".to_owned()
+        }
         Ok(kind) if kind.is_char_device() || kind.is_block_device() || kind.is_dir() => {
             return Ok(());
         }
@@ -167,7 +171,9 @@ mod tests {
         let path = link.to_str().unwrap();
         let error = check_device(path).unwrap_err();
         assert_eq!((error.kind, error.object.as_str()), (EngineErrorKind::HostPath, path));
+        check_device(directory.path().to_str().unwrap()).unwrap_err();
         std::os::unix::fs::symlink("/dev/null", &link).unwrap();
+        check_device(directory.path().to_str().unwrap()).unwrap();
         check_device(path).unwrap();
         check_device("/dev").unwrap();
         fs::File::create(directory.path().join("plain")).unwrap();

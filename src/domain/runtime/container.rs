@@ -175,6 +175,8 @@ pub mod label {
     pub const SECRETS: &str = "bargee.secrets";
     /// Container label that is present if the workload is a `bargee run --rm` job.
     pub const AUTO_REMOVE: &str = "bargee.auto-remove";
+    /// Container label that is present if the agent resolved a directory of links to devices.
+    pub const LINKED_DEVICES: &str = "bargee.linked-devices";
     /// Container label that identifies the container whose network namespace the labeled container
     /// shares, and that container's start time.
     pub const NETWORK_OWNER: &str = "bargee.network-owner";
@@ -281,6 +283,9 @@ pub struct ContainerDetails {
     pub health: Option<HealthResult>,
     /// The image's `VOLUME` paths at which the manifest mounts nothing.
     pub anonymous_volumes: Vec<String>,
+    /// True if the container has the devices that a directory linked to when it was created. Not
+    /// reported by containerd, where every start creates a container.
+    pub has_linked_devices: bool,
 }
 
 impl ContainerDetails {
@@ -304,6 +309,7 @@ impl ContainerDetails {
             stop_signal: None,
             health: None,
             anonymous_volumes: Vec::new(),
+            has_linked_devices: false,
         }
     }
 

@@ -152,6 +152,7 @@ pub(super) fn container_details(
         stop_signal: annotations.stop_signal,
         health: None,
         anonymous_volumes,
+        has_linked_devices: false,
         state: container_state,
     })
 }

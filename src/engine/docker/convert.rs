@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use super::{anonymous_volumes, health, podman, wire};
 use crate::domain::ids::ContainerId;
+use crate::domain::runtime::container::label;
 use crate::domain::runtime::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels, PublishedPort,
 };
@@ -95,6 +96,7 @@ pub(super) fn container_details(container: wire::Container) -> Result<ContainerD
         stop_signal: stop_signal.map(podman::signal_name),
         health: state.health.as_ref().and_then(health::health_result),
         anonymous_volumes: anonymous_volumes::paths(&container.mounts),
+        has_linked_devices: config.labels.contains_key(label::LINKED_DEVICES),
     })
 }
 

@@ -154,6 +154,7 @@ impl FakeContainer {
             stop_signal: None,
             health: self.health_result().filter(|_| !self.agent_runs_check),
             anonymous_volumes: self.anonymous_volumes.clone(),
+            has_linked_devices: false,
         }
     }
 

@@ -342,3 +342,23 @@ fn reports_cpu_and_memory_usage_of_busy_workload() {
     assert!(agent.ok(&["ps"]).contains('%'));
     agent.ok(&["stop", "busy"]);
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn directory_of_links_gives_the_devices_that_it_has_at_each_start() {
+    let agent = Agent::on(shared());
+    let links = agent.data_dir().join("by-id");
+    fs::create_dir(&links).unwrap();
+    let plug = |name| std::os::unix::fs::symlink("/dev/zero", links.join(name)).unwrap();
+    let devices = || agent.ok(&["exec", "modem", "--", "find", "/dev/by-id", "-type", "c"]);
+    let device = format!("{}:/dev/by-id", links.display());
+    agent.deploy(&[Manifest::service("modem").with("devices", [device])]);
+    agent.until("modem", "blocked", |modem| modem.reason == wire::Reason::HostPathUnavailable);
+    plug("first");
+    agent.until_running(&["modem"]);
+    assert_eq!(devices(), "/dev/by-id/first\n");
+    plug("second");
+    fs::remove_file(links.join("first")).unwrap();
+    agent.ok(&["restart", "modem"]);
+    assert_eq!(devices(), "/dev/by-id/second\n");
+}

@@ -110,7 +110,10 @@ impl Workload {
         let has_stale_binding = context.engine.binds_host_at_create
             && (!spec.security_context.devices.is_empty()
                 || failed && spec.ports.iter().any(|port| port.host_port.is_none()));
-        let differs = (has_run || failed) && (loses_tmpfs_mode || has_stale_binding);
+        // A directory of links to devices may have other links by now.
+        let has_stale_links = self.details(slot).is_some_and(|details| details.has_linked_devices);
+        let differs =
+            (has_run || failed) && (loses_tmpfs_mode || has_stale_binding || has_stale_links);
         (differs || self.has_lost_network(slot)) && self.revision_of(container).is_some()
     }
 
