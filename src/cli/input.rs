@@ -4,6 +4,7 @@
 //! The CLI translates Compose files to native manifests, so the agent never sees a Compose file. An
 //! error in a generated manifest is reported at the Compose file line that caused it.
 
+use std::char::REPLACEMENT_CHARACTER;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -51,6 +52,7 @@ impl InputArgs {
         let (mut files, input) = self.read_files(io)?;
         let Some(input) = input else { return Ok(Manifests { files, project: None }) };
         let project = compose::read(&input).map_err(|errors| invalid(&errors, &input.files, io))?;
+        reject_altered_text(&input, &project)?;
         for warning in &project.warnings {
             io.warn(&warning.to_string());
         }
@@ -143,6 +145,21 @@ impl InputArgs {
         let message = format!("'{name}' only applies to Compose files, and none was given");
         Err(CliError::new(Exit::Usage, message))
     }
+}
+
+/// Fails if the project uses a variable or a directory whose text is not UTF-8. Its invalid bytes
+/// have become replacement characters, so the container would get another value or path.
+fn reject_altered_text(input: &compose::Input, project: &Project) -> Result {
+    let is_used = |text: &str| {
+        let mut words = text.split(|c: char| c.is_ascii() && !c.is_ascii_alphanumeric());
+        words.any(|word| word.contains(REPLACEMENT_CHARACTER) && project.manifests.contains(word))
+    };
+    let subject = match input.environment.iter().find(|(_, value)| is_used(value)) {
+        Some((name, _)) => format!("the value of the environment variable {name}"),
+        None if is_used(&input.directory.to_string_lossy()) => "the project's directory".to_owned(),
+        None => return Ok(()),
+    };
+    Err(CliError::failed(format!("{subject} is not UTF-8 text, which a manifest cannot hold")))
 }
 
 /// Returns the absolute path of the directory that contains `file`.

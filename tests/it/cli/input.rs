@@ -174,3 +174,13 @@ fn workloads_that_prune_would_remove_cause_a_warning() {
     assert!(warning.contains(": shop/db; deploy with --prune"), "{warning}");
     assert_eq!(terminal.run("deploy -f - --prune").err, "");
 }
+
+#[test]
+fn variable_that_is_not_utf8_is_rejected_if_the_project_uses_it() {
+    let convert = |name: &str| {
+        let stdin = format!("services: {{web: {{image: a, environment: [{name}]}}}}");
+        let env = vec![("PW".to_owned(), String::from_utf8_lossy(b"p\xe4ss").into_owned())];
+        Terminal { stdin: &stdin, env, ..Terminal::without_agent() }.run("convert -f - -p a").exit
+    };
+    assert_eq!([convert("PW"), convert("A=b")], [1, 0]);
+}
