@@ -98,7 +98,7 @@ impl StatusCache {
             | Effect::Probe(..)
             | Effect::Identify
             | Effect::ReopenStream
-            | Effect::RecoverEngine
+            | Effect::RecoverEngine(_)
             | Effect::UseRegistries(_)
             | Effect::Catalog(_)
             | Effect::Respond(..)

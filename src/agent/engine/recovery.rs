@@ -48,16 +48,16 @@ impl RecoveryCommand {
     }
 
     /// Starts the command that restarts the engine, without blocking. Its result is sent to the
-    /// reconciler.
-    pub fn start(&self, context: &AgentContext) {
+    /// reconciler together with `requested_at`.
+    pub fn start(&self, context: &AgentContext, requested_at: BootInstant) {
         let command = self.clone();
         let spawned = context.spawn("engine-recovery", move |context| {
-            context
-                .send(Event::EngineRecoveryDone(command.run(Millis(ENGINE_RECOVERY_TIMEOUT_MS))));
+            let result = command.run(Millis(ENGINE_RECOVERY_TIMEOUT_MS));
+            context.send(Event::EngineRecoveryDone(requested_at, result));
         });
         if let Err(error) = spawned {
             let error = format!("failed to start a thread: {error}");
-            context.try_send(Event::EngineRecoveryDone(Err(error)));
+            context.try_send(Event::EngineRecoveryDone(requested_at, Err(error)));
         }
     }
 

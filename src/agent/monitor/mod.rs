@@ -222,8 +222,8 @@ impl Monitor {
                     engine.reopen_requested.store(true, Ordering::Release);
                     engine.close_events();
                 }
-                Effect::RecoverEngine => {
-                    self.recovery_command.iter().for_each(|command| command.start(&self.context))
+                Effect::RecoverEngine(at) => {
+                    self.recovery_command.iter().for_each(|it| it.start(&self.context, at))
                 }
                 Effect::UseRegistries(all) => self.context.credentials.set_registries(all),
                 Effect::Respond(request_id, response) => self.respond(request_id, response),

@@ -20,7 +20,14 @@ impl EngineMonitor {
         self.outage_suspected = false;
         if info.started_at != self.info.started_at {
             self.restarted_at = info.started_at;
+            // With socket activation, the engine can restart without ever being unreachable.
+            if info.started_at.and(self.info.started_at).is_some()
+                && !info.capabilities.live_restore
+            {
+                cx.workloads.iter_mut().for_each(Workload::recheck_dependencies);
+            }
         }
+        self.may_have_restarted |= self.restarted_at.is_some() || info.started_at.is_none();
         self.stream_since = cx.now();
         // The engine's capabilities were unknown while it was unreachable. If it has live restore,
         // which keeps containers running without the daemon, the outage did not stop any container.
@@ -93,6 +100,7 @@ impl EngineMonitor {
     }
 
     pub(super) fn set_connected(&mut self, cx: &mut Cx) {
+        let may_have_restarted = mem::take(&mut self.may_have_restarted);
         if self.up {
             return;
         }
@@ -105,6 +113,11 @@ impl EngineMonitor {
         let context = cx.env.context();
         for workload in cx.workloads.iter_mut() {
             workload.on_engine_connected();
+            // A call that timed out also makes the engine count as unreachable. An update that
+            // needs a restart of the engine must keep waiting for one.
+            if may_have_restarted {
+                workload.on_engine_restarted();
+            }
             workload.retry_update_after_outage(noticed_at, context);
         }
         cx.workloads.mark_all();

@@ -48,6 +48,9 @@ pub(crate) struct EngineMonitor {
     /// arrives. Containers that ran before this time were stopped by the daemon's restart, even if
     /// no agent saw it.
     restarted_at: Option<BootInstant>,
+    /// True if the event stream was opened since the last container list, on a daemon that is not
+    /// known to be the same process as before.
+    may_have_restarted: bool,
     /// True once a container list has succeeded since the agent started.
     listed: bool,
     /// The pending request for the engine's container list, and the count of workload operations

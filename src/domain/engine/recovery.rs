@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
+use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
 use crate::domain::status::{Blocker, ConditionType, Transition, TransitionReason};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
-use crate::domain::workload::{InFlightKind, Workload};
+use crate::domain::workload::{InFlightKind, Slot, Workload};
 use crate::limits::{
     ENGINE_RECOVERY_RESULT_WAIT_MS, ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES,
 };
@@ -35,6 +36,9 @@ pub(crate) struct EngineRecovery {
     /// The workloads for which the engine restart command was started, or `None` if the command is
     /// not running.
     running_for: Option<BTreeSet<Uid>>,
+    /// The workloads that still wait for an engine call or an image pull that was in progress when
+    /// the command ended.
+    overlapping: BTreeSet<Uid>,
 }
 
 impl EngineRecovery {
@@ -44,9 +48,15 @@ impl EngineRecovery {
 
     /// Records whether a workload cannot start until the engine is restarted. Once that ends, a
     /// failed update of the workload is retried, because the broken engine may have caused that
-    /// failure too.
+    /// failure too. Also drops the error of a pull that the restart command may have broken.
     pub fn track(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        if self.may_have_caused_error(uid) {
+            workload.discard_pull_error(cx.env.context());
+        }
+        if !workload.is_busy() && !workload.is_pulling() {
+            self.overlapping.remove(uid);
+        }
         if workload.engine_restart_cause().is_some() {
             self.blocked.insert(uid.clone());
         } else if self.blocked.remove(uid) {
@@ -54,16 +64,32 @@ impl EngineRecovery {
         }
     }
 
-    /// Turns a `RestartRequired` error of a workload's `call` into a `Transient` one if the
-    /// workload must not wait for a restart any longer. A permanent fault, such as a missing kernel
-    /// module, can have the same message as stale state.
-    pub fn limit_wait(
+    fn may_have_caused_error(&self, uid: &Uid) -> bool {
+        self.is_command_running() || self.overlapping.contains(uid)
+    }
+
+    /// Corrects the kind of the error of a workload's `call`. An engine that shuts down or starts
+    /// up fails calls with arbitrary errors, so a call that overlapped with the restart command is
+    /// repeated like one that could not reach the engine.
+    pub fn reclassify(
         &mut self,
         cx: &mut Cx,
         uid: &Uid,
         call: InFlightKind,
         error: &mut EngineError,
     ) {
+        use EngineErrorKind::{Conflict, InvalidSpec, NameConflict, Transient, Unreachable};
+        if !self.may_have_caused_error(uid) {
+            self.limit_wait(cx, uid, call, error);
+        } else if matches!(error.kind, Conflict | InvalidSpec | NameConflict | Transient) {
+            error.kind = Unreachable;
+        }
+    }
+
+    /// Turns a `RestartRequired` error of a workload's `call` into a `Transient` one if the
+    /// workload must not wait for a restart any longer. A permanent fault, such as a missing kernel
+    /// module, can have the same message as stale state.
+    fn limit_wait(&mut self, cx: &mut Cx, uid: &Uid, call: InFlightKind, error: &mut EngineError) {
         let interval = self.rate_limit.map_or(0, |limit| limit.min_interval.0);
         let (max_wait, now) = (Millis(interval.saturating_add(ENGINE_RESTART_WAIT_MS)), cx.now());
         if error.kind == EngineErrorKind::RestartRequired
@@ -76,9 +102,22 @@ impl EngineRecovery {
         }
     }
 
-    /// Returns true while the command that restarts the engine is running.
-    pub fn is_command_running(&self) -> bool {
+    fn is_command_running(&self) -> bool {
         self.running_for.is_some()
+    }
+
+    /// Returns when the running engine restart command was started, which identifies that run.
+    fn running_since(&self) -> Option<BootInstant> {
+        self.rate_limit?.last_run.filter(|_| self.is_command_running())
+    }
+
+    /// Returns true if a workload's next step must wait for the running engine restart command.
+    /// Docker can leak the host ports of a container that starts while the daemon shuts down, and
+    /// a health check may fail only because the restart has stopped a dependency.
+    pub fn defers(&self, workload: &Workload, step: &Decision) -> bool {
+        self.is_command_running()
+            && (decision::leads_to_start(workload, step)
+                || *step == Decision::Stop(Slot::Current) && workload.must_stop_for_health())
     }
 
     /// Returns true if an inspect shows a new exit that the running engine restart command may have
@@ -97,8 +136,7 @@ impl EngineRecovery {
 
     /// Returns when the reconciler stops waiting for the running engine restart command.
     pub fn command_deadline(&self) -> Option<BootInstant> {
-        let started = self.rate_limit?.last_run.filter(|_| self.is_command_running())?;
-        Some(started + Millis(ENGINE_RECOVERY_RESULT_WAIT_MS))
+        Some(self.running_since()? + Millis(ENGINE_RECOVERY_RESULT_WAIT_MS))
     }
 
     /// Treats the engine restart command as failed if its result is overdue, so that a command that
@@ -107,7 +145,7 @@ impl EngineRecovery {
         if self.command_deadline().is_some_and(|at| at <= cx.now()) {
             let wait = Millis(ENGINE_RECOVERY_RESULT_WAIT_MS).to_compact_string();
             let error = format!("no result after {wait}; containers start without waiting for it");
-            self.on_command_done(cx, &Err(error));
+            self.end_run(cx, &Err(error));
         }
     }
 
@@ -140,17 +178,34 @@ impl EngineRecovery {
             "{keys} cannot start until the container engine is restarted: {cause}; {remedy}"
         );
         cx.warn_condition(ConditionType::EngineRestartRequired, text);
-        if may_run && self.next_deadline().is_some_and(|at| at <= cx.now()) {
-            self.rate_limit.iter_mut().for_each(|limit| limit.last_run = Some(cx.now()));
+        let now = cx.now();
+        if may_run && self.next_deadline().is_some_and(|at| at <= now) {
+            self.rate_limit.iter_mut().for_each(|limit| limit.last_run = Some(now));
             self.running_for = Some(self.blocked.clone());
             cx.out.warn("running engineRecovery.command to restart the container engine");
-            cx.out.emit(Effect::RecoverEngine);
+            cx.out.emit(Effect::RecoverEngine(now));
+        }
+    }
+
+    /// Handles the result of the engine restart command that was started at `started`. The late
+    /// result of an abandoned run says nothing about a later run, so it is only logged.
+    pub fn on_command_done(
+        &mut self,
+        cx: &mut Cx,
+        started: BootInstant,
+        result: &Result<(), String>,
+    ) {
+        if self.running_since() == Some(started) {
+            self.end_run(cx, result);
+        } else {
+            let outcome = result.as_ref().err().map_or("succeeded", String::as_str);
+            cx.out.info(format!("an abandoned run of engineRecovery.command ended: {outcome}"));
         }
     }
 
     /// Reports the result of the engine restart command in the log and as an event of each workload
     /// that waited for it. After a success, those workloads are retried at once.
-    pub fn on_command_done(&mut self, cx: &mut Cx, result: &Result<(), String>) {
+    fn end_run(&mut self, cx: &mut Cx, result: &Result<(), String>) {
         let text = match result {
             Ok(()) => "engineRecovery.command succeeded".to_owned(),
             Err(error) => format!("engineRecovery.command failed: {error}"),
@@ -161,7 +216,17 @@ impl EngineRecovery {
                 cx.update_and_mark(&uid, |workload, _| workload.on_engine_restarted());
             }
         }
-        cx.workloads.mark_if(|workload| workload.deferral() == Some(&Blocker::EngineRestart));
+        let may_have_stopped_containers = !cx.env.capabilities.live_restore;
+        self.overlapping.clear();
+        cx.workloads.mark_if(|workload| {
+            if may_have_stopped_containers {
+                workload.recheck_dependencies();
+            }
+            if workload.is_busy() || workload.is_pulling() {
+                self.overlapping.insert(workload.uid().clone());
+            }
+            workload.deferral() == Some(&Blocker::EngineRestart)
+        });
         if result.is_ok() { cx.out.info(text) } else { cx.out.warn(text) }
     }
 }

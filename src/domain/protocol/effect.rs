@@ -12,6 +12,7 @@ use crate::domain::record::{Entry, Seq};
 use crate::domain::runtime::ProbeTarget;
 use crate::domain::spec::{Image, Registries};
 use crate::domain::status::{NodeStatus, Task, Transition, WorkloadStatus};
+use crate::domain::time::BootInstant;
 
 /// An action that the pure reconciler asks the agent's I/O threads to perform. Effects are handled
 /// in order.
@@ -43,8 +44,8 @@ pub enum Effect {
     Identify,
     /// Close and reopen the engine's event stream, because it may be missing events.
     ReopenStream,
-    /// Run the configured command that restarts the engine.
-    RecoverEngine,
+    /// Run the configured command that restarts the engine. The time identifies this run.
+    RecoverEngine(BootInstant),
     /// Use these registry settings for all later pulls.
     UseRegistries(Arc<Registries>),
     /// Download or mount models or knowledge bases.

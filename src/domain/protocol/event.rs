@@ -18,7 +18,7 @@ use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, MountChe
 use crate::domain::status::{
     ClusterConnection, ControllerConnection, PullProgress, TransitionReason,
 };
-use crate::domain::time::Millis;
+use crate::domain::time::{BootInstant, Millis};
 
 /// An input to the reconciler.
 #[derive(Debug)]
@@ -44,8 +44,9 @@ pub enum Event {
     /// The engine's ID, reported before the next container list. `None` if the engine does not
     /// provide one.
     Identity(Option<EngineId>),
-    /// The command that restarts the engine has succeeded, or has failed for the given reason.
-    EngineRecoveryDone(Result<(), String>),
+    /// The engine restart command that was requested at this time has succeeded, or has failed for
+    /// the given reason.
+    EngineRecoveryDone(BootInstant, Result<(), String>),
     /// A container event arrived on the engine's event stream.
     Container(ContainerEvent),
     /// The agent suspects a change to a container whose event it did not receive.

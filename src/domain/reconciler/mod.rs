@@ -241,7 +241,9 @@ impl Reconciler {
             Event::StreamLost => engine.on_stream_lost(),
             Event::Migration(progress) => engine.on_migration_progress(cx, progress),
             Event::Identity(id) => engine.set_reported_id(id),
-            Event::EngineRecoveryDone(result) => self.engine_recovery.on_command_done(cx, &result),
+            Event::EngineRecoveryDone(started, result) => {
+                self.engine_recovery.on_command_done(cx, started, &result)
+            }
             Event::Container(event) => engine.on_container_event(cx, &event),
             Event::MissedContainerEvent(event) => handle_container_event(cx, &event),
             Event::ProcessGone(id, pid) => engine.on_process_gone(cx, &id, pid),

@@ -144,10 +144,9 @@ impl Reconciler {
             let starts = decision::leads_to_start(workload, &decision);
             let is_urgent = plan::is_stopping_for_disconnect(workload, self.cx.now());
             if !self.mode.is_draining() && !is_urgent {
-                // Docker can leak the host ports of a container that starts while the daemon shuts
-                // down. Defer the start before the dependency check, which would be remembered as
-                // passed although the restart stops the dependencies too.
-                if starts && self.engine_recovery.is_command_running() {
+                // Defer a start before the dependency check, which would be remembered as passed
+                // although the restart of the engine stops the dependencies too.
+                if self.engine_recovery.defers(workload, &decision) {
                     self.cx.update(uid, |workload, _| workload.defer(Blocker::EngineRestart));
                     break;
                 }

@@ -31,7 +31,7 @@ impl Reconciler {
             gc.finish_network_removal(cx, &key.application);
         }
         if let Err(error) = &mut result {
-            engine_recovery.limit_wait(cx, &uid, in_flight.kind, error);
+            engine_recovery.reclassify(cx, &uid, in_flight.kind, error);
         }
         cx.update(&uid, |workload, context| {
             workload.count_call_result(in_flight.kind, result.as_ref().err(), context)

@@ -53,6 +53,11 @@ impl Workload {
         }
         if self.observed.last_activity_seq > sent_at || self.is_busy() {
             self.observed.missed_events |= missed_events;
+            if missed_events && !is_running && self.may_be_running(Slot::Current) {
+                // No event reports an exit during the outage, and the call in flight may concern
+                // another container. Dependents must not take this one for running.
+                self.mark_stale(Slot::Current);
+            }
             self.on_outdated_list(summaries);
             return Comparison::Changed;
         }

@@ -11,7 +11,7 @@ use crate::domain::timing::Context;
 use crate::limits;
 
 use crate::domain::record::Desired;
-use crate::domain::runtime::Observation;
+use crate::domain::runtime::{ContainerState, Observation};
 use crate::domain::spec::{Condition, UnmetDependency};
 use crate::domain::status::{BlockingDependents, State, WorkloadStatus};
 use crate::domain::time::BootInstant;
@@ -172,6 +172,15 @@ impl Workload {
     /// Lets the workload start without waiting for its dependencies.
     pub fn skip_dependency_wait(&mut self) {
         self.dependencies.admit(self.record.generation);
+    }
+
+    /// Makes a start that was allowed earlier wait for the dependencies again, because a restart of
+    /// the engine may have stopped them. For a running container, its interruption does that.
+    pub fn recheck_dependencies(&mut self) {
+        let is_running = self.is_in_state(Slot::Current, &ContainerState::Running);
+        if self.is_admitted() && (!is_running || self.is_being_stopped()) {
+            self.dependencies.revoke_admission();
+        }
     }
 
     /// Returns true if the workload must stay stopped while a dependency is updated, on this node

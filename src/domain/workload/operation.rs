@@ -278,6 +278,6 @@ impl Workload {
     pub fn on_engine_connected(&mut self) {
         self.operation.reset_retries();
         self.operation.last_timeout = LastTimeout::None;
-        self.on_engine_restarted();
+        self.forget_call_failure();
     }
 }

@@ -241,6 +241,15 @@ impl Workload {
             && (self.retry_failed_start() | self.retry_update_now(context))
     }
 
+    /// Drops the error of a failed image pull, so that the pull is repeated without counting as a
+    /// failed attempt.
+    pub fn discard_pull_error(&mut self, context: Context) {
+        if self.pull.failure.take().is_some() {
+            self.leave_pull();
+            self.on_unknown_result(context);
+        }
+    }
+
     /// Adds jitter to the retry time after a failed image pull. This is the retry of the workload's
     /// start if one is scheduled, and otherwise the retry of its update.
     fn add_jitter_to_retry(&mut self, context: Context) {

@@ -87,14 +87,13 @@ impl Acknowledged {
 
     /// Waits until each workload runs the version of the last deploy that the agent acknowledged.
     fn wait_for_recovery(&self, guest: &Guest) {
-        // After a rollback, wait only for the default timeout, which is shorter than the delay of
-        // an update retry. The test must fail if a workload needs that retry to recover.
-        let is_rolled_back = |it: &Workload| it.rollout.phase == RolloutPhase::RolledBack;
-        guest.within(RECOVERY_DEADLINE, || match guest.workloads() {
-            Some(workloads) if workloads.iter().any(is_rolled_back) => Ok(()),
-            workloads => self.check(guest, workloads),
+        guest.within(RECOVERY_DEADLINE, || {
+            let workloads = guest.workloads();
+            for workload in workloads.iter().flatten() {
+                assert_ne!(workload.rollout.phase, RolloutPhase::RolledBack, "{workload:?}");
+            }
+            self.check(guest, workloads)
         });
-        guest.until(|| self.check(guest, guest.workloads()));
     }
 
     /// Compares the agent's `workloads` and the processes in the VM with the deploys and removals

@@ -73,6 +73,8 @@ pub struct World {
 
     /// The rate limit of the engine restart command, for agents that the test starts from now on.
     pub engine_recovery: Option<RecoveryRateLimit>,
+    /// When the reconciler requested each run of the engine restart command.
+    pub recovery_runs: Vec<BootInstant>,
     /// The identifier of the cluster store, for agents that the test starts from now on.
     pub cluster_store: Option<String>,
 
@@ -222,6 +224,7 @@ impl World {
             probe_targets: BTreeMap::new(),
             live_duplicates: Vec::new(),
             engine_recovery: None,
+            recovery_runs: Vec::new(),
             cluster_store: None,
             faults: Faults::default(),
             io_count: 0,
@@ -444,7 +447,10 @@ impl World {
             Effect::RemoveUnusedImage(candidates) => {
                 self.engine.calls.push(format!("remove-image {}", candidates.join(" ")))
             }
-            Effect::RecoverEngine => self.engine.calls.push("recover".to_owned()),
+            Effect::RecoverEngine(at) => {
+                self.recovery_runs.push(at);
+                self.engine.calls.push("recover".to_owned());
+            }
             Effect::ReopenStream => self.engine.calls.push("reopen".to_owned()),
             Effect::Transition(change) => {
                 // A workload's status must be published before its state transition event, so that
