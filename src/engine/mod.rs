@@ -16,6 +16,7 @@ use crate::domain::ids::{ContainerId, EngineId, EngineKind, StoreId, Uid};
 use crate::domain::protocol::{ContainerEvent, NewContainer};
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
+use crate::domain::runtime::inventory::EngineObject;
 use crate::domain::runtime::other_writers::UnmanagedContainer;
 use crate::domain::runtime::{
     Attach, ContainerDetails, ContainerSummary, EngineError, EngineInfo, EngineResult, Environment,
@@ -186,6 +187,34 @@ impl Engine {
     /// been replaced.
     pub fn identity(&self) -> EngineResult<Option<EngineId>> {
         dispatch!(self, client => client.identity())
+    }
+
+    /// Returns true if `id`, the result of the last [`Engine::identity`] call, is known to come
+    /// from the engine's data directory. Makes no engine call.
+    pub fn is_id_in_data_root(&self, id: &EngineId) -> bool {
+        match self {
+            Self::Docker(docker) => docker.is_id_in_data_root(id),
+            Self::Containerd(_) => true,
+        }
+    }
+
+    /// Returns true if each of these volumes, networks and images exists.
+    pub fn has_all(&self, objects: &[EngineObject]) -> EngineResult<bool> {
+        for object in objects {
+            let exists = match (object, self) {
+                (EngineObject::Volume(names), _) => {
+                    let mut found = names.iter().filter_map(|it| self.find_volume(it).transpose());
+                    found.next().transpose()?.is_some()
+                }
+                (EngineObject::Image(id), _) => self.has_image(id)?,
+                (EngineObject::Network(name), Self::Docker(docker)) => docker.has_network(name)?,
+                (EngineObject::Network(_), Self::Containerd(_)) => false,
+            };
+            if !exists {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Lists all containers that have bargee's labels, including those of other agents. Never

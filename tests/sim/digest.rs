@@ -44,6 +44,7 @@ pub fn encode_op(op: &OperationKind) -> String {
         OperationKind::Signal(id, signal) => format!("signal {id} {}", signal.as_str()),
         OperationKind::ReadOutput(id, _) => format!("logs {id}"),
         OperationKind::Remove(target) => format!("remove {}", target.as_str()),
+        OperationKind::FindObjects(all) => format!("find {} objects", all.len()),
         OperationKind::RemoveVolumes(_, cleanup) => format!("remove-volumes {cleanup:?}"),
         OperationKind::RemoveNetwork(name) => format!("remove-network {name}"),
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bargee::domain::ids::{ContainerId, Uid, WorkloadKey};
 use bargee::domain::protocol::{Event, NewContainer, Operation, OperationKind, OperationResult};
 use bargee::domain::record::WorkloadRecord;
+use bargee::domain::runtime::inventory::EngineObject;
 use bargee::domain::runtime::{EngineError, EngineErrorKind};
 use bargee::domain::spec::{Port, RestartPolicy, WorkloadManifest};
 use bargee::domain::status::ConditionType;
@@ -317,6 +318,14 @@ impl World {
                 Ok(OperationResult::Removed)
             }
             OperationKind::Remove(target) => self.remove(target.as_str()),
+            OperationKind::FindObjects(all) => {
+                let model = &self.engine.model;
+                Ok(OperationResult::ObjectsFound(all.iter().all(|object| match object {
+                    EngineObject::Volume(_) => true,
+                    EngineObject::Network(name) => model.networks.contains(name),
+                    EngineObject::Image(id) => model.images.contains(id.as_str()),
+                })))
+            }
             OperationKind::RemoveVolumes(..) => Ok(OperationResult::VolumesRemoved),
             OperationKind::RemoveNetwork(name) => {
                 // The agent does not retry a network removal, so the network may leak if an
@@ -720,6 +729,7 @@ pub fn is_read_only(op: &OperationKind) -> bool {
     matches!(
         op,
         OperationKind::Inspect(_)
+            | OperationKind::FindObjects(_)
             | OperationKind::CheckPaths(_)
             | OperationKind::Preflight(..)
             | OperationKind::FindRepoDigest(..)

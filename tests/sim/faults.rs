@@ -87,6 +87,7 @@ pub fn without_resource_update(op: OperationKind) -> OperationKind {
 pub fn call_kind_of(op: &OperationKind) -> CallKind {
     match op {
         OperationKind::Inspect(_)
+        | OperationKind::FindObjects(_)
         | OperationKind::CheckPaths(_)
         | OperationKind::Preflight(..)
         | OperationKind::FindRepoDigest(..)

@@ -45,7 +45,9 @@ impl World {
         }
         if self.agent.as_mut().is_some_and(|agent| std::mem::take(&mut agent.identity_requested)) {
             let name = if self.engine.on_other_data_root { "other" } else { "engine" };
-            self.deliver_after(agent_id, latency, Event::Identity(Some(EngineId::new(name))));
+            let identity =
+                Event::Identity { id: Some(EngineId::new(name)), is_in_data_root: false };
+            self.deliver_after(agent_id, latency, identity);
         }
         self.report_disk_usage(agent_id);
         let mut containers = self.engine.model.list();

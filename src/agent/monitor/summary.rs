@@ -89,7 +89,7 @@ pub fn trigger(event: &Event) -> &'static str {
             "cluster"
         }
         Event::Managed(_) | Event::ControllerConnection(_) => "iofog",
-        Event::Identity(_) | Event::Migration(_) | Event::EngineRecoveryDone(..) => "engine",
+        Event::Identity { .. } | Event::Migration(_) | Event::EngineRecoveryDone(..) => "engine",
         Event::ProcessGone(..) => "lost-process",
         Event::MountsChecked(_) => "mounts",
         Event::PoolsStalled(_) => "threads",

@@ -118,7 +118,9 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     if context.engine.identity_requested.swap(false, Ordering::AcqRel) {
         // The agent has just connected, so it has missed the engine's events until now.
         restart_policy::request_check(context);
-        context.send(Event::Identity(catch_panic("identify the engine", || engine.identity())?));
+        let id = catch_panic("identify the engine", || engine.identity())?;
+        let is_in_data_root = id.as_ref().is_some_and(|id| engine.is_id_in_data_root(id));
+        context.send(Event::Identity { id, is_in_data_root });
     }
     let items = catch_panic("list containers", || {
         // Remove images that a power cut damaged here. The agent lists containers before any other
@@ -297,6 +299,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             }
             None => OperationResult::NotFound,
         }),
+        OperationKind::FindObjects(all) => engine.has_all(all).map(OperationResult::ObjectsFound),
         OperationKind::CheckPaths(manifest) => {
             let mounts = context.writable_mounts_with(&manifest.spec);
             check_host_paths(context, manifest, &mounts)?;

@@ -11,7 +11,8 @@ use crate::domain::ids::{EngineId, EngineKind, OperationId, Uid};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::{ContainerRef, OperationKind, OperationResult, Write};
 use crate::domain::record::{Desired, ManagedImages};
-use crate::domain::runtime::{ContainerSummary, EngineResult};
+use crate::domain::runtime::inventory::EngineObject;
+use crate::domain::runtime::{ContainerSummary, EngineErrorKind, EngineResult};
 use crate::domain::state::Cx;
 use crate::domain::status::ConditionType;
 use crate::domain::time::BootInstant;
@@ -36,11 +37,13 @@ pub(crate) struct EngineIdentity {
     id_persisted: bool,
     /// The ID reported by the engine that is currently responding.
     reported_id: Option<EngineId>,
+    /// True if the reported ID is stored in the engine's data root.
+    is_id_in_data_root: bool,
     /// True if the engine's containers have been checked since the last disconnect, during which
     /// the engine could have been replaced.
     pub(super) verified: bool,
-    /// The state of the extra inspect that the agent sends when the engine's container list has
-    /// none of the recorded containers, to check that the list is complete.
+    /// The progress of the extra checks for a container list that has none of the recorded
+    /// containers.
     cross_check: CrossCheck,
     /// The workloads whose containers vanished when the container engine was replaced, and that are
     /// waiting for the original engine to return.
@@ -55,16 +58,19 @@ pub(crate) struct EngineIdentity {
     id_needs_check: bool,
 }
 
-/// The state of an inspect of one recorded container. If the engine's container list has none of
-/// the recorded containers, this inspect shows whether they are really gone.
+/// The checks for a container list that has none of the recorded containers. An inspect shows
+/// whether they are really gone. A search for their volumes, networks or images then shows whether
+/// they were only removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum CrossCheck {
     #[default]
     NotSent,
-    InFlight(OperationId),
-    /// The inspect found the container, so the engine's container list was incomplete.
-    Found,
-    NotFound,
+    Inspecting(OperationId),
+    ContainersGone,
+    Searching(OperationId),
+    /// The engine has the container after all, or the objects that the containers used.
+    SameEngine,
+    NothingFound,
 }
 
 impl EngineIdentity {
@@ -104,8 +110,9 @@ impl EngineMonitor {
     }
 
     /// Records the ID that the responding engine reports.
-    pub fn set_reported_id(&mut self, id: Option<EngineId>) {
+    pub fn set_reported_id(&mut self, id: Option<EngineId>, is_in_data_root: bool) {
         self.identity.reported_id = id;
+        self.identity.is_id_in_data_root = is_in_data_root;
         // The message of the `EngineReplaced` node condition includes the reported engine ID, so it
         // must be refreshed.
         self.identity.changed |= !self.identity.waiting.is_empty();
@@ -161,8 +168,8 @@ impl EngineMonitor {
 
     /// Checks whether the container engine was replaced by another installation, using the first
     /// container list after a disconnect. If so, the workloads start waiting for the original
-    /// engine to return. Returns false if the list has none of the recorded containers and an
-    /// inspect must first confirm that they are gone.
+    /// engine to return. Returns false if the list has none of the recorded containers and further
+    /// engine calls must first show why.
     pub(super) fn verify_identity(&mut self, cx: &mut Cx, items: &[ContainerSummary]) -> bool {
         if self.identity.verified {
             return true;
@@ -175,8 +182,9 @@ impl EngineMonitor {
             (!is_new).then(|| record.uid.clone())
         });
         let present_uids: BTreeSet<Uid> = present.collect();
-        if present_uids.iter().any(|uid| self.identity.waiting.contains(uid)) {
-            cx.out.info("the original container engine is back with its containers");
+        let is_back = |uid| self.has_same_data_root() || present_uids.contains(uid);
+        if self.identity.waiting.iter().any(is_back) {
+            cx.out.info("the original container engine is back");
             self.end_wait(cx, |_| true);
         }
         let recorded = cx.workloads.iter().filter(|workload| {
@@ -188,11 +196,9 @@ impl EngineMonitor {
         let recorded: Vec<Uid> = recorded.map(|workload| workload.uid().clone()).collect();
         let all_missing = !recorded.iter().any(|uid| present_uids.contains(uid));
         let is_replaced = all_missing
-            && self.identity.cross_check != CrossCheck::Found
+            && self.identity.cross_check != CrossCheck::SameEngine
             && self.is_replaced(cx, &recorded);
-        if is_replaced && !self.has_other_id() && self.identity.cross_check != CrossCheck::NotFound
-        {
-            self.send_cross_check(cx, &recorded);
+        if is_replaced && !self.has_other_id() && self.advance_cross_check(cx, &recorded) {
             return false;
         }
         self.identity.verified = true;
@@ -214,36 +220,60 @@ impl EngineMonitor {
         true
     }
 
-    /// Inspects the container of one of the `recorded` workloads, to confirm that it is really gone
-    /// from the engine. Finished jobs are chosen last, because their containers are routinely
-    /// pruned.
-    fn send_cross_check(&mut self, cx: &mut Cx, recorded: &[Uid]) {
-        let workloads = cx.workloads.select(recorded);
-        let workload = workloads.min_by_key(|workload| (workload.has_finished(), workload.uid()));
-        let id = workload.and_then(|workload| workload.container_id(Slot::Current)).cloned();
-        if let Some(id) = id.filter(|_| self.identity.cross_check == CrossCheck::NotSent) {
-            let inspect = OperationKind::Inspect(ContainerRef::Id(id));
-            self.identity.cross_check = CrossCheck::InFlight(cx.out.run(inspect));
-        }
+    /// Sends the next engine call that checks what became of the containers of the `recorded`
+    /// workloads. Returns false if no check is left to wait for.
+    fn advance_cross_check(&mut self, cx: &mut Cx, recorded: &[Uid]) -> bool {
+        self.identity.cross_check = match self.identity.cross_check {
+            CrossCheck::NotSent => {
+                // Finished jobs are chosen last, because their containers are routinely pruned.
+                let workloads = cx.workloads.select(recorded);
+                let first = workloads.min_by_key(|it| (it.has_finished(), it.uid()));
+                let id = first.and_then(|workload| workload.container_id(Slot::Current)).cloned();
+                let Some(id) = id else { return false };
+                CrossCheck::Inspecting(cx.out.run(OperationKind::Inspect(ContainerRef::Id(id))))
+            }
+            CrossCheck::ContainersGone => {
+                let objects = strongest_evidence(cx, recorded);
+                if objects.is_empty() {
+                    return false;
+                }
+                CrossCheck::Searching(cx.out.run(OperationKind::FindObjects(objects)))
+            }
+            CrossCheck::Inspecting(_) | CrossCheck::Searching(_) => return true,
+            CrossCheck::SameEngine | CrossCheck::NothingFound => return false,
+        };
+        true
     }
 
-    /// Handles the result of the inspect that checks whether containers missing from the engine's
-    /// list are really gone, and lists the containers again. Ignores other operations' results.
+    /// Handles the result of a check of what became of the recorded containers, and lists the
+    /// containers again. Ignores other operations' results.
     pub fn on_operation_done(
         &mut self,
         cx: &mut Cx,
         operation: OperationId,
         result: &EngineResult<OperationResult>,
     ) {
-        if self.identity.cross_check != CrossCheck::InFlight(operation) {
+        let is_search = self.identity.cross_check == CrossCheck::Searching(operation);
+        if !is_search && self.identity.cross_check != CrossCheck::Inspecting(operation) {
             return;
         }
         self.identity.cross_check = match result {
-            Ok(OperationResult::NotFound) => CrossCheck::NotFound,
-            Ok(_) => CrossCheck::Found,
+            Ok(OperationResult::NotFound) => CrossCheck::ContainersGone,
+            Ok(OperationResult::ObjectsFound(false)) => CrossCheck::NothingFound,
+            Ok(_) => CrossCheck::SameEngine,
+            // A socket proxy may block these calls, and a volume plugin may hang for good.
+            Err(error) if is_search && error.kind != EngineErrorKind::Unreachable => {
+                CrossCheck::NothingFound
+            }
             Err(error) => return self.set_unreachable(cx, error),
         };
         self.next_list_at = Some(cx.now());
+    }
+
+    /// Returns true if the engine's ID proves that it has the same data root as before.
+    fn has_same_data_root(&self) -> bool {
+        let EngineIdentity { known_id, reported_id, is_id_in_data_root, .. } = &self.identity;
+        *is_id_in_data_root && known_id.is_some() && known_id == reported_id
     }
 
     fn has_other_id(&self) -> bool {
@@ -258,9 +288,8 @@ impl EngineMonitor {
         if self.has_other_id() {
             return !recorded.is_empty();
         }
-        if self.up {
-            // The engine was reachable all along, so the missing containers were just removed
-            // outside bargee.
+        if self.up || self.has_same_data_root() {
+            // The missing containers were just removed outside bargee.
             return false;
         }
         // An engine that no longer reports its ID may be a different installation, so one missing
@@ -384,4 +413,15 @@ impl EngineMonitor {
         }
         cx.warn_condition(ConditionType::EngineReplaced, text);
     }
+}
+
+/// Returns the objects whose presence shows that the engine has the data root on which the
+/// containers of the `recorded` workloads were created. If they had volumes, only those count,
+/// because they hold the data. Images count last, because any data root can have the same ones.
+fn strongest_evidence(cx: &Cx, recorded: &[Uid]) -> Vec<EngineObject> {
+    let workloads = cx.workloads.select(recorded);
+    let all: BTreeSet<_> =
+        workloads.flat_map(|workload| workload.objects_in_data_root(&cx.env.store)).collect();
+    let strongest = all.first().map(mem::discriminant);
+    all.into_iter().filter(|object| Some(mem::discriminant(object)) == strongest).collect()
 }

@@ -41,9 +41,13 @@ pub enum Event {
     /// The engine's event stream ended, and the agent is checking the connection. Until that is
     /// done, the engine may have been replaced by another one.
     StreamLost,
-    /// The engine's ID, reported before the next container list. `None` if the engine does not
-    /// provide one.
-    Identity(Option<EngineId>),
+    /// The engine's identity, reported before the next container list.
+    Identity {
+        /// The engine's ID, or `None` if the engine does not provide one.
+        id: Option<EngineId>,
+        /// True if the ID is stored in the engine's data root, so that another root has another ID.
+        is_in_data_root: bool,
+    },
     /// The engine restart command that was requested at this time has succeeded, or has failed for
     /// the given reason.
     EngineRecoveryDone(BootInstant, Result<(), String>),

@@ -11,6 +11,7 @@ use crate::domain::ids::{
 };
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::anonymous_volume::{VolumeCleanup, VolumeOwner};
+use crate::domain::runtime::inventory::EngineObject;
 use crate::domain::runtime::{Attach, ContainerDetails, EngineError};
 use crate::domain::spec::{NetworkOptions, Port, StaticAddresses, WorkloadManifest};
 
@@ -30,6 +31,8 @@ pub struct Operation {
 pub enum OperationKind {
     /// Inspect one container.
     Inspect(ContainerRef),
+    /// Check whether all of these objects exist on the engine.
+    FindObjects(Vec<EngineObject>),
     /// Check that the host paths and external volumes mounted by this manifest exist, without
     /// touching any container.
     CheckPaths(Arc<WorkloadManifest>),
@@ -232,6 +235,8 @@ pub enum OperationResult {
     Found(Box<ContainerDetails>),
     /// An inspect found that the container does not exist.
     NotFound,
+    /// Whether the engine has all of the objects that the operation looked for.
+    ObjectsFound(bool),
     /// All host paths that the container needs exist.
     HostPathsOk,
     /// All preconditions of a workload update are met: the host paths exist, the ports are free and

@@ -240,7 +240,7 @@ impl Reconciler {
             Event::StreamDown(error) => engine.on_stream_down(cx, &error),
             Event::StreamLost => engine.on_stream_lost(),
             Event::Migration(progress) => engine.on_migration_progress(cx, progress),
-            Event::Identity(id) => engine.set_reported_id(id),
+            Event::Identity { id, is_in_data_root } => engine.set_reported_id(id, is_in_data_root),
             Event::EngineRecoveryDone(started, result) => {
                 self.engine_recovery.on_command_done(cx, started, &result)
             }

@@ -54,6 +54,18 @@ pub struct StoredVolume {
     pub path: String,
 }
 
+/// An object that an engine keeps in its data root, and that outlives the containers that use it.
+/// The variants are ordered by how well they identify that data root, best first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum EngineObject {
+    /// A volume, by the names that it may have on the engine.
+    Volume(Vec<String>),
+    /// A network, by its name on the engine.
+    Network(String),
+    /// An image, by its ID.
+    Image(String),
+}
+
 /// Identifies a user of an image or a volume.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum UserName {

@@ -3,9 +3,13 @@
 //! to return, or the user confirms that it will not.
 
 use super::{Slot, Workload};
+use crate::domain::ids::StoreId;
 use crate::domain::record::{BootScopedInstant, Desired};
 use crate::domain::runtime::Observation;
-use crate::domain::spec::MountSource;
+use crate::domain::runtime::anonymous_volume::compose_candidates;
+use crate::domain::runtime::container::app_network_name;
+use crate::domain::runtime::inventory::{EngineObject, volume_prefix};
+use crate::domain::spec::{MountSource, Network, VolumeNaming};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::limits;
@@ -35,6 +39,36 @@ impl Workload {
             MountSource::Host { .. } => None,
         });
         named.chain(self.record.anonymous_volumes.iter().map(String::as_str))
+    }
+
+    /// Returns the objects that the current container has left in the engine's data root, and that
+    /// would still be there after `docker rm`. Leaves out volumes that could also appear in an
+    /// empty root: external ones, and those of a volume plugin.
+    pub fn objects_in_data_root(&self, store: &StoreId) -> Vec<EngineObject> {
+        let Some(manifest) = self.manifest_of(Slot::Current) else { return Vec::new() };
+        let (spec, application) = (&manifest.spec, &self.key().application);
+        let own = spec.mounts.iter().filter(|mount| {
+            let is_local = mount.options.driver.as_deref().is_none_or(|driver| driver == "local");
+            is_local && mount.options.naming != VolumeNaming::External
+        });
+        let names = |path: &str, own_name: String| {
+            let candidates = compose_candidates(manifest, path);
+            if candidates.is_empty() { vec![own_name] } else { candidates }
+        };
+        let (prefix, owner) = (volume_prefix(application), self.volume_owner());
+        let named = own.filter_map(|mount| Some(names(&mount.target, mount.volume_name(&prefix)?)));
+        let paths = self.record.anonymous_volumes.iter();
+        let anonymous = paths.map(|path| names(path, owner.volume_name(path)));
+        let uses_own_network = spec.network == Network::Bridge
+            || spec.network.attachments().any(|(key, it)| it.is_application_network(key));
+        let network = uses_own_network.then(|| app_network_name(store, application));
+        let image = self.record.current.as_ref().and_then(|current| current.known_image_id());
+        named
+            .chain(anonymous)
+            .map(EngineObject::Volume)
+            .chain(network.map(EngineObject::Network))
+            .chain(image.map(|id| EngineObject::Image(id.to_owned())))
+            .collect()
     }
 
     /// Records that a different container engine is responding, and discards everything that was

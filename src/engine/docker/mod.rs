@@ -35,7 +35,7 @@ mod wire;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, thread};
+use std::{fs, io, thread};
 
 use parking_lot::Mutex;
 use podman::addresses::LastAddresses;
@@ -157,6 +157,18 @@ impl Docker {
             // in `/info`, where they query all plugins and drivers.
             Err(error) if error.kind == Timeout => Ok(None),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Returns true if the engine ID `id` comes from a file in the data directory. Docker
+    /// before version 23 keeps its ID in `/etc/docker`.
+    pub(super) fn is_id_in_data_root(&self, id: &EngineId) -> bool {
+        let root = self.data_root.lock().clone();
+        match self.transport.flavor {
+            Flavor::Docker => fs::read_to_string(root.join("engine-id"))
+                .is_ok_and(|stored| id.as_str().split(' ').next() == Some(stored.trim())),
+            // Without a visible database, the ID is only the path.
+            Flavor::Podman => Path::new(id.as_str()) != root,
         }
     }
 
@@ -368,6 +380,10 @@ impl Docker {
         // an anonymous volume even if the container mounts it by name.
         let target = format!("{}?force=1", url::container(name_or_id));
         self.transport.delete("remove container", name_or_id, target)
+    }
+
+    pub(super) fn has_network(&self, name: &str) -> EngineResult<bool> {
+        networks::exists(&self.transport, name)
     }
 
     pub(super) fn remove_network(&self, name: &str) -> EngineResult<()> {

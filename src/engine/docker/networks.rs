@@ -139,11 +139,12 @@ pub(super) fn not_found(name: &str) -> EngineError {
 /// Checks that an external network, which bargee does not create, exists. Fails with a `Transient`
 /// error if it is missing or cannot be inspected.
 pub(super) fn check_exists(transport: &Transport, name: &str) -> EngineResult<()> {
+    if exists(transport, name)? { Ok(()) } else { Err(not_found(name)) }
+}
+
+pub(super) fn exists(transport: &Transport, name: &str) -> EngineResult<bool> {
     let request = ApiRequest::get("inspect network", name, url::network(name));
-    if transport.call(&request)?.check(&request, &[200, 404], &[])?.status == 404 {
-        return Err(not_found(name));
-    }
-    Ok(())
+    Ok(transport.call(&request)?.check(&request, &[200, 404], &[])?.status == 200)
 }
 
 /// Removes duplicates of one of bargee's networks until one is left. Returns true if any was

@@ -1,12 +1,12 @@
 //! Tests in which the container engine restarts with a different data directory, as when its disk
-//! is mounted late or has been replaced. Each test has its own engine.
+//! is mounted late or has been replaced, and tests of what must not be mistaken for that.
 
 use std::fs;
 use std::path::PathBuf;
 
 use crate::support::agent::Agent;
 use crate::support::docker_api::Container;
-use crate::support::engine::TestEngine;
+use crate::support::engine::{TestEngine, shared};
 use crate::support::manifest::Manifest;
 use crate::support::until;
 use bargee::api::wire;
@@ -132,4 +132,28 @@ fn b65_waits_for_late_data_disk_and_needs_confirmation_for_new_one() {
     assert_eq!(fresh.len(), 2);
     let output = agent.ok(&["confirm"]);
     assert!(output.contains("nothing is waiting for confirmation"), "{output}");
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn containers_removed_while_the_agent_is_down_are_recreated_at_once() {
+    let with_volume =
+        Manifest::service("db").with("volumes", serde_json::json!(["data:/data"])).bridged();
+    // Docker before version 23 is recognized by the volume, the network or the image.
+    for db in [with_volume, Manifest::service("db").bridged(), Manifest::service("db")] {
+        let mut agent = Agent::on(shared());
+        agent.deploy(&[Manifest::service("web").fast_restart(), db.fast_restart()]);
+        let before = agent.until_running(&["web", "db"]);
+        agent.sigterm();
+        for workload in &before {
+            agent.remove(&workload.container_id);
+        }
+        agent.start();
+        for old in &before {
+            agent.until(&old.name, "recreated", |new| {
+                assert_ne!(new.reason, wire::Reason::EngineReplaced);
+                new.state == wire::State::Running && new.container_id != old.container_id
+            });
+        }
+    }
 }

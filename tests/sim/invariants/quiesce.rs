@@ -60,9 +60,12 @@ impl QuiesceChecker {
 
     pub fn check_effect(&self, effect: &Effect, now: u64) -> CheckResult {
         let is_mutating = match effect {
-            Effect::Run(operation) => {
-                !matches!(operation.kind, OperationKind::Inspect(_) | OperationKind::CheckPaths(_))
-            }
+            Effect::Run(operation) => !matches!(
+                operation.kind,
+                OperationKind::Inspect(_)
+                    | OperationKind::FindObjects(_)
+                    | OperationKind::CheckPaths(_)
+            ),
             Effect::Pull(..) | Effect::RemoveUnusedImage(_) => true,
             _ => false,
         };

@@ -11,6 +11,9 @@ use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::protocol::{Effect, Rejection};
 use crate::domain::reconciler::tests::world::DataRoot;
 use crate::domain::reconciler::{InitialState, Reconciler};
+use crate::domain::runtime::container::app_network_name;
+use crate::domain::runtime::inventory::EngineObject;
+use crate::domain::spec::Network;
 use crate::domain::status::ConditionType;
 use crate::limits;
 
@@ -316,6 +319,62 @@ fn losing_all_of_several_containers_counts_as_engine_replacement() {
     world.engine.model.containers.clear();
     let world = world.restart_agent(BOOT);
     assert_eq!((replaced_condition(&world), world.running_count()), (None, 1));
+}
+
+/// Removes all containers while no agent runs, and returns whether the next agent holds them back.
+fn is_held_after_removal(mut world: World) -> bool {
+    world.engine.model.containers.clear();
+    let world = world.restart_agent(BOOT);
+    let is_held = replaced_condition(&world).is_some();
+    assert_eq!(world.running_count(), if is_held { 0 } else { 2 });
+    is_held
+}
+
+#[test]
+fn id_from_the_data_root_proves_that_containers_were_only_removed() {
+    for (id, is_held) in [("A", false), ("B", true)] {
+        let mut world = populated_world();
+        (world.engine.identity, world.engine.is_id_in_data_root) = (engine_id(id), true);
+        assert_eq!(is_held_after_removal(world), is_held, "{id}");
+    }
+}
+
+#[test]
+fn original_data_root_ends_the_wait_even_without_its_containers() {
+    let mut world = populated_world();
+    world.engine.is_id_in_data_root = true;
+    for (id, running) in [("B", 0), ("A", 2)] {
+        swap_data_root(&mut world, empty_data_root(id));
+        reconnect(&mut world);
+        assert_eq!(world.running_count(), running, "{id}");
+    }
+    assert_eq!(replaced_condition(&world), None);
+}
+
+#[test]
+fn strongest_kind_of_remaining_object_decides_whether_the_engine_is_the_same() {
+    let application = DnsLabel::parse("default").unwrap();
+    let network = app_network_name(&StoreId::new("0123456789abcdef"), &application);
+    let all = [
+        EngineObject::Volume(vec!["bargee-default.data".to_owned()]),
+        EngineObject::Network(network),
+        EngineObject::Image("sha256:1".to_owned()),
+    ];
+    let specs: [fn(&mut Spec); 3] = [with_volume, |_| {}, |spec| spec.network = Network::Host];
+    for (strongest, spec) in specs.into_iter().enumerate() {
+        for (objects, is_held) in
+            [(&all[strongest..=strongest], false), (&all[strongest + 1..], true)]
+        {
+            let mut world = World::new();
+            world.apply(&[&workload("a", spec), &workload("b", spec)]);
+            world.advance(40_000);
+            for row in world.store.durable.rows.values_mut() {
+                row.current.as_mut().unwrap().image_id = Some("sha256:1".to_owned());
+            }
+            world.engine.objects = objects.to_vec();
+            assert_eq!(is_held_after_removal(world), is_held, "{objects:?}");
+        }
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use crate::domain::protocol::{
     ContainerEvent, Event, NewContainer, OperationKind, OperationResult,
 };
 use crate::domain::record::ResourceUpdate;
+use crate::domain::runtime::inventory::EngineObject;
 use crate::domain::runtime::{
     ContainerDetails, ContainerState, ContainerSummary, EngineError, EngineErrorKind, OwnerLabels,
     PublishedPort,
@@ -29,6 +30,10 @@ pub struct Engine {
     pub clock_ahead: i64,
     /// The ID that the engine reports, or `None` if it reports none.
     pub identity: Option<EngineId>,
+    /// True if the engine keeps its ID in its data root.
+    pub is_id_in_data_root: bool,
+    /// The volumes, networks and images that a search finds.
+    pub objects: Vec<EngineObject>,
     /// A second set of containers and a second engine ID, which [`Self::swap_data_roots`] swaps in.
     pub other_data_root: DataRoot,
     /// A log of every call that reached the engine, such as `"create image:1"` or `"SIGTERM"`.
@@ -107,6 +112,8 @@ impl Engine {
             model,
             clock_ahead,
             identity,
+            is_id_in_data_root,
+            objects,
             other_data_root,
             unremovable,
             is_unreachable,
@@ -118,6 +125,8 @@ impl Engine {
             model,
             clock_ahead,
             identity,
+            is_id_in_data_root,
+            objects,
             other_data_root,
             unremovable,
             is_unreachable,
@@ -206,6 +215,9 @@ impl Engine {
     ) -> Result<OperationResult, EngineError> {
         match op {
             OperationKind::Inspect(name) => self.inspect(name.as_str(), now),
+            OperationKind::FindObjects(all) => {
+                Ok(OperationResult::ObjectsFound(all.iter().all(|it| self.objects.contains(it))))
+            }
             OperationKind::CheckPaths(manifest) => {
                 self.calls.push("check".to_owned());
                 self.check_paths(manifest)?;

@@ -542,7 +542,9 @@ impl World {
             return;
         }
         if std::mem::take(&mut self.in_flight.identity_requested) {
-            self.in_flight.events.push_back(Event::Identity(self.engine.identity.clone()));
+            let (id, is_in_data_root) =
+                (self.engine.identity.clone(), self.engine.is_id_in_data_root);
+            self.in_flight.events.push_back(Event::Identity { id, is_in_data_root });
         }
         let listing = Event::ListDone(id, self.engine.list(self.now));
         if self.faults.withhold_lists {

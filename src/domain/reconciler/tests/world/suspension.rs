@@ -32,23 +32,28 @@ impl World {
 }
 
 /// Returns true if the effect is forbidden while reconciliation is paused: an image pull, or any
-/// engine operation other than inspect.
+/// engine operation other than a lookup.
 fn is_forbidden_while_quiesced(effect: &Effect) -> bool {
     match effect {
-        Effect::Run(operation) => !matches!(operation.kind, OperationKind::Inspect(_)),
+        Effect::Run(operation) => {
+            !matches!(operation.kind, OperationKind::Inspect(_) | OperationKind::FindObjects(_))
+        }
         Effect::Pull(..) => true,
         _ => false,
     }
 }
 
 /// Returns true if the effect is forbidden while the agent is stopping all workloads: an image
-/// pull, or any engine operation other than inspect, signal and remove.
+/// pull, or any engine operation other than a lookup, a signal or a removal.
 fn is_forbidden_while_draining(effect: &Effect) -> bool {
     match effect {
         Effect::Run(operation) => {
             let is_teardown = matches!(
                 operation.kind,
-                OperationKind::Inspect(_) | OperationKind::Signal(..) | OperationKind::Remove(_)
+                OperationKind::Inspect(_)
+                    | OperationKind::FindObjects(_)
+                    | OperationKind::Signal(..)
+                    | OperationKind::Remove(_)
             );
             !is_teardown
         }
