@@ -117,6 +117,8 @@ pub const ENGINE_REPLACED_MS: u64 = 300_000;
 /// engine was replaced, although the engine's ID is unchanged. A single container may just have
 /// been removed by hand.
 pub const ENGINE_REPLACED_CONTAINERS: usize = 2;
+/// Number of failed restarts in a row after which `restart.recreate` replaces the container.
+pub const RESTARTS_BEFORE_RECREATE: u32 = 3;
 /// Default minimum time between two runs of the command that restarts the engine.
 pub const ENGINE_RECOVERY_INTERVAL_MS: u64 = 600_000;
 /// How long the command that restarts the engine may run before it is killed.

@@ -146,8 +146,10 @@ pub const RESOURCES: Schema = Schema {
 pub const ULIMIT: Schema = Schema { path: "spec.ulimits.NAME", keys: &["soft", "hard"] };
 
 /// The keys allowed under `spec.restart` in a workload manifest.
-pub const RESTART: Schema =
-    Schema { path: "spec.restart", keys: &["policy", "maxRetries", "delay", "maxDelay", "stuck"] };
+pub const RESTART: Schema = Schema {
+    path: "spec.restart",
+    keys: &["policy", "maxRetries", "delay", "maxDelay", "stuck", "recreate"],
+};
 
 /// The keys allowed under `spec.update` in a workload manifest.
 pub const UPDATE: Schema = Schema {

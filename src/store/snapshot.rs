@@ -74,6 +74,8 @@ pub struct Entry {
     pub one_off: Option<OneOffRun>,
     /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
+    /// False if the workload was first accepted by an agent that did not have `restart.recreate`.
+    pub postdates_recreate: bool,
 }
 
 impl Entry {
@@ -90,6 +92,7 @@ impl Entry {
             assignment: record.assignment.clone(),
             one_off: record.one_off,
             created_at_ms: record.created_at_ms,
+            postdates_recreate: record.postdates_recreate,
         }
     }
 
@@ -107,7 +110,15 @@ impl Entry {
         record.revision.hash.clone_from(&self.spec_hash);
         let (generation, desired, origin) = (self.generation, self.desired, self.origin.clone());
         let (assignment, one_off) = (self.assignment.clone(), self.one_off);
-        Ok(WorkloadRecord { generation, desired, origin, assignment, one_off, ..record })
+        Ok(WorkloadRecord {
+            generation,
+            desired,
+            origin,
+            assignment,
+            one_off,
+            postdates_recreate: self.postdates_recreate,
+            ..record
+        })
     }
 }
 
@@ -331,6 +342,8 @@ struct WorkloadJson<'a> {
     #[serde(flatten)]
     submission: SubmissionRow,
     created_at: u64,
+    #[serde(default, skip_serializing_if = "common::is_default")]
+    postdates_recreate: bool,
     #[serde(borrow)]
     manifest: &'a RawValue,
     #[serde(rename = "seals", default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -352,6 +365,7 @@ impl<'a> WorkloadJson<'a> {
                 entry.one_off,
             ),
             created_at: entry.created_at_ms,
+            postdates_recreate: entry.postdates_recreate,
             manifest: common::as_raw_json(&entry.manifest).map_err(io::Error::other)?,
             secret_digests: entry.secret_digests.clone(),
             spec_hash: entry.spec_hash.as_ref().map(ToString::to_string),
@@ -370,6 +384,7 @@ impl<'a> WorkloadJson<'a> {
             assignment: self.submission.assignment.map(AssignmentRow::into_domain),
             one_off: self.submission.one_off.map(OneOffRunRow::into_domain),
             created_at_ms: self.created_at,
+            postdates_recreate: self.postdates_recreate,
         };
         Ok((Uid::new(self.uid), entry))
     }

@@ -128,6 +128,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         exit_error: exit.map_or("", Exit::error).to_owned(),
         last_exit: exit.cloned().map(Box::new),
         previous_run: workload.previous_run(context).map(Box::new),
+        replaced_output: workload.replaced_output(),
     }
 }
 

@@ -41,7 +41,7 @@ impl Reconciler {
             Decision::Block(blocked_on) => workload.block(blocked_on),
             Decision::Retire(slot) => workload.discard(slot),
             Decision::AdoptRollback => workload.adopt_rollback(context),
-            Decision::RetireForRestart => workload.retire_for_restart(context),
+            Decision::RetireForRestart => self.retire_for_restart(uid),
             Decision::RetireForUpdate => workload.retire_for_update(context),
             Decision::RollBack => workload.roll_back(),
             Decision::Recreate => workload.forget_current(),
@@ -59,6 +59,23 @@ impl Reconciler {
                 }
             }
         }
+    }
+
+    fn retire_for_restart(&mut self, uid: &Uid) {
+        let context = self.cx.env.context();
+        let is_store_stalled = self.cx.store.has_write_ahead_in_flight(uid);
+        let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
+        if !workload.has_failed_too_many_restarts() || context.engine.recreate_on_restart {
+            return workload.retire_for_restart(context);
+        }
+        if is_store_stalled {
+            // A create waits for the store, whereas a start does not.
+            return workload.skip_recreate();
+        }
+        let text = format!("{}: recreating a container that keeps failing", workload.key());
+        workload.keep_output_of_current();
+        workload.retire_for_restart(context);
+        self.cx.out.warn(text);
     }
 
     /// Sends an engine operation for a workload. If the call requires a commit, the operation runs

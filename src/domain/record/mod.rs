@@ -101,6 +101,8 @@ pub struct WorkloadRecord {
     pub anonymous_volumes: BTreeSet<String>,
     /// When the workload was first accepted, in Unix milliseconds.
     pub created_at_ms: u64,
+    /// False if the workload was first accepted by an agent that did not have `restart.recreate`.
+    pub postdates_recreate: bool,
 
     /// The workload's active container. If the engine cannot restart containers, the agent removes
     /// an exited container and creates a new one; in between, this record has no container ID.
@@ -168,6 +170,7 @@ impl WorkloadRecord {
             remove_volumes: false,
             anonymous_volumes: BTreeSet::new(),
             created_at_ms,
+            postdates_recreate: true,
             current: None,
             next: None,
             pre_resize_manifest: None,

@@ -324,6 +324,7 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.restart.delay"),
     emulated("spec.restart.maxDelay"),
     emulated("spec.restart.stuck"),
+    emulated("spec.restart.recreate"),
     emulated("spec.rerun"),
     emulated("spec.update"),
     emulated("spec.update.strategy"),

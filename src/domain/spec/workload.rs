@@ -346,6 +346,9 @@ pub struct RestartSpec {
     pub max_delay: Millis,
     /// The behavior when the container is in a crash loop.
     pub crash_loop_policy: CrashLoopPolicy,
+    /// Whether the container is replaced after a few failed restarts. The default depends on
+    /// whether the workload is a Compose service.
+    pub recreate: Option<bool>,
 }
 
 /// How the agent treats a container that is in a crash loop, that is, restarted many times in a
@@ -433,6 +436,7 @@ impl Default for RestartSpec {
             delay: Millis(limits::RESTART_DELAY_MS),
             max_delay: Millis(limits::RESTART_MAX_DELAY_MS),
             crash_loop_policy: CrashLoopPolicy::Retry,
+            recreate: None,
         }
     }
 }

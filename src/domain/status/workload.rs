@@ -109,6 +109,8 @@ pub struct ContainerStatus {
     pub last_exit: Option<Box<Exit>>,
     /// The workload's last run that has ended, if the container of that run still exists.
     pub previous_run: Option<Box<PreviousRun>>,
+    /// The last lines of that run, if `restart.recreate` has replaced its container.
+    pub replaced_output: Option<Arc<str>>,
 }
 
 /// The part of a container's log that one run wrote. Docker and Podman append the output of every

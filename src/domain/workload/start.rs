@@ -266,6 +266,9 @@ impl Workload {
             return;
         }
         self.restart.failed_to_start = self.container_id(slot).cloned();
+        // After a reboot, `replace_if_damaged` decides about the container instead.
+        self.restart.start_failure_may_be_in_container =
+            !error.is_host_fault && !self.restart.may_be_damaged;
         match error.kind {
             // The container's network was removed. Only a new container can be attached to a new
             // network.

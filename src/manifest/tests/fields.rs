@@ -147,7 +147,7 @@ fn unknown_key_error_lists_allowed_keys() {
         (
             "  restart: {polcy: never}\n",
             "7: spec.restart.polcy: is unknown; did you mean policy? Allowed keys: policy, \
-             maxRetries, delay, maxDelay, stuck",
+             maxRetries, delay, maxDelay, stuck, recreate",
         ),
         ("  stop:\n    x: 1\n", "8: spec.stop.x: is unknown; allowed keys: signal, grace"),
         (

@@ -206,11 +206,11 @@ fn lifecycle() -> impl Strategy<Value = ((RestartSpec, Rerun), StopSpec, LogSpec
     let driver = proptest::sample::select(vec!["", "json-file", "k8s-file", "local"]);
     let day = 86_400_000_u64;
     let stuck = proptest::sample::select(vec![CrashLoopPolicy::Retry, CrashLoopPolicy::GiveUp]);
-    let restart = (policy, stuck, any::<bool>());
+    let restart = (policy, stuck, any::<bool>(), any::<Option<bool>>());
     let numbers = (100..=day, 0..=day, 0..=day, 1..1_u64 << 62, 1..=100_u32);
     let all = (restart, signal, driver, numbers, 0..=1_000_000_u32);
     all.prop_map(|(restart, signal, driver, numbers, schedule)| {
-        let (policy, stuck, boot) = restart;
+        let (policy, stuck, boot, recreate) = restart;
         let is_job = policy != RestartPolicy::Always;
         let rerun = if boot && is_job { Rerun::Boot } else { Rerun::Never };
         let (delay, more, grace, max_size_bytes, max_files) = numbers;
@@ -225,6 +225,7 @@ fn lifecycle() -> impl Strategy<Value = ((RestartSpec, Rerun), StopSpec, LogSpec
                     delay: Millis(delay),
                     max_delay,
                     crash_loop_policy: stuck,
+                    recreate,
                 },
                 rerun,
             ),

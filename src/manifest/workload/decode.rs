@@ -306,6 +306,7 @@ fn restart(field: &Field) -> Option<RestartSpec> {
         delay: members.or("delay", default.delay, duration(RESTART_DELAY_MIN_MS)),
         max_delay: members.or("maxDelay", default.max_delay, duration(0)),
         crash_loop_policy: members.or("stuck", default.crash_loop_policy, choice(enums::STUCK)),
+        recreate: members.optional("recreate", enums::flag),
     })?;
     if restart.max_retries.is_some() && restart.policy != RestartPolicy::OnFailure {
         return members.get("maxRetries")?.reject("requires the restart policy on-failure");

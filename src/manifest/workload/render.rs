@@ -97,13 +97,15 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         restart, rerun, update, stop, health_check, resources, security_context,
         depends_on, schedule, log, compose,
     } = spec;
-    let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy } = restart;
+    let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy, recreate } =
+        restart;
     let restart = Object::default()
         .with("policy", enums::name_of(enums::RESTART_POLICY, policy))
         .with("maxRetries", max_retries)
         .with("delay", delay.to_string())
         .with("maxDelay", max_delay.to_string())
-        .with("stuck", enums::name_of(enums::STUCK, crash_loop_policy));
+        .with("stuck", enums::name_of(enums::STUCK, crash_loop_policy))
+        .with_unless("recreate", recreate, &["null"]);
     let StopSpec { signal, grace } = stop;
     let stop = Object::default().with("signal", signal).with("grace", grace.to_string());
     let LogSpec { driver, max_size_bytes, max_files, options } = log;

@@ -101,6 +101,8 @@ struct RecordRow<'a> {
     observed_generation: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     created_at_ms: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    postdates_recreate: bool,
     #[serde(borrow, skip_serializing_if = "Option::is_none")]
     current: Option<ContainerRow<'a>>,
     #[serde(borrow, skip_serializing_if = "Option::is_none")]
@@ -333,6 +335,7 @@ impl<'a> RecordRow<'a> {
             anonymous_volumes: record.anonymous_volumes.iter().cloned().collect(),
             observed_generation: record.observed_generation,
             created_at_ms: record.created_at_ms,
+            postdates_recreate: record.postdates_recreate,
             current: record.current.as_ref().map(ContainerRow::from_domain).transpose()?,
             next: record.next.as_deref().map(ContainerRow::from_domain).transpose()?,
             pre_resize_manifest: pre_resize_manifest
@@ -403,6 +406,7 @@ impl<'a> RecordRow<'a> {
             remove_volumes: self.remove_volumes,
             anonymous_volumes: self.anonymous_volumes.into_iter().collect(),
             created_at_ms: self.created_at_ms,
+            postdates_recreate: self.postdates_recreate,
             current: self.current.map(|row| row.into_domain(parse)),
             next: self.next.map(|row| Box::new(row.into_domain(parse))),
             previous: self.previous.map(|row| Box::new(row.into_domain(parse))),

@@ -190,6 +190,7 @@ fn minimal_record(number: u64) -> WorkloadRecord {
         assignment: None,
         one_off: None,
         created_at_ms: 1_700_000_000_000 + number,
+        postdates_recreate: true,
     };
     entry.to_record(&Uid::new(uid), &parse).unwrap()
 }

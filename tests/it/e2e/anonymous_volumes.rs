@@ -3,7 +3,7 @@
 use bargee::api::wire::{List, Volume};
 
 use crate::support::agent::{Agent, write_file};
-use crate::support::engine::shared;
+use crate::support::engine::{Kind, shared};
 use crate::support::manifest::Manifest;
 use crate::support::registry::archive_with_volumes;
 
@@ -102,4 +102,29 @@ fn data_follows_a_compose_service_that_is_scaled_or_declares_the_path() {
     let kept: Vec<_> = volumes.items.iter().filter(|it| it.application == "follow").collect();
     assert!(kept.is_empty(), "{kept:?}");
     agent.ok(&["image", "rm", IMAGE]);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn stale_pid_file_is_cured_by_a_new_container_with_the_same_data() {
+    let image = "archive.test/shop/stale-pid:1";
+    let agent = Agent::on(shared());
+    let file = agent.data_dir().join("image.tar");
+    write_file(&file, &archive_with_volumes(image));
+    agent.ok(&["image", "load", file.to_str().unwrap()]);
+    let line = "[ ! -e /ready ] || { echo already running; exit 1; }
+        echo run >>/data/seed; /busybox touch /ready; /busybox sleep 100000";
+    let db = Manifest::new("db", &["/busybox", "sh", "-c", line]).with("image", image);
+    agent.deploy(&[db.with("stop.signal", "SIGKILL").with("restart.delay", "200ms")]);
+    let (first, _) = next_container(&agent, "");
+
+    agent.signal(&first, "SIGKILL");
+    assert_eq!(next_container(&agent, &first).1, "seed run run");
+    if !Kind::from_env().recreates_on_restart() {
+        crate::support::until("the old container to go", || {
+            agent.find(&first).is_none().then_some(())
+        });
+        assert!(agent.ok(&["logs", "db", "--previous"]).contains("already running"));
+    }
+    agent.ok(&["rm", "--volumes", "db"]);
 }

@@ -105,6 +105,7 @@ fn crash_loop_is_reported_then_given_up_or_retried_by_policy() {
     let agent = Agent::on(shared());
     let crash_looping = |name: &str, policy: &str| {
         let manifest = Manifest::shell(name, "exit 1").with("restart.delay", "100ms");
+        let manifest = manifest.with("restart.recreate", false);
         manifest.with("restart.maxDelay", "200ms").with("restart.stuck", policy)
     };
     let history = agent.docker().record_events();

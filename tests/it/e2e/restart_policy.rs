@@ -43,7 +43,8 @@ fn restarts_crashed_container_ten_seconds_after_exit() {
 fn b35_each_restart_is_counted_once_and_doubles_the_backoff() {
     let agent = Agent::on(shared());
     let history = agent.docker().record_events();
-    agent.deploy(&[Manifest::shell("web", "exit 1").fast_restart()]);
+    agent
+        .deploy(&[Manifest::shell("web", "exit 1").fast_restart().with("restart.recreate", false)]);
     let web = agent.until("web", "restarted three times", |workload| workload.restart_count == 3);
     let id = web.container_id;
     agent.ok(&["stop", "web"]);

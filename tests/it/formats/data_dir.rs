@@ -193,6 +193,7 @@ fn desired_parts(opened: &OpenedStore) -> Vec<WorkloadRecord> {
         desired: full.desired,
         origin: full.origin.clone(),
         one_off: full.one_off,
+        postdates_recreate: full.postdates_recreate,
         ..WorkloadRecord::new(
             full.uid.clone(),
             full.source,

@@ -22,7 +22,10 @@ pub fn send(
         Some(PreviousRun { container, from_ns: 0, until_ns: None })
     };
     let Some(run) = workload.container.previous_run.as_deref().cloned().or_else(removed) else {
-        return send_failed_update(context, query, workload);
+        return match &workload.container.replaced_output {
+            Some(output) => send_saved(context, query, "the replaced container", output),
+            None => send_failed_update(context, query, workload),
+        };
     };
     // Apply `tail` here, because the engine would count from the end of the container's whole log,
     // which includes later runs.
@@ -83,12 +86,22 @@ fn send_failed_update(
             "{key} has no log of a previous run: generation {generation} failed and {problem}"
         )));
     }
-    // The log lines saved from a failed update have no timestamps.
+    send_saved(context, query, &format!("failed generation {generation}"), output)
+}
+
+/// Sends `output`, the lines that the agent saved from the container that `source` describes.
+fn send_saved(
+    context: &RequestContext,
+    query: &LogsQuery,
+    source: &str,
+    output: &str,
+) -> ApiResult<()> {
+    // Saved lines have no timestamps.
     let query = LogsQuery { timestamps: false, ..query.clone() };
     let skipped = query.tail.map_or(0, |tail| excess(output.lines().count(), tail));
     context.stream_response(TEXT_CONTENT_TYPE, |body| {
         let mut printer = Printer::new(body, &query);
-        printer.note(&format!("the last lines of failed generation {generation}"))?;
+        printer.note(&format!("the last lines of {source}"))?;
         for line in output.lines().skip(skipped) {
             printer.print(&LogItem::Text(0, format!("{line}\n").into_bytes()))?;
         }

@@ -15,8 +15,13 @@ fn with_restart_delays(
     let (delay, max_delay) = (Millis::seconds(delay), Millis::seconds(max_delay));
     let policy = RestartPolicy::Always;
     workload("web", |spec| {
-        spec.restart =
-            RestartSpec { policy, delay, max_delay, crash_loop_policy: stuck, max_retries: None }
+        spec.restart = RestartSpec {
+            policy,
+            delay,
+            max_delay,
+            crash_loop_policy: stuck,
+            ..RestartSpec::default()
+        }
     })
 }
 

@@ -217,6 +217,7 @@ fn unhealthy_restarts_count_toward_crash_loop() {
             max_delay,
             crash_loop_policy: stuck,
             max_retries: None,
+            recreate: None,
         }
     };
     let mut world = started_world(OnUnhealthy::Restart, |spec| {

@@ -43,6 +43,7 @@ mod engine;
 mod engine_identity;
 mod engine_migration;
 mod engine_recovery;
+mod failed_restarts;
 mod field_reports;
 mod health;
 mod host_paths;

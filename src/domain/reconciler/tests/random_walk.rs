@@ -244,6 +244,7 @@ fn random_restart_spec(random: &mut Random) -> RestartSpec {
         _ => RestartSpec {
             policy,
             max_retries: None,
+            recreate: None,
             delay: Millis(100),
             max_delay: Millis(200),
             crash_loop_policy: stuck,

@@ -14,7 +14,7 @@ fn new_workload_is_created_and_started_without_inspect() {
 #[test]
 fn b25_restart_delay_doubles_from_10s_up_to_300s() {
     let mut world = World::new();
-    world.apply(&[&workload("web", |_| {})]);
+    world.apply(&[&workload("web", |spec| spec.restart.recreate = Some(false))]);
     let id = world.container_id("web");
     for (restarts, delay) in
         [10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000].into_iter().enumerate()

@@ -172,6 +172,7 @@ impl Workload {
 
     fn record_exit(&mut self, exit: Exit, context: Context) {
         let exit = self.override_if_timed_out(exit);
+        (self.restart.replaced_output, self.restart.skips_recreate) = (None, false);
         if !exit.forces_restart() && self.roll_back_if_failed(&exit, context) {
             return;
         }

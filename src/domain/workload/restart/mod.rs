@@ -6,11 +6,12 @@ pub(crate) mod boot;
 pub mod crash_loop;
 pub mod exit;
 pub mod policy;
+mod recreate;
 pub mod shutdown_exits;
 pub(crate) mod stable;
 
 use crate::domain::ids::ContainerId;
-use crate::domain::record::Exit;
+use crate::domain::record::{Exit, FailureOutput};
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
@@ -38,6 +39,12 @@ pub struct RestartState {
     pub(super) logged: LoggedState,
     /// The container whose start failed, if any.
     pub(super) failed_to_start: Option<ContainerId>,
+    /// True if the files of the container may have caused the last failed start.
+    pub(super) start_failure_may_be_in_container: bool,
+    /// True if `restart.recreate` does not apply until the container has exited again.
+    pub(super) skips_recreate: bool,
+    /// The last lines of the container that `restart.recreate` has replaced.
+    pub(super) replaced_output: Option<FailureOutput>,
     /// The start time of the current container's run during which the engine last sent an OOM
     /// event, in Unix nanoseconds.
     pub(super) oom_run_started_at_ns: Option<u64>,

@@ -114,7 +114,9 @@ impl Workload {
         let has_stale_links = self.details(slot).is_some_and(|details| details.has_linked_devices);
         let differs =
             (has_run || failed) && (loses_tmpfs_mode || has_stale_binding || has_stale_links);
-        (differs || self.has_lost_network(slot)) && self.revision_of(container).is_some()
+        let keeps_failing = slot == Slot::Current && self.has_failed_too_many_restarts();
+        (differs || keeps_failing || self.has_lost_network(slot))
+            && self.revision_of(container).is_some()
     }
 
     /// Returns true if the next start of the workload must use a new container.

@@ -60,6 +60,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             exit_error: String::new(),
             last_exit: None,
             previous_run: None,
+            replaced_output: None,
         },
         pull: PullStatus::default(),
         waits: WaitStatus {

@@ -362,8 +362,13 @@ pub(super) fn exited(policy: RestartPolicy, code: i32) -> World {
 pub(super) fn restarted_often(policy: RestartPolicy, stuck: CrashLoopPolicy) -> World {
     let mut world = World::new();
     let (delay, max_delay) = (Millis::seconds(1), Millis::seconds(2));
-    let restart =
-        RestartSpec { policy, delay, max_delay, crash_loop_policy: stuck, max_retries: None };
+    let restart = RestartSpec {
+        policy,
+        delay,
+        max_delay,
+        crash_loop_policy: stuck,
+        ..RestartSpec::default()
+    };
     world.apply(&[&workload("w", |spec| spec.restart = restart)]);
     for _ in 0..10 {
         world.exit("w", 1);
