@@ -22,6 +22,7 @@ INIT=
 ACTION=install
 START=yes
 PURGE=
+SNAP_DOCKER=snap.docker.dockerd.service
 DROP_INS=/etc/systemd/system/bargee.service.d
 # The data directory on OpenWrt, where /var is in memory.
 OPENWRT_DATA_DIR=/opt/bargee
@@ -114,15 +115,16 @@ check_binary() {
 
 # install_file SOURCE DESTINATION MODE [CHECK] : replaces DESTINATION atomically, so it is safe
 # against power cuts and works while the old binary is running. The function CHECK can reject the
-# copy before it replaces anything.
+# copy before it replaces anything. A SOURCE of - is stdin.
 install_file() {
     mkdir -p "$(dirname "$ROOT$2")"
-    if ! { cp "$1" "$ROOT$2.new" && chmod "$3" "$ROOT$2.new" && "${4:-true}" "$ROOT$2.new"; }; then
-        rm -f "$ROOT$2.new"
+    new=$ROOT$2.new
+    if ! { cat "$1" >"$new" && chmod "$3" "$new" && "${4:-true}" "$new"; }; then
+        rm -f "$new"
         die "failed to install $ROOT$2"
     fi
     sync
-    mv -f "$ROOT$2.new" "$ROOT$2"
+    mv -f "$new" "$ROOT$2"
 }
 
 # Prints the init system that is running or, with --root, the one that is installed there.
@@ -182,6 +184,31 @@ configure_openwrt_data_dir() {
     echo "dataDir: $OPENWRT_DATA_DIR" >"$config"
 }
 
+# Prints the command that restarts Docker, with commas between the words. Docker may be installed
+# later, so the name of its service defaults to the usual one.
+docker_restart_command() {
+    # Without systemd, the new daemon descends from the agent, whose variables may hold secrets.
+    clean='env, -i, "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"'
+    case $INIT in
+        systemd)
+            unit=docker.service
+            [ ! -e "$ROOT/etc/systemd/system/$SNAP_DOCKER" ] || unit=$SNAP_DOCKER
+            echo "systemctl, restart, $unit"
+            ;;
+        openrc) echo "$clean, rc-service, docker, restart" ;;
+        procd) echo "$clean, /etc/init.d/dockerd, restart" ;;
+        sysv)
+            # Buildroot's script is S60dockerd, and Yocto's is docker.init.
+            name=docker
+            for file in "$ROOT"/etc/init.d/S??docker* "$ROOT"/etc/init.d/docker.init \
+                "$ROOT"/etc/init.d/dockerd "$ROOT"/etc/init.d/docker; do
+                [ ! -x "$file" ] || name=${file##*/}
+            done
+            echo "$clean, /etc/init.d/$name, restart"
+            ;;
+    esac
+}
+
 install_files() {
     if [ "$INIT" = procd ]; then
         configure_openwrt_data_dir
@@ -193,6 +220,7 @@ install_files() {
     mkdir -p "$ROOT/etc/bargee"
     # The configuration may contain secrets.
     chmod 750 "$ROOT/etc/bargee"
+    print_defaults "$(docker_restart_command)" | install_file - /etc/bargee/defaults.yaml 644
     case $INIT in
         systemd)
             install_file "$HERE/service/bargee.service" /etc/systemd/system/bargee.service 644
@@ -301,7 +329,7 @@ delete_data_dir() {
 uninstall() {
     stop_service
     rm -f "$ROOT/etc/systemd/system/multi-user.target.wants/bargee.service" \
-        "$ROOT/etc/systemd/system/bargee.service" \
+        "$ROOT/etc/systemd/system/bargee.service" "$ROOT/etc/bargee/defaults.yaml" \
         "$ROOT$DROP_INS/podman.conf" "$ROOT/etc/runlevels/default/bargee" \
         "$ROOT/etc/rc.d/S99bargee" "$ROOT/etc/rc.d/K01bargee" \
         "$ROOT/etc/init.d/bargee" "$ROOT/etc/init.d/S95bargee" "$ROOT/usr/local/bin/bargee"

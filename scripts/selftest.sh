@@ -260,6 +260,9 @@ installs_drop_in() {
     install_into --init systemd && exits_with "$1" test -e "$WORK/root$drop_in"
 }
 
+# restarts_docker_with WORDS : expects that the engine restart command ends with WORDS.
+restarts_docker_with() { grep -F "$1]" "$WORK/root/etc/bargee/defaults.yaml"; }
+
 refuses_symlink_out_of_root() {
     mkdir -p "$WORK"/{host/bargee,image/var} && ln -s "$WORK/host" "$WORK/image/var/lib" \
         && exits_with 1 install_into --root "$WORK/image" --uninstall --purge \
@@ -281,7 +284,13 @@ test_install() {
     check "install: directories ignore the umask" has_mode 755 /usr/local/bin
     check "install: the init script" has_mode 755 /etc/init.d/bargee
     check "install: the data directory is private" has_mode 700 /var/lib/bargee
+    check "install: the init script restarts Docker" restarts_docker_with "init.d/docker, restart"
+    install -m 755 /dev/null "$WORK/root/etc/init.d/S60dockerd"
+    check "install on Buildroot" install_into --init sysv
+    check "install: Buildroot's script restarts Docker" restarts_docker_with "S60dockerd, restart"
+    rm "$WORK/root/etc/init.d/S60dockerd"
     check "install, systemd" install_into --init systemd
+    check "install: systemd restarts Docker" restarts_docker_with "restart, docker.service"
     check "install: the unit starts at boot" test -f "$WORK/root$wants"
     check "install: no Podman, no drop-in" exits_with 1 test -e "$WORK/root$drop_in"
     mkdir -p "$WORK/root/usr/bin"
@@ -305,12 +314,14 @@ test_install() {
     check "install: the new binary is there" grep -q two "$WORK/root/usr/local/bin/bargee"
     check "install, openrc" install_into --init openrc
     check "install: OpenRC starts it at boot" test -L "$WORK/root/etc/runlevels/default/bargee"
+    check "install: OpenRC restarts Docker" restarts_docker_with "rc-service, docker, restart"
     mkdir "$WORK/root/sbin"
     touch "$WORK/root/sbin/procd"
     check "install, procd: a configuration without dataDir is refused" exits_with 1 install_into
     rm "$WORK/root/etc/bargee/config.yaml"
     check "install, procd" install_into
     check "install: procd starts it at boot" grep -q USE_PROCD "$WORK/root/etc/rc.d/S99bargee"
+    check "install: procd restarts Docker" restarts_docker_with "/etc/init.d/dockerd, restart"
     check "install: the data directory is not in OpenWrt's volatile /var" \
         grep -qx 'dataDir: /opt/bargee' "$WORK/root/etc/bargee/config.yaml"
     rm "$WORK/root/sbin/procd"

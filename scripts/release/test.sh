@@ -134,6 +134,7 @@ package_refuses_to_install_over_tarball() {
 install_starts_agent() {
     apt_in_guest install /srv/1.deb
     guest 'bargee deploy -f /srv/compose.yaml --wait'
+    guest 'bargee config show | grep "engineRecovery.command.*service.*docker"'
     if [ "$ENGINE" = podman ]; then guest "test -f $DROP_IN"; else guest "test ! -L $DROP_IN"; fi
 }
 

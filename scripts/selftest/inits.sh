@@ -151,6 +151,16 @@ install_fails_with_bad_configuration() {
         && guest 'rm /etc/bargee/config.yaml' && installs
 }
 
+# Prints the agent's effective engine restart command.
+PRINT_RECOVERY='bargee config show | grep engineRecovery.command'
+
+keeps_users_engine_restart_command() {
+    guest "$PRINT_RECOVERY | grep docker" \
+        && guest 'echo "engineRecovery: {command: [/bin/own]}" >/etc/bargee/config.yaml' \
+        && installs && guest "$PRINT_RECOVERY | grep /bin/own && rm /etc/bargee/config.yaml" \
+        && installs
+}
+
 uninstalls() {
     guest "$INSTALL --uninstall --purge" && exits_with 1 guest "$PRINT_AGENT" \
         && exits_with 1 guest 'find /etc /usr/local -name "*bargee*" | grep .'
@@ -167,6 +177,7 @@ test_installed_service() {
     check "$INIT: /etc/default/bargee and reload" reads_defaults_and_reloads
     check "$INIT: reboot" stops_at_shutdown_and_starts_at_boot
     check "$INIT: the installer fails if the agent does" install_fails_with_bad_configuration
+    check "$INIT: the user's engine restart command is kept" keeps_users_engine_restart_command
     check "$INIT: uninstall" uninstalls
 }
 
@@ -280,6 +291,19 @@ END
             && rm /etc/default/bargee && test ! -e /executed'
 }
 
+# Without its iptables chains, Docker can publish no port until it is restarted.
+restarts_broken_docker() {
+    local pid
+    pid=$(guest "$PRINT_AGENT") && guest 'iptables -t nat -F && iptables -t nat -X DOCKER' \
+        && guest 'bargee deploy --wait -f - <<END
+apiVersion: bargee/v1
+kind: Workload
+metadata: {name: published}
+spec: {image: "localtest/busybox:1", command: [sleep, "2000"], ports: ["8080:80"]}
+END' && guest 'journalctl -b -u bargee | grep -F "engineRecovery.command succeeded"' \
+        && [ "$(guest "$PRINT_AGENT")" = "$pid" ]
+}
+
 test_systemd() {
     local INIT=systemd DETECTED=systemd RELOAD='systemctl reload bargee'
     check "systemd: boot" scripts/testbed.sh create "$WORK/systemd" container
@@ -295,5 +319,6 @@ test_systemd() {
     check "systemd: an interrupted installer does not drain" interrupted_reinstall_does_not_drain
     check "systemd: a long drain does not trip the watchdog" drain_outlives_watchdog
     check "systemd: a stuck monitor thread trips the watchdog" restarts_when_monitor_is_stuck
+    check "systemd: the agent restarts a broken Docker and outlives it" restarts_broken_docker
     check "systemd: power off" scripts/testbed.sh remove "$WORK/systemd"
 }

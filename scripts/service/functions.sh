@@ -76,3 +76,14 @@ mark_upgrade() {
     # Keep the marker after an interruption, because systemd finishes a restart that is queued.
     trap 'trap - EXIT; exit 1' HUP INT TERM
 }
+
+# print_defaults WORDS : prints /etc/bargee/defaults.yaml. WORDS is the comma-separated command that
+# restarts Docker, which is the only engine that can need a restart.
+print_defaults() {
+    cat <<END
+# Written by bargee's installer, and replaced at every upgrade. To change a setting, set it in
+# config.yaml, which overrides this file. There, "command: none" turns the restart off.
+engineRecovery:
+  command: [$1]
+END
+}

@@ -1,7 +1,9 @@
 //! The settings for restarting the container engine when nothing else lets a container start.
 
+use std::path::{Path, PathBuf};
+
 use super::values::NONE;
-use super::{ConfigBuilder, Setting};
+use super::{ConfigBuilder, DEFAULT_SOCKETS, INSTALLER_DEFAULTS_PATH, Origin, Setting};
 use crate::limits::ENGINE_RECOVERY_INTERVAL_MS;
 use crate::util::duration;
 use crate::util::text::must_be;
@@ -20,7 +22,17 @@ pub struct EngineRecoveryConfig {
 }
 
 impl ConfigBuilder {
-    pub(super) fn engine_recovery(&mut self) -> EngineRecoveryConfig {
+    pub(super) fn engine_recovery(&mut self, sockets: &[PathBuf]) -> EngineRecoveryConfig {
+        // The installers' command restarts the system's Docker, so it must not run for another one.
+        let standard = [DEFAULT_SOCKETS[0], "/run/docker.sock"].map(Path::new);
+        if !sockets.iter().any(|socket| standard.contains(&socket.as_path()))
+            && let Some(values) = self.values.get_mut(COMMAND_KEY)
+        {
+            let installer = Path::new(INSTALLER_DEFAULTS_PATH);
+            values.retain(
+                |(_, origin)| !matches!(origin, Origin::File(path, _) if path == installer),
+            );
+        }
         let default_ms = ENGINE_RECOVERY_INTERVAL_MS;
         EngineRecoveryConfig {
             command: self.resolve(COMMAND_KEY, Vec::new(), |text| {

@@ -51,6 +51,9 @@ const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
 /// The key of the command that reboots the device, which the configuration file may give as a list.
 const REBOOT_COMMAND_KEY: &str = "controller.rebootCommand";
 
+/// The file with the settings that the installers choose. The configuration file overrides it.
+const INSTALLER_DEFAULTS_PATH: &str = "/etc/bargee/defaults.yaml";
+
 /// The default sockets of Docker, Podman and containerd, in that order.
 pub(crate) const DEFAULT_SOCKETS: [&str; 3] =
     ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock"];
@@ -301,7 +304,7 @@ impl Config {
 }
 
 /// Loads the configuration and returns it with any warnings. Reads `file` if given, and otherwise
-/// `/etc/bargee/config.yaml` if it exists and this user may read it.
+/// the installer's defaults and `/etc/bargee/config.yaml`, as far as this user may read them.
 ///
 /// # Errors
 /// One message per problem, each naming the file and line, variable or flag.
@@ -311,6 +314,11 @@ pub fn load(
     flags: &Flags,
 ) -> Result<(Config, Vec<String>), Vec<String>> {
     let mut builder = ConfigBuilder::default();
+    let defaults = Path::new(INSTALLER_DEFAULTS_PATH);
+    // If the directory is not readable, the warning about the configuration file is enough.
+    if file.is_none() && defaults.exists() {
+        builder.add_file(defaults, false);
+    }
     builder.add_file(file.unwrap_or(Path::new(DEFAULT_PATH)), file.is_some());
     builder.add_environment(environment);
     builder.add_flags(flags);
@@ -447,8 +455,8 @@ impl ConfigBuilder {
             file: self.file.take().unwrap_or_else(|| DEFAULT_PATH.into()),
             node,
             engine,
+            engine_recovery: self.engine_recovery(&sockets.value),
             engine_sockets: sockets,
-            engine_recovery: self.engine_recovery(),
             manifests_dir: self.resolve("manifestsDir", manifests_dir, values::absolute_path),
             api_socket: self.resolve("api.socket", api_socket, values::socket),
             workers: self.resolve("workers", WORKERS, values::workers),

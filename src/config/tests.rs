@@ -521,3 +521,24 @@ fn store_set_to_none_turns_cluster_mode_off() {
     assert_eq!(roles(&[]), (false, true));
     assert_eq!(roles(&[("BARGEE_CLUSTER_STORE", "none")]), (true, false));
 }
+
+#[test]
+fn installers_engine_restart_command_yields_to_the_user_and_to_another_engine() {
+    let command = |config: &str| {
+        let mut builder = ConfigBuilder::default();
+        let defaults = "engineRecovery: {command: [installer]}";
+        for (path, text) in [(INSTALLER_DEFAULTS_PATH, defaults), (DEFAULT_PATH, config)] {
+            builder.add_read_result(Path::new(path), Ok(text.into()), true);
+        }
+        builder.build(None).unwrap().0.engine_recovery.command.value.join(" ")
+    };
+    for (config, expected) in [
+        ("engineRecovery: {minInterval: 1m}", "installer"),
+        ("engineUrl: unix:///run/docker.sock", "installer"),
+        ("engineRecovery: {command: none}", ""),
+        ("engineUrl: unix:///run/other.sock", ""),
+        ("engineUrl: unix:///run/other.sock\nengineRecovery: {command: [own]}", "own"),
+    ] {
+        assert_eq!(command(config), expected, "{config}");
+    }
+}

@@ -135,15 +135,10 @@ impl Acknowledged {
 fn acknowledged_versions_run_exactly_once_after_each_power_cut() {
     let seed = size_from_env("BARGEE_TEST_SEED", 1) as u64;
     let guest = Guest::with_engine();
-    // Let the agent restart the engine, because Docker can keep host ports allocated after a power
-    // cut. Shorten the minimum interval between restarts, because the test cuts the power more
-    // often than the default allows.
-    guest.ok(&format!(
-        "systemctl enable --now docker-registry; mkdir -p /etc/bargee
-         echo 'engineRecovery: {{command: [systemctl, restart, {}], minInterval: 1m}}' \
-             >/etc/bargee/config.yaml",
-        guest.engine.name(),
-    ));
+    // Docker can keep host ports allocated after a power cut, and may need several restarts in a
+    // row, so shorten the minimum interval between them.
+    guest.ok("systemctl enable --now docker-registry; mkdir -p /etc/bargee
+         echo 'engineRecovery: {minInterval: 1m}' >/etc/bargee/config.yaml");
     guest.install();
     let mut acknowledged = Acknowledged::default();
     acknowledged.deploy_new_image(&guest, 0);
