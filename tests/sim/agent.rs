@@ -104,7 +104,7 @@ impl World {
             capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 40 },
             node: NODE.to_owned(),
             engine: Some(EngineKind::Docker),
-            engine_recovery: None,
+            engine_recovery: Some(crate::engine_recovery::RATE_LIMIT),
             store: StoreId::new(STORE_ID),
             store_complete: durable.complete,
             known_engine: durable.engine_id.clone(),
@@ -314,6 +314,10 @@ impl World {
                     self.schedule_after(latency, step);
                 }
                 Effect::Identify => agent.identity_requested = true,
+                Effect::RecoverEngine(at) => {
+                    let agent_id = agent.id;
+                    self.begin_engine_restart(agent_id, at);
+                }
                 Effect::ReopenStream => self.reopen_stream(),
                 Effect::Probe(uid, target) => self.set_probe_target(uid, target),
                 other => agent.publish(other),

@@ -1,9 +1,11 @@
-//! Adds host ports, tmpfs mounts, `remove-first`, `onFailure: keep` and a disk that fills up to
-//! simulation scripts. Each of these features is in about a third of all scripts.
+//! Adds host ports, tmpfs mounts, `remove-first`, `onFailure: keep`, a disk that fills up and an
+//! engine that needs a restart to simulation scripts. Each is in about a third of all scripts.
+
+use bargee::domain::runtime::EngineErrorKind::RestartRequired;
 
 use super::random::Random;
 use crate::generate::{API_KEYS, KEYS};
-use crate::script::{Action, DEFAULTS, Image, ManifestFile, TestWorkload};
+use crate::script::{Action, CallKind, DEFAULTS, Image, ManifestFile, TestWorkload};
 
 type Actions = Vec<(u64, Action)>;
 
@@ -47,7 +49,7 @@ pub fn add_features(seed: u64, actions: &mut Actions) {
             workload.keeps_updates = keeps_updates && workload.key.is_multiple_of(2);
         }
     };
-    for (_, action) in actions {
+    for (_, action) in actions.iter_mut() {
         match action {
             Action::Apply { workloads, .. } => assign(workloads),
             Action::Files(files) => {
@@ -59,6 +61,11 @@ pub fn add_features(seed: u64, actions: &mut Actions) {
             }
             _ => {}
         }
+    }
+    if random.one_in(3) {
+        insert(&mut random, actions, |_| {
+            Action::FailCalls(CallKind::Start, RestartRequired, 60_000)
+        });
     }
 }
 

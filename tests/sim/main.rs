@@ -10,6 +10,7 @@ mod cluster;
 mod digest;
 mod driver;
 mod engine;
+mod engine_recovery;
 mod faults;
 mod generate;
 mod generate_dependencies;

@@ -63,6 +63,8 @@ pub enum SimEvent {
     ScanDirectory(u64),
     StartAgent,
     StartEngine,
+    /// The engine exits for the restart command that the agent requested at this time.
+    RestartEngine(u64, BootInstant),
 }
 
 /// An engine call that has been sent but not executed yet.
@@ -259,6 +261,10 @@ impl World {
         match queued {
             SimEvent::Deliver(agent_id, event) => {
                 if self.is_current_agent(agent_id) {
+                    let is_restart = matches!(event, Event::EngineRecoveryDone(..));
+                    if is_restart && !self.engine.model.behavior.live_restore {
+                        self.checkers.order.on_engine_restarted();
+                    }
                     self.step_reconciler(event);
                 }
             }
@@ -280,6 +286,7 @@ impl World {
             SimEvent::ScanDirectory(agent_id) => self.scan_directory(agent_id),
             SimEvent::StartAgent => self.start_agent(),
             SimEvent::StartEngine => self.start_engine(),
+            SimEvent::RestartEngine(agent_id, at) => self.restart_engine(agent_id, at),
         }
     }
 

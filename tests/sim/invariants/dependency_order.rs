@@ -82,6 +82,12 @@ impl OrderChecker {
             Self { enabled, lag_ms, is_strict, maybe_forced, forced_instances, ..Self::default() };
     }
 
+    /// Makes every workload wait for its dependencies again, because the agent has stopped them by
+    /// restarting the engine.
+    pub fn on_engine_restarted(&mut self) {
+        self.admitted.clear();
+    }
+
     /// Makes the workload wait for its dependencies again before its next start.
     fn revoke_admission(&mut self, uid: &Uid) {
         self.admitted.remove(uid);
