@@ -7,10 +7,10 @@ use crate::support::agent::Agent;
 use crate::support::engine::{MIN_PROBE_TIMEOUT_S, shared};
 use crate::support::manifest::Manifest;
 
-/// Returns a service that runs `setup` in its volume, and then keeps running.
-fn db(setup: &str) -> Manifest {
+/// Returns a service that runs `setup` in the named `volume`, and then keeps running.
+fn db(volume: &str, setup: &str) -> Manifest {
     let line = format!("trap 'exit 0' TERM; cd /data; {setup}; sleep 100000 & wait");
-    Manifest::shell("db", &line).with("volumes", json!(["data:/data"]))
+    Manifest::shell("db", &line).with("volumes", json!([format!("{volume}:/data")]))
 }
 
 #[test]
@@ -21,7 +21,7 @@ fn migration_that_takes_three_times_what_the_health_check_allows_finishes() {
     let check =
         json!({"test": "test -e /ready", "interval": "1s", "timeout": timeout, "retries": 3});
     let deploy = |setup| {
-        let manifest = db(setup).with("healthCheck", check.clone());
+        let manifest = db("slow-migration", setup).with("healthCheck", check.clone());
         agent.deploy_with(&["--wait"], &[manifest]).expect(0, &["deploy"]);
     };
     deploy("echo one >log; touch /ready");
@@ -34,9 +34,10 @@ fn migration_that_takes_three_times_what_the_health_check_allows_finishes() {
 #[ignore = "test.sh --full docker podman containerd"]
 fn old_version_that_cannot_read_the_converted_data_is_not_restored_twice() {
     let agent = Agent::on(shared());
-    let old = db("if test -e converted; then echo old >>log; exit 2; fi; : >log");
+    let old = db("converted", "if test -e converted; then echo old >>log; exit 2; fi; : >log");
     agent.deploy_with(&["--wait"], &[old.restart("always")]).expect(0, &["deploy"]);
-    let new = db("touch converted; echo new >>log; test $(wc -l <log) -gt 3 || exit 1");
+    let new =
+        db("converted", "touch converted; echo new >>log; test $(wc -l <log) -gt 3 || exit 1");
     agent.deploy(&[new.fast_restart().with("update.verifyFor", "5m")]);
     let kept = agent.until("db", "kept and restarted", |db| {
         db.reason == Reason::UpdateFailed && db.restart_count > 0

@@ -230,7 +230,8 @@ fn remove_first_keeps_one_image_and_rolls_back_by_digest() {
         assert_eq!((web.state, &web.container_id), (wire::State::Running, &old_container));
     }
 
-    new.stall();
+    // Podman reports no progress for a download that stalls within its first second.
+    new.trickle();
     let update = web(&new, "missing").with("update.strategy", "remove-first");
     agent.deploy(&[update.clone().with("command", serde_json::json!(["/no/such/command"]))]);
     until("the old image to be removed", || (!has_image(&agent, &old)).then_some(()));
