@@ -5119,6 +5119,9 @@ components:
         - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
         - `WaitingForRemoval`: A previous workload with this name, network or anonymous volumes is not removed yet.
         - `WaitingForHostPort`: Another workload has not released a host port yet.
+        - `TakingSnapshot`: An update is copying the mounts in `update.snapshot`, or checking the space for the copy.
+        - `RestoringSnapshot`: A rollback is restoring the mounts in `update.snapshot`.
+        - `SnapshotRestoreFailed`: A snapshot could not be restored, so no container starts; the restore is retried.
         - `HostPathUnavailable`: A mount source, device or secret file is missing on the host, or does not respond.
         - `StaleMount`: A mount source or device was replaced on the host, and the container still has the old one.
         - `VolumeNotFound`: An external volume does not exist.
@@ -5167,6 +5170,9 @@ components:
         - WaitingForDependents
         - WaitingForRemoval
         - WaitingForHostPort
+        - TakingSnapshot
+        - RestoringSnapshot
+        - SnapshotRestoreFailed
         - HostPathUnavailable
         - StaleMount
         - VolumeNotFound
@@ -5817,13 +5823,21 @@ components:
       required:
         - version
     Volume:
-      description: A named volume, or an anonymous volume that an image declares with `VOLUME`.
+      description: >-
+        A named volume, an anonymous volume that an image declares with `VOLUME`, or a
+        copy that `update.snapshot` made.
       type: object
       properties:
         application:
           description: >-
             The application that owns the volume. Empty for a volume that is mounted by
             `engineName`.
+          type: string
+        copyDirectory:
+          description: >-
+            The directory on the host, if this is a copy that `update.snapshot` made. The
+            engine does not know such a volume. `workload` and `path` say which mount was
+            copied.
           type: string
         engineName:
           description: The volume's name in the container engine.

@@ -237,7 +237,12 @@ set_up() {
             ;;
         crash | crash-full | real-time) need_commands strace=strace ;;
         # Some tests on one engine migrate to another one.
-        conformance | smoke | docker | podman | containerd) need_engines "${ENGINES[@]}" ;;
+        conformance | smoke) need_engines "${ENGINES[@]}" ;;
+        docker | podman | containerd)
+            need_engines "${ENGINES[@]}"
+            need_commands strace=strace
+            need_packages postgresql
+            ;;
         soak | minimal) need_engines docker ;;
         cluster | cluster-e2e | cluster-full)
             need_engines docker

@@ -17,6 +17,7 @@ use super::images::journaled_pull::PullJournals;
 use super::monitor::message::Message;
 use super::own_files::OwnFiles;
 use super::pools::PoolActivity;
+use super::snapshots::journal::SnapshotJournal;
 use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::StoreRead;
@@ -49,6 +50,7 @@ pub struct AgentContext {
     pub catalog: Arc<Catalog>,
     pub inline_configs: Arc<InlineConfigs>,
     pub volume_names: Arc<VolumeNames>,
+    pub snapshots: Arc<SnapshotJournal>,
     pub pull_journals: Arc<PullJournals>,
     pub removal_reserve: Arc<RemovalReserve>,
     /// Locked while an image or volume is being removed, so that only one removal runs at a time.

@@ -47,6 +47,7 @@ mod pools;
 mod reload;
 mod server;
 mod shutdown;
+mod snapshots;
 mod sources;
 mod startup;
 mod stats;

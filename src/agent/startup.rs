@@ -26,6 +26,7 @@ use super::pools::PoolActivity;
 use super::server::backend::AgentBackend;
 use super::server::tokens::Tokens;
 use super::shutdown::threads::Threads;
+use super::snapshots::journal::SnapshotJournal;
 use super::sources::directory;
 use super::stats::{statsd, usage};
 use super::status_cache::StatusCache;
@@ -205,6 +206,7 @@ fn create_context(
         catalog: Arc::new(Catalog::new(config.data_dir.value.join("catalog"))),
         inline_configs: Arc::new(InlineConfigs::new(&config.data_dir.value)),
         volume_names: Arc::new(VolumeNames::new(&config.data_dir.value)),
+        snapshots: Arc::new(SnapshotJournal::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         removal_lock: Arc::default(),

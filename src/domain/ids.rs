@@ -161,6 +161,8 @@ string_ids! {
     ContainerName,
     /// The ID that the engine assigned to an image, such as `sha256:<hex>`.
     ImageId,
+    /// The ID of a snapshot of a workload's data: `<generation>-<8 hex digits>`.
+    SnapshotId,
     /// The unique ID of an agent's state database. Every container that the agent creates carries
     /// it as a label.
     StoreId,
@@ -202,6 +204,15 @@ impl NameGenerator {
 
     /// Returns a new container name for the workload called `name`.
     pub fn next_name(&mut self, name: &DnsLabel) -> ContainerName {
+        ContainerName::new(format!("bargee-{name}-{:08x}", self.next_suffix()))
+    }
+
+    /// Returns a new ID for a snapshot that is taken before the update to `generation`.
+    pub fn next_snapshot_id(&mut self, generation: u64) -> SnapshotId {
+        SnapshotId::new(format!("{generation}-{:08x}", self.next_suffix()))
+    }
+
+    fn next_suffix(&mut self) -> u32 {
         // SplitMix64 is good enough to make container names distinct. The agent seeds it
         // differently on each start, so names also differ across restarts.
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -209,8 +220,7 @@ impl NameGenerator {
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^= z >> 31;
-        let suffix = u32::try_from(z >> 32).unwrap_or(u32::MAX);
-        ContainerName::new(format!("bargee-{name}-{suffix:08x}"))
+        u32::try_from(z >> 32).unwrap_or(u32::MAX)
     }
 }
 

@@ -553,6 +553,15 @@ impl Engine {
         dispatch!(self, client => client.find_volume(name))
     }
 
+    /// Returns the host directory that holds the data of a named or anonymous volume even while no
+    /// container uses it. Returns `None` if the volume does not exist.
+    ///
+    /// # Errors
+    /// `InvalidSpec` if a volume driver mounts the data only while a container runs.
+    pub(crate) fn volume_directory(&self, name: &str) -> EngineResult<Option<PathBuf>> {
+        dispatch!(self, client => client.volume_directory(name))
+    }
+
     /// Removes a volume and its contents. Succeeds if the volume does not exist. The caller
     /// must check that the volume is unused.
     ///

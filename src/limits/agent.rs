@@ -8,6 +8,12 @@ use super::FULL_COMPARE_MS;
 pub const THREAD_STACK_BYTES: usize = if cfg!(debug_assertions) { 1 << 20 } else { 256 << 10 };
 /// Default number of worker threads that run engine operations.
 pub const WORKERS: usize = 4;
+/// Disk space that must remain free after the copies of `update.snapshot` have been made.
+pub const SNAPSHOT_RESERVE_BYTES: u64 = 64 << 20;
+/// Maximum amount of file data that is copied before the agent checks whether to go on.
+pub const COPY_CHUNK_BYTES: u64 = 8 << 20;
+/// Maximum depth of the directories in a snapshot. Each level takes stack space and descriptors.
+pub const MAX_TREE_DEPTH: usize = 64;
 /// Number of worker threads that never signal or remove a container. Those engine calls hang if the
 /// container's process cannot be killed, and must not occupy every worker.
 pub const RESERVED_WORKERS: usize = 1;

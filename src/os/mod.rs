@@ -13,6 +13,7 @@ pub mod descriptors;
 pub(crate) mod directory_watch;
 pub(crate) mod disk;
 pub mod ffi;
+pub(crate) mod file_tree;
 pub(crate) mod group;
 pub mod http;
 pub(crate) mod links;

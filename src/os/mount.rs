@@ -7,9 +7,13 @@ use std::os::fd::AsRawFd;
 /// Returns the mount source and file system type of `file`, such as `/dev/sda1 (ext4)`, or `None`
 /// if the kernel does not report them.
 pub fn source(file: &File) -> Option<String> {
+    source_of(&id(file)?, &fs::read_to_string("/proc/self/mountinfo").ok()?)
+}
+
+/// Returns the ID of the mount through which `file` was opened, if the kernel reports it.
+pub fn id(file: &File) -> Option<String> {
     let fd_info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).ok()?;
-    let id = fd_info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim();
-    source_of(id, &fs::read_to_string("/proc/self/mountinfo").ok()?)
+    Some(fd_info.lines().find_map(|line| line.strip_prefix("mnt_id:"))?.trim().to_owned())
 }
 
 /// Looks up the source and file system type of mount `id` in the contents of

@@ -38,6 +38,7 @@ pub fn encode_op(op: &OperationKind) -> String {
         OperationKind::FindRepoDigest(.., swap) => format!("find-digest {}", swap.unneeded),
         OperationKind::UndoUpdate(_) => "undo update".to_owned(),
         OperationKind::EvictImage(swap) => format!("evict {}", swap.unneeded),
+        OperationKind::Snapshot(request) => format!("snapshot {:?} {}", request.step, request.id),
         OperationKind::Create(new) => format!("create {} {}", new.name, new.manifest.spec.image),
         OperationKind::Start(id, ..) => format!("start {id}{limits}"),
         OperationKind::Resize(id, _) => format!("update {id}{limits}"),

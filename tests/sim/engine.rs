@@ -326,6 +326,7 @@ impl World {
                     EngineObject::Image(id) => model.images.contains(id.as_str()),
                 })))
             }
+            OperationKind::Snapshot(_) => Ok(OperationResult::SnapshotStepDone),
             OperationKind::RemoveVolumes(..) => Ok(OperationResult::VolumesRemoved),
             OperationKind::RemoveNetwork(name) => {
                 // The agent does not retry a network removal, so the network may leak if an

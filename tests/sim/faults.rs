@@ -92,7 +92,7 @@ pub fn call_kind_of(op: &OperationKind) -> CallKind {
         | OperationKind::Preflight(..)
         | OperationKind::FindRepoDigest(..)
         | OperationKind::ReadOutput(..) => CallKind::Inspect,
-        OperationKind::Create(_) => CallKind::Create,
+        OperationKind::Create(_) | OperationKind::Snapshot(_) => CallKind::Create,
         OperationKind::Start(..) => CallKind::Start,
         OperationKind::Signal(..) | OperationKind::Resize(..) => CallKind::Signal,
         OperationKind::Remove(_)

@@ -17,6 +17,7 @@ use crossbeam_channel::{Receiver, Sender};
 
 use super::engine::recovery::RecoveryCommand;
 use super::images::gc;
+use super::snapshots;
 use super::workers::catalog::CatalogWorkers;
 use super::workers::operation::Job;
 use super::workers::prober::ProberHandle;
@@ -26,7 +27,7 @@ use super::{AgentContext, now};
 use crate::config::Config;
 use crate::domain::ids::{CommitId, OperationId, PullId, RequestId};
 use crate::domain::protocol::{
-    Commit, DrainOutcome, Effect, Event, Level, Operation, OperationKind, Response,
+    Commit, DrainOutcome, Effect, Event, Level, Operation, OperationKind, Response, SnapshotRequest,
 };
 use crate::domain::reconciler::Reconciler;
 use crate::domain::spec::Image;
@@ -86,6 +87,9 @@ struct PendingWork {
     jobs: JobQueue,
     starts: VecDeque<Operation>,
     starts_in_flight: HashSet<OperationId>,
+    /// The steps for snapshots, which each get a thread. The shutdown does not wait for them.
+    snapshots: Vec<(OperationId, Box<SnapshotRequest>)>,
+    snapshots_in_flight: HashSet<OperationId>,
     /// The running image pulls. They need no queue, because the reconciler limits their number.
     pulls_in_flight: HashMap<PullId, Arc<Cancel>>,
 }
@@ -122,6 +126,7 @@ impl Monitor {
     fn run(&mut self) {
         while !self.try_finish_shutdown() {
             self.work.dispatch(&self.senders);
+            self.work.start_snapshots(&self.context);
             if let Some(message) = self.next_message() {
                 self.handle_message(message);
                 // Also handle the messages already queued in the monitor thread's inbox, so that
@@ -287,7 +292,15 @@ impl PendingWork {
     fn queue(&mut self, operation: Operation) {
         match operation.kind {
             OperationKind::Start(..) => self.starts.push_back(operation),
+            OperationKind::Snapshot(request) => self.snapshots.push((operation.id, request)),
             _ => self.jobs.add(operation),
+        }
+    }
+
+    fn start_snapshots(&mut self, context: &AgentContext) {
+        for (id, request) in self.snapshots.drain(..) {
+            self.snapshots_in_flight.insert(id);
+            snapshots::worker::start(context, id, request);
         }
     }
 
@@ -318,6 +331,7 @@ impl PendingWork {
     fn track_completion(&mut self, event: &Event) {
         match event {
             Event::OperationDone(operation, _) if self.starts_in_flight.remove(operation) => {}
+            Event::OperationDone(operation, _) if self.snapshots_in_flight.remove(operation) => {}
             Event::OperationDone(operation, _) => self.jobs.finish_operation(*operation),
             Event::ListDone(..) => self.jobs.finish_list(),
             Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
@@ -355,6 +369,7 @@ impl PendingWork {
     fn drop_queues(&mut self) {
         self.jobs.clear();
         self.starts.clear();
+        self.snapshots.clear();
         self.awaiting_commit.clear();
     }
 }

@@ -10,6 +10,7 @@ use crate::agent::images::journaled_pull::Puller;
 use crate::agent::inventory::{
     check_not_quiesced, list_resource_users, list_users, lock_for_removal, prune_images, remove,
 };
+use crate::agent::snapshots;
 use crate::api::backend::{BackendResult, Inventory, PruneResult, WithUsers};
 use crate::domain::ids::ImageId;
 use crate::domain::protocol::{Event, Rejection};
@@ -40,8 +41,12 @@ impl Inventory for AgentBackend {
         };
         let resource_users = list_users(&self.context, &volumes)?;
         let mut file_budget = limits::MAX_VOLUME_SCAN_ENTRIES;
-        let items = volumes.into_iter().map(|item| {
+        let with_users = volumes.into_iter().map(|item| {
             let users = users_of_volume(&item.name, &resource_users);
+            (item, users)
+        });
+        let copies = engine_name.is_none().then(|| snapshots::worker::list(&self.context));
+        let items = with_users.chain(copies.into_iter().flatten()).map(|(item, users)| {
             let size_bytes = disk::used_bytes(Path::new(&item.path), &mut file_budget);
             WithUsers { item, size_bytes, users }
         });
@@ -87,8 +92,15 @@ impl Inventory for AgentBackend {
 
     fn remove_volume(&self, name: &str) -> BackendResult<()> {
         let _lock = lock_for_removal(&self.context)?;
-        let engine = self.context.engine.get()?;
         let full_name = volume_name(name);
+        let mut copies = snapshots::worker::list(&self.context).into_iter();
+        if let Some((_, users)) = copies.find(|(copy, _)| copy.name == full_name) {
+            reject_if_in_use("volume", name, &users)?;
+            snapshots::worker::remove(&self.context.snapshots, &full_name)?;
+            log::info!("removed volume {full_name} and its data");
+            return Ok(());
+        }
+        let engine = self.context.engine.get()?;
         let volumes = self.context.volume_names.list_volumes(engine)?;
         if !volumes.iter().any(|volume| volume.name == full_name) {
             let text = format!("volume {name} not found among the volumes managed by bargee");

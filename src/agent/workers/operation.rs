@@ -16,6 +16,7 @@ use crate::agent::images::journaled_pull::Puller;
 use crate::agent::inventory::report_disk_usage;
 use crate::agent::other_writers;
 use crate::agent::panic::catch_panic;
+use crate::agent::snapshots;
 use crate::domain::ids::{ContainerId, ListId, StoreId, Uid};
 use crate::domain::protocol::{
     Event, NewContainer, Operation, OperationKind, OperationResult, Pool, StartLimits,
@@ -329,9 +330,13 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         OperationKind::UndoUpdate(leftovers) => {
             undo_update::run(context, leftovers).map(|()| OperationResult::Undone)
         }
+        OperationKind::Snapshot(request) => {
+            snapshots::worker::run(context, request).map(|()| OperationResult::SnapshotStepDone)
+        }
         OperationKind::Create(request) => create(context, request.build()),
         OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
+                snapshots::worker::check_not_restoring(&context.snapshots, manifest)?;
                 preflight::check(&manifest.spec, &context.writable_mounts_with(&manifest.spec))?;
                 context.inline_configs.write(&manifest.spec.configs)?;
                 context.volume_names.record(&manifest.spec);

@@ -97,7 +97,7 @@ fn create_if_missing(path: &str) -> EngineResult<()> {
         path_guard::run(path, |path| DirBuilder::new().recursive(true).mode(0o755).create(path));
     let Err(error) = created else { return Ok(()) };
     // If the agent may not write there, let the engine create the directory. The agent's systemd
-    // unit makes `/home` and `/etc` read-only.
+    // unit makes `/usr` and `/etc` read-only.
     if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) {
         return Ok(());
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::api::backend::WithUsers;
 use crate::api::wire;
-use crate::domain::runtime::anonymous_volume::VolumeOrigin;
+use crate::domain::runtime::anonymous_volume::{VolumeOrigin, is_copy};
 use crate::domain::runtime::inventory::volume_parts;
 use crate::domain::runtime::{StoredImage, StoredVolume, UserName};
 
@@ -34,6 +34,7 @@ pub fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
         engine_name: entry.item.name.clone(),
         workload,
         path,
+        copy_directory: is_copy(&entry.item.name).then(|| entry.item.path.clone()),
         size: entry.size_bytes,
         used_by: used_by(&entry.users),
         unmanaged_containers: unmanaged.collect(),

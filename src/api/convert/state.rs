@@ -4,7 +4,8 @@ use crate::api::wire::{self, Reason, Substate};
 use crate::domain::record::{Exit, ExitReason};
 use crate::domain::runtime::StaleMount;
 use crate::domain::status::{
-    Blocker, Pull, PullStage, State, StatusReason, StopCause, UpdateStep, WorkloadStatus,
+    Blocker, Pull, PullStage, SnapshotWait, State, StatusReason, StopCause, UpdateStep,
+    WorkloadStatus,
 };
 
 /// Splits a state into the API's `state` and `substate`.
@@ -91,6 +92,10 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::ForeignContainer(_) => Reason::ForeignContainer,
         Blocker::Catalog(wait) if wait.is_failure() => Reason::CatalogItemFailed,
         Blocker::Catalog(_) => Reason::WaitingForCatalogItem,
+        Blocker::Snapshot(SnapshotWait::Checking | SnapshotWait::Copying) => Reason::TakingSnapshot,
+        Blocker::Snapshot(SnapshotWait::Restoring) => Reason::RestoringSnapshot,
+        Blocker::Snapshot(SnapshotWait::RestoreFailed(_)) => Reason::SnapshotRestoreFailed,
+        Blocker::Snapshot(SnapshotWait::Discarding) => return None,
         Blocker::HostPort(_) => Reason::WaitingForHostPort,
         Blocker::Dependents(_) => Reason::WaitingForDependents,
         Blocker::Quiesced | Blocker::EngineRestart | Blocker::StartSlot => return None,

@@ -35,7 +35,8 @@ pub struct PrunedImages {
     pub failed: Vec<String>,
 }
 
-/// A named volume, or an anonymous volume that an image declares with `VOLUME`.
+/// A named volume, an anonymous volume that an image declares with `VOLUME`, or a copy that
+/// `update.snapshot` made.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -52,6 +53,10 @@ pub struct Volume {
     /// The image's `VOLUME` path that an anonymous volume was created for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// The directory on the host, if this is a copy that `update.snapshot` made. The engine does
+    /// not know such a volume. `workload` and `path` say which mount was copied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy_directory: Option<String>,
     /// Disk usage in bytes. Omitted if the volume has too many files to measure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,

@@ -225,6 +225,7 @@ fn is_failure(reason: Reason) -> bool {
         | ForeignContainer
         | EngineReplaced
         | CatalogItemFailed
+        | SnapshotRestoreFailed
         | ImagePullBackOff
         | StartBackOff
         | SpecRejected
@@ -255,6 +256,8 @@ fn is_failure(reason: Reason) -> bool {
         | WaitingForNode
         | ImagePullQueued
         | PullingImage
+        | TakingSnapshot
+        | RestoringSnapshot
         | ContainerCreating
         | ContainerStarting
         | Running

@@ -12,7 +12,7 @@ use crate::limits;
 
 const LS_HELP: &str = "\
 SIZE is '-' if a volume has too many files to measure. CREATED FOR shows the workload and path of \
-a volume that an image declares with VOLUME.";
+a volume that an image declares with VOLUME, or of a copy that update.snapshot made.";
 
 /// Manage volumes
 #[derive(clap::Subcommand)]
@@ -52,6 +52,7 @@ fn list(cx: &mut Context) -> Result {
     let rows = volumes.items.iter().map(|volume| {
         let origin = volume.workload.as_ref().zip(volume.path.as_ref());
         let origin = origin.map(|(name, path)| format!("{}/{name}:{path}", volume.application));
+        let directory = volume.copy_directory.as_ref().map(|path| format!(", in {path}"));
         [
             match volume.application.as_str() {
                 "" => volume.name.clone(),
@@ -59,7 +60,7 @@ fn list(cx: &mut Context) -> Result {
             },
             volume.size.map_or_else(|| "-".to_owned(), text::bytes),
             volume.used_by.join(", "),
-            origin.unwrap_or_default(),
+            origin.unwrap_or_default() + &directory.unwrap_or_default(),
         ]
     });
     cx.print_table(["VOLUME", "SIZE", "USED BY", "CREATED FOR"], rows.collect())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::change::PendingChange;
+use super::snapshots;
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
 use crate::domain::ports::{self, PortClaim};
@@ -18,7 +19,7 @@ use crate::domain::workload::Workload;
 use crate::limits;
 
 /// Rejects `changes` if they exceed the node's limit on the number of workloads, publish a host
-/// port twice, or create a dependency cycle.
+/// port twice, snapshot data that another workload writes, or create a dependency cycle.
 ///
 /// A workload that `changes` removes does not count toward the limit. A workload whose removal was
 /// requested earlier counts until it is gone, so that unfinished removals cannot pile up.
@@ -37,6 +38,9 @@ pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), 
         return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
     }
     check_ports(cx, changes)?;
+    if let Some((_, text)) = snapshots::find_conflict(cx, changed_manifests(cx, changes)) {
+        return Err(Rejection::Conflict(text));
+    }
     find_cycle(cx, changes).map_or(Ok(()), |keys| Err(Rejection::Manifest(cycle::describe(&keys))))
 }
 
@@ -49,9 +53,9 @@ pub(crate) struct Problem {
     pub message: String,
 }
 
-/// Returns the first conflict of Compose projects, dependency cycle, host port conflict or shortage
-/// of CPUs that `changes` would cause. Ports in use by host processes are not checked: the agent
-/// does not notice when such a process exits, so the change would stay rejected.
+/// Returns the first dependency cycle, shortage of CPUs, or conflict of Compose projects, host
+/// ports or snapshots that `changes` would cause. Ports in use by host processes are not checked:
+/// the agent does not notice when such a process exits, so the change would stay rejected.
 pub(crate) fn find_problem(
     cx: &Cx,
     resources: &ResourceManager,
@@ -71,6 +75,9 @@ pub(crate) fn find_problem(
     }
     if let Some((key, message)) = ports::find_conflict(cx, &port_claims(cx, changes)) {
         return Some(Problem { keys: vec![key.clone()], field: "spec.ports", message });
+    }
+    if let Some((key, message)) = snapshots::find_conflict(cx, changed_manifests(cx, changes)) {
+        return Some(Problem { keys: vec![key], field: "spec.volumes", message });
     }
     let (key, message) = resources.find_cpu_shortage(cx, &changed_manifests(cx, changes))?;
     Some(Problem { keys: vec![key.clone()], field: "spec.resources", message })

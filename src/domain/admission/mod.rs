@@ -20,6 +20,7 @@ mod change;
 mod checks;
 mod control_plane;
 mod deploy;
+mod snapshots;
 mod validator;
 
 pub(crate) use change::{PendingChange, change_record, classify_change, summarize_changes};

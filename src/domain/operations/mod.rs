@@ -6,7 +6,7 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::domain::ids::{ContainerName, NameGenerator, OperationId, Uid, WorkloadKey};
+use crate::domain::ids::{ContainerName, NameGenerator, OperationId, SnapshotId, Uid, WorkloadKey};
 use crate::domain::journal::WriteAhead;
 use crate::domain::protocol::{Effect, OperationKind};
 use crate::domain::state::Cx;
@@ -56,6 +56,11 @@ impl Operations {
         self.name_generator.next_name(&key.name)
     }
 
+    /// Generates the ID for a snapshot that is taken before the update to `generation`.
+    pub fn next_snapshot_id(&mut self, generation: u64) -> SnapshotId {
+        self.name_generator.next_snapshot_id(generation)
+    }
+
     /// Records an operation as in flight for a workload and returns its ID. The caller sends it.
     pub fn begin(
         &mut self,
@@ -79,7 +84,8 @@ impl Operations {
         };
         let resource_update = op.resource_update().cloned().map(Box::new);
         workload.begin_operation(InFlight { id, kind, dispatch, resource_update }, activity_seq);
-        if workload.calls_time_out() {
+        // A snapshot occupies no worker, and can take hours.
+        if workload.calls_time_out() && !matches!(kind, InFlightKind::Snapshot(..)) {
             self.slow_operation = Some(id);
         }
         self.start_limiter.begin(id, kind, workload);

@@ -10,6 +10,7 @@ pub mod operation;
 mod request;
 pub mod response;
 pub mod scan;
+mod snapshot;
 
 pub use commit::{Commit, CommitError, Write};
 pub use create_request::CreateRequest;
@@ -26,5 +27,6 @@ pub(crate) use response::Outcome;
 pub use response::{Applied, AppliedItem, AppliedRegistry, Change, Rejection, Response};
 pub(crate) use scan::UniqueName;
 pub use scan::{DirectoryListing, FileContents, FileState, ManifestDirPath, Scan, ScanResult};
+pub use snapshot::{SnapshotRequest, SnapshotStep};
 
 pub use crate::domain::status::ClusterConnection;

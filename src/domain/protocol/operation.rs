@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::CreateRequest;
+use super::{CreateRequest, SnapshotRequest};
 use crate::domain::ids::{
     CommitId, ContainerId, ContainerName, ImageId, OperationId, Uid, WorkloadKey,
 };
@@ -47,6 +47,8 @@ pub enum OperationKind {
     EvictImage(Box<ImageSwap>),
     /// Undo the changes that a failed update made to the engine.
     UndoUpdate(Box<UpdateLeftovers>),
+    /// Check, take, restore or delete a snapshot of the workload's data. Has no timeout.
+    Snapshot(Box<SnapshotRequest>),
     /// Check the host paths and ports, create the network if it is missing, then create the
     /// container.
     Create(Box<CreateRequest>),
@@ -245,6 +247,8 @@ pub enum OperationResult {
     /// The reference by digest of the image that an update would remove, or `None` if that image
     /// has to be kept.
     RepoDigest(Option<String>),
+    /// The step for a snapshot has finished, and its effect is durable.
+    SnapshotStepDone,
     /// The container was created with this ID.
     Created(ContainerId),
     /// The container was started. Carries the result of an inspect right after the start.

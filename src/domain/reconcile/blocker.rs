@@ -33,6 +33,7 @@ pub(super) fn find_blocker(workload: &Workload, query: Query, context: Context) 
     let lease = workload.lease_problem(context.now.instant);
     let will_start = workload.needs_update() || !stays_down(workload, context);
     let blockers = [
+        (workload.snapshot_wait().map(Blocker::Snapshot), Holds::UntilRechecked),
         (lease.filter(|_| will_start).map(Blocker::Cluster), Holds::NewRun),
         (unmet_dependencies(workload, query), Holds::NewRun),
         (workload.blocked_on().cloned(), Holds::UntilRechecked),

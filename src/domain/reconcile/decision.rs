@@ -1,6 +1,7 @@
 //! The actions that the reconciler can choose as a workload's next step, such as pull, create,
 //! start or stop.
 
+use crate::domain::protocol::SnapshotStep;
 use crate::domain::record::Desired;
 use crate::domain::status::Blocker;
 use crate::domain::workload::{Slot, Workload};
@@ -30,6 +31,8 @@ pub enum Decision {
     EvictImage,
     /// Undo the changes to the engine that remain after a rollback.
     UndoUpdate,
+    /// Check, take, restore or delete the snapshot of the workload's data.
+    Snapshot(SnapshotStep),
     /// Create a container, reserving a name for it first unless one is already reserved.
     Create,
     /// Start the specified container of the workload, such as its current container or the

@@ -5,6 +5,7 @@ pub mod decision;
 pub mod drain;
 mod network_owner;
 pub mod plan;
+mod snapshot;
 pub mod status_builder;
 pub mod stop;
 mod update;

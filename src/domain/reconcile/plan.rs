@@ -4,7 +4,7 @@
 //! Planning has no side effects and yields at most one decision. A workload that needs no change
 //! yields [`Decision::Nothing`].
 
-use super::{drain, network_owner};
+use super::{drain, network_owner, snapshot};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::reconcile::blocker::{Query, find_blocker};
 use crate::domain::reconcile::decision::{Decision, DependencyGate, plan_inspect};
@@ -118,7 +118,9 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     if let Some(inspect) = plan_inspect(workload, &Slot::IN_USE) {
         return inspect;
     }
-    if let Some(decision) = plan_previous(workload, now) {
+    if let Some(decision) =
+        plan_previous(workload, now).or_else(|| snapshot::plan_restore(workload, now))
+    {
         return decision;
     }
     // Apply new resource limits even if the container is waiting to be stopped or removed, because
@@ -144,7 +146,9 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
             match plan_stop_any(workload, now).filter(|_| must_stop) {
                 Some(stop) => unless_blocked(workload, stop, DependencyGate::Open, inputs.context),
                 None => {
-                    unless_blocked(workload, plan_running(workload, inputs), gate, inputs.context)
+                    let step = plan_running(workload, inputs);
+                    let step = unless_blocked(workload, step, gate, inputs.context);
+                    snapshot::before_update(workload, step)
                 }
             }
         }

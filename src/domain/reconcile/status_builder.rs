@@ -56,8 +56,8 @@ pub fn build_status(
             summarize_not_running(workload, context)
         }
         _ if workload.is_engine_lost() => summarize_engine_lost(workload),
-        Desired::Deleted => summarize_deleted(workload),
-        Desired::Stopped => summarize_stopped(workload),
+        Desired::Deleted => with_snapshot_wait(summarize_deleted(workload), workload),
+        Desired::Stopped => with_snapshot_wait(summarize_stopped(workload), workload),
         Desired::Running => summarize_desired_running(workload, context),
     };
     let summary = with_call_failure(summary, workload, context.now.instant);
@@ -144,6 +144,7 @@ fn rollout_status(workload: &Workload, context: Context) -> RolloutStatus {
         running_since: running_since(workload, context),
         rollback_manifests: rollback_manifests(record),
         kept_images: kept_images(record),
+        snapshot: workload.needed_snapshot().cloned(),
         previous_process: previous.map(|details| (details.id.clone(), details.pid)),
         rejected_resize: workload.rollout().rejected_resize.clone(),
         failed_update: failed.map(|failed| (failed.generation, failed.reason.clone())),
@@ -245,6 +246,12 @@ fn with_call_failure(
     }
     let reason = StatusReason::EngineCallFailing(failure.error.to_string());
     StatusSummary { reason, deadline: failure.retry_at.or(summary.deadline), ..summary }
+}
+
+/// Shows that the data of a stopped or removed workload is still being worked on.
+fn with_snapshot_wait(summary: StatusSummary, workload: &Workload) -> StatusSummary {
+    let Some(wait) = workload.snapshot_wait() else { return summary };
+    StatusSummary { reason: StatusReason::Blocked(Blocker::Snapshot(wait)), ..summary }
 }
 
 fn not_inspected() -> StatusSummary {
@@ -413,6 +420,7 @@ fn blocked_state(
         // A pause has its own field in the status, which leaves the reason free for the last exit.
         Blocker::Quiesced | Blocker::Dependents(_) => return None,
         Blocker::StartSlot | Blocker::EngineRestart => (State::PendingStarting, idle),
+        Blocker::Snapshot(_) => (waiting, RuntimeState::Updating),
         Blocker::Catalog(wait) if wait.is_permanent() => {
             (State::PendingStartingFailed, RuntimeState::Failed)
         }

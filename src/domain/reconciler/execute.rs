@@ -7,7 +7,9 @@ use crate::domain::journal::WriteAhead;
 use crate::domain::operations::create_request;
 use crate::domain::persistence::CommitKind;
 use crate::domain::ports;
-use crate::domain::protocol::{ContainerRef, Effect, Operation, OperationKind, Signal};
+use crate::domain::protocol::{
+    ContainerRef, Effect, Operation, OperationKind, Signal, SnapshotStep,
+};
 use crate::domain::reconcile::decision::Decision;
 use crate::domain::record::{ContainerRecord, Intent};
 use crate::domain::status::TaskState;
@@ -104,6 +106,7 @@ impl Reconciler {
         Some(match *decision {
             Decision::Create => self.prepare_create(uid)?,
             Decision::Remove => self.prepare_removal(uid)?,
+            Decision::Snapshot(step) => self.prepare_snapshot(uid, step)?,
             Decision::Inspect(slot) => {
                 let ContainerRecord { id, name, .. } = workload.container(slot)?;
                 let op = OperationKind::Inspect(ContainerRef::new(id.as_ref(), name));
@@ -199,6 +202,17 @@ impl Reconciler {
             OperationKind::Preflight(manifest, ports)
         };
         Some(Call::unrecorded(InFlightKind::Preflight(workload.record().generation), op))
+    }
+
+    fn prepare_snapshot(&mut self, uid: &Uid, step: SnapshotStep) -> Option<Call> {
+        let workload = self.cx.workloads.get_mut(uid)?;
+        let generation = workload.record().generation;
+        let new_id = self.operations.next_snapshot_id(generation);
+        let op = OperationKind::Snapshot(Box::new(workload.prepare_snapshot_step(step, new_id)?));
+        // A restarted agent must know of the snapshot before the new version changes the data, and
+        // of the rollback before the restore does.
+        let write_ahead = WriteAhead::record_if(step != SnapshotStep::Check);
+        Some(Call::new(InFlightKind::Snapshot(step, generation), op, write_ahead))
     }
 
     fn prepare_create(&mut self, uid: &Uid) -> Option<Call> {

@@ -113,6 +113,9 @@ impl Reconciler {
             }
             (InFlightKind::EvictImage, OperationResult::Removed) => workload.on_image_evicted(),
             (InFlightKind::UndoUpdate, OperationResult::Undone) => workload.on_update_undone(),
+            (InFlightKind::Snapshot(step, generation), OperationResult::SnapshotStepDone) => {
+                workload.on_snapshot_step_done(step, generation, None, context)
+            }
             (InFlightKind::Create, OperationResult::Created(id)) => {
                 workload.on_created(id.clone());
                 cx.workloads.index_container(&id, uid);
@@ -213,6 +216,10 @@ impl Reconciler {
                 workload.on_update_undone();
                 let key = workload.key();
                 self.cx.out.warn(format!("failed to clean up after the update of {key}: {error}"));
+            }
+            InFlightKind::Snapshot(step, generation) => {
+                workload.on_snapshot_step_done(step, generation, Some(error), context);
+                self.cx.out.warn(format!("{}: {error}", workload.key()));
             }
             InFlightKind::RemoveVolumes(_) | InFlightKind::RemoveNetwork
                 if error.kind.is_result_unknown() =>

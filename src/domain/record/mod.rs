@@ -12,6 +12,7 @@ mod quiesce;
 mod resources;
 mod restart_history;
 mod revision;
+mod snapshot;
 
 pub use assignment::{AppliedAssignment, AppliedChange};
 pub use container::{
@@ -25,6 +26,7 @@ pub use quiesce::Quiesce;
 pub use resources::{AppliedResources, ResourceUpdate};
 pub use restart_history::RestartHistory;
 pub use revision::DesiredRevision;
+pub use snapshot::{DataSnapshot, SnapshotStage};
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -119,6 +121,8 @@ pub struct WorkloadRecord {
     /// Containers awaiting removal: replaced containers, containers of failed updates, and
     /// duplicates.
     pub retired: Vec<ContainerRecord>,
+    /// The snapshot of the workload's data that its latest update took, until it is restored.
+    pub snapshot: Option<Box<DataSnapshot>>,
     /// The requested stops and restarts, stored so that they survive an agent restart.
     pub requests: Requests,
     /// The last exit of the workload's container, and the history of its restarts.
@@ -176,6 +180,7 @@ impl WorkloadRecord {
             pre_resize_manifest: None,
             previous: None,
             retired: Vec::new(),
+            snapshot: None,
             requests: Requests::default(),
             runs: RunHistory::default(),
             backoff: Backoff::default(),

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::container::{OwnerLabels, label};
 use super::inventory::{StoredVolume, volume_parts, volume_prefix};
-use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
+use crate::domain::ids::{DnsLabel, SnapshotId, Uid, WorkloadKey};
 use crate::domain::spec::{Spec, WorkloadManifest};
 use crate::util::text::{hex, truncate};
 
@@ -24,6 +24,10 @@ use crate::util::text::{hex, truncate};
 const MAX_NAME_BYTES: usize = 240;
 /// The characters of a path that are escaped in the name of an anonymous volume.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-');
+
+/// What follows the workload's name in the name of a snapshot, and of a failed version's data.
+const SNAPSHOT_TAG: &str = ".snapshot-";
+const FAILED_DATA_TAG: &str = ".failed-";
 
 /// The workload that a set of anonymous volumes belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,6 +52,21 @@ impl VolumeOwner {
             prefix.extend(uid.as_str().chars().take(8));
         }
         Self { prefix, named: Vec::new(), candidates: Vec::new() }
+    }
+
+    /// Returns the owner of the copies in the workload's snapshot `id`. They are named like
+    /// anonymous volumes, but the engine does not know them.
+    pub fn of_snapshot(key: &WorkloadKey, id: &SnapshotId) -> Self {
+        Self::new(key, None).tagged(SNAPSHOT_TAG, id)
+    }
+
+    /// Returns the owner of the data that the restore of snapshot `id` sets aside.
+    pub fn of_failed_data(key: &WorkloadKey, id: &SnapshotId) -> Self {
+        Self::new(key, None).tagged(FAILED_DATA_TAG, id)
+    }
+
+    fn tagged(self, tag: &str, id: &SnapshotId) -> Self {
+        Self { prefix: format!("{}{tag}{id}", self.prefix), ..self }
     }
 
     /// Makes the workload also own the named volumes that have these names on the engine.
@@ -174,6 +193,12 @@ impl VolumeOrigin {
 /// container engine.
 pub fn is_anonymous(name: &str) -> bool {
     has_random_name(name) || VolumeOrigin::parse(name).is_some()
+}
+
+/// Returns true if `name` is the name of a snapshot's copy, or of a failed version's data.
+pub fn is_copy(name: &str) -> bool {
+    let own = volume_parts(name).map(|(_, own)| own).filter(|own| own.starts_with('_'));
+    own.is_some_and(|own| own.contains(SNAPSHOT_TAG) || own.contains(FAILED_DATA_TAG))
 }
 
 /// Returns true if a volume has a name that Docker or Podman generated.

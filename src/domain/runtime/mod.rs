@@ -3,6 +3,7 @@
 pub mod anonymous_volume;
 mod capabilities;
 pub mod container;
+pub mod data_source;
 pub mod detect;
 pub mod error;
 pub mod health;

@@ -331,6 +331,7 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.update.verifyFor"),
     emulated("spec.update.progressDeadline"),
     emulated("spec.update.onFailure"),
+    emulated("spec.update.snapshot"),
     emulated("spec.stop"),
     emulated("spec.stop.signal"),
     emulated("spec.stop.grace"),

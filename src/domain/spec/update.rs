@@ -17,6 +17,8 @@ pub struct UpdateSpec {
     pub progress_deadline: Option<Millis>,
     /// The agent's response when the new container has run and then fails.
     pub on_failure: OnUpdateFailure,
+    /// The paths in the container of the mounts that an update copies and a rollback restores.
+    pub snapshot: Vec<String>,
 }
 
 /// How an update to another image replaces a workload's container.

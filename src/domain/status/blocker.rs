@@ -36,6 +36,8 @@ pub enum Blocker {
     ForeignContainer(String),
     /// The workload's models and knowledge bases are not downloaded and mounted yet.
     Catalog(CatalogWait),
+    /// The workload's data is being copied or restored for `update.snapshot`.
+    Snapshot(SnapshotWait),
     /// Reconciliation is paused.
     Quiesced,
     /// The command that restarts the engine is running.
@@ -69,6 +71,7 @@ impl fmt::Display for Blocker {
                  that database, or adopt the container with `bargee adopt`"
             ),
             Self::Catalog(wait) => wait.fmt(f),
+            Self::Snapshot(wait) => wait.fmt(f),
             Self::Quiesced => f.write_str("paused (reconciliation is quiesced)"),
             Self::EngineRestart => f.write_str("waiting for engineRecovery.command to finish"),
             Self::HostPort(PortWait { port, holder }) => {
@@ -79,6 +82,35 @@ impl fmt::Display for Blocker {
                 write!(f, "waiting for other containers to start ({limit} at a time)")
             }
             Self::Dependents(keys) => f.write_str(&after_dependents("replaced", keys)),
+        }
+    }
+}
+
+/// The work on a snapshot that a workload waits for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SnapshotWait {
+    /// The data is being measured, before the old container is stopped.
+    Checking,
+    /// The data is being copied.
+    Copying,
+    /// The snapshot is being deleted, because the new version never started.
+    Discarding,
+    /// The snapshot is being restored.
+    Restoring,
+    /// The restore failed with this error, and is retried.
+    RestoreFailed(String),
+}
+
+impl fmt::Display for SnapshotWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Checking => f.write_str("checking the disk space for a snapshot"),
+            Self::Copying => f.write_str("taking a snapshot of the data before the update"),
+            Self::Discarding => f.write_str("removing a snapshot that is not needed"),
+            Self::Restoring => f.write_str("restoring the data from before the update"),
+            Self::RestoreFailed(error) => {
+                write!(f, "failed to restore the data from before the update: {error}; retrying")
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ pub mod task;
 pub mod transition;
 pub mod workload;
 
-pub use blocker::{Blocker, BlockingDependents, PortWait};
+pub use blocker::{Blocker, BlockingDependents, PortWait, SnapshotWait};
 pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
 pub use cluster::{
     AssignmentRejection, ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, LeaseProblem,

@@ -178,6 +178,12 @@ pub enum Reason {
     WaitingForRemoval,
     /// Another workload has not released a host port yet.
     WaitingForHostPort,
+    /// An update is copying the mounts in `update.snapshot`, or checking the space for the copy.
+    TakingSnapshot,
+    /// A rollback is restoring the mounts in `update.snapshot`.
+    RestoringSnapshot,
+    /// A snapshot could not be restored, so no container starts; the restore is retried.
+    SnapshotRestoreFailed,
     /// A mount source, device or secret file is missing on the host, or does not respond.
     HostPathUnavailable,
     /// A mount source or device was replaced on the host, and the container still has the old one.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::ids::{ContainerId, Source, Uid};
+use crate::domain::ids::{ContainerId, SnapshotId, Source, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{Desired, Exit};
 use crate::domain::runtime::{Health, PullErrorReason};
@@ -204,6 +204,8 @@ pub struct RolloutStatus {
     /// IDs of images that must not be pruned because the agent needs them to recreate a container,
     /// even if no existing container uses them.
     pub kept_images: Vec<String>,
+    /// The snapshot of the workload's data that must not be removed, because a rollback needs it.
+    pub snapshot: Option<SnapshotId>,
     /// The ID and PID of the old container that is kept for rolling back an update, if the engine
     /// reports that container as running although it should be stopped.
     pub previous_process: Option<(ContainerId, u32)>,

@@ -60,6 +60,7 @@ fn is_repeated_after(call: InFlightKind, error: EngineErrorKind) -> bool {
         }
         InFlightKind::CheckPaths
         | InFlightKind::EvictImage
+        | InFlightKind::Snapshot(..)
         | InFlightKind::RemoveVolumes(_)
         | InFlightKind::RemoveNetwork => error.is_result_unknown(),
         InFlightKind::Kill(_)
@@ -179,6 +180,7 @@ impl Workload {
             InFlightKind::Inspect(slot) => self.needs_inspect(slot),
             InFlightKind::Signal(slot) => self.may_be_running(slot),
             InFlightKind::Resize => self.needs_resize(),
+            InFlightKind::Snapshot(..) => must_start,
             InFlightKind::Start(slot) => {
                 must_start && self.container(slot).is_some() && !self.may_be_running(slot)
             }

@@ -10,6 +10,7 @@ use crate::domain::time::Millis;
 use crate::domain::timing::Context;
 use crate::limits;
 
+use crate::domain::protocol::SnapshotStep;
 use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerState, Observation};
 use crate::domain::spec::{Condition, UnmetDependency};
@@ -239,7 +240,8 @@ impl Workload {
             true => self.preflight_passed(),
             false => self.details(Slot::Next).is_some(),
         };
-        should_run && needs_next && !is_ready && !self.removes_first()
+        let checks_space = self.snapshot_step_before_update() == Some(SnapshotStep::Check);
+        should_run && needs_next && (checks_space || !is_ready && !self.removes_first())
     }
 
     /// Returns true if the workload's container is being replaced, and no failure, image pull or

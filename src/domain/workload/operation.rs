@@ -2,6 +2,7 @@
 //! next one after a result that is unknown.
 
 use crate::domain::ids::{CommitId, OperationId, TaskId};
+use crate::domain::protocol::SnapshotStep;
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::anonymous_volume::VolumeCleanup;
 use crate::domain::time::{BootInstant, Millis};
@@ -97,6 +98,8 @@ pub enum InFlightKind {
     EvictImage,
     /// Undoes the changes to the engine that remain after a rollback.
     UndoUpdate,
+    /// Runs a step for the snapshot of the workload's data, which was requested at this generation.
+    Snapshot(SnapshotStep, u64),
     /// Removes the application's network, because its last workload is being removed.
     RemoveNetwork,
     /// Deletes the workload's record in the store commit with this ID. Unlike the other operations,

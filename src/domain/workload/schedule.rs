@@ -36,6 +36,7 @@ impl Workload {
         self.check_timeout(context);
         self.check_progress(context);
         self.check_stable(context);
+        self.release_snapshot();
         self.watch_new_limits(context);
         self.expire_call_failure(context);
     }

@@ -188,6 +188,7 @@ impl Workload {
     pub fn prepare_start(&mut self, slot: Slot, context: Context) -> Option<OperationKind> {
         let id = self.container_id(slot)?.clone();
         let manifest = self.manifest_of(slot).cloned();
+        self.note_data_may_change();
         self.record_boot(context);
         self.observed.start_event_received = false;
         self.observed.start_calls_ms = [context.now.wall_ms, self.observed.start_calls_ms[0]];

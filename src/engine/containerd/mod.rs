@@ -191,6 +191,14 @@ impl Containerd {
         self.anonymous_volume_dirs()?.map_or(Ok(None), |dirs| dirs.find_volume(name))
     }
 
+    pub(super) fn volume_directory(&self, name: &str) -> EngineResult<Option<PathBuf>> {
+        let volume = match VolumeOrigin::parse(name) {
+            None => self.dirs.find_volume(name)?,
+            Some(_) => self.anonymous_volume_dirs()?.map_or(Ok(None), |it| it.find_volume(name))?,
+        };
+        Ok(volume.map(|volume| volume.path.into()))
+    }
+
     pub(super) fn remove_volume(&self, name: &str) -> EngineResult<()> {
         if VolumeOrigin::parse(name).is_none() {
             return self.dirs.remove_volume(name);

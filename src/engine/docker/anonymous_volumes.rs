@@ -8,6 +8,7 @@
 //! and the agent's database.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -57,9 +58,23 @@ pub(super) struct Volume {
     pub name: String,
     pub mountpoint: String,
     labels: Option<BTreeMap<String, String>>,
+    driver: Option<String>,
+    options: Option<BTreeMap<String, String>>,
 }
 
 impl Volume {
+    /// Returns the host directory that holds the data while no container uses the volume, or `None`
+    /// if the data is elsewhere, such as on an NFS server.
+    fn directory(&self) -> Option<&str> {
+        let option = |name: &str| self.options.as_ref()?.get(name).map(String::as_str);
+        let is_bind = option("o").is_some_and(|all| all.split(',').any(|it| it.ends_with("bind")));
+        match (self.driver.as_deref(), option("device")) {
+            (None | Some("local"), None) => Some(&self.mountpoint),
+            (None | Some("local"), device) if is_bind => device,
+            _ => None,
+        }
+    }
+
     /// Returns the name of the legacy volume that holds the data, if this volume is only an
     /// empty alias that points to it.
     pub fn alias_of(&self) -> Option<&str> {
@@ -189,6 +204,18 @@ impl Docker {
         }
         let volume = self.inspect_volume(&name)?;
         Ok(volume.as_ref().and_then(Volume::alias_of).map_or(name, str::to_owned))
+    }
+
+    /// Returns the host directory with the data of the volume `name`, following an alias.
+    pub(crate) fn volume_directory(&self, name: &str) -> EngineResult<Option<PathBuf>> {
+        let name = self.volume_to_mount(name.to_owned())?;
+        // Compare the names, because Podman can resolve a unique prefix of a volume name.
+        let volume = self.inspect_volume(&name)?.filter(|volume| volume.name == name);
+        let Some(volume) = volume else { return Ok(None) };
+        let text = "its driver provides the data only while a container runs; remove its path \
+             from spec.update.snapshot";
+        let unavailable = || EngineError::new(InvalidSpec, "copy volume", name, text);
+        volume.directory().map(|path| Some(path.into())).ok_or_else(unavailable)
     }
 
     /// Creates aliases for the legacy volumes in `list`, the body of a container list response.

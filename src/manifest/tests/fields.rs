@@ -412,6 +412,25 @@ fn stored_manifest_loads_even_if_a_new_one_would_be_rejected() {
 }
 
 #[test]
+fn snapshot_paths_are_stored_and_must_be_able_to_hold_data() {
+    let update = "  update: {snapshot: [/data/]}\n";
+    let manifest = accepted(&workload(update));
+    assert_eq!(manifest.spec.update.snapshot, ["/data/"]);
+    assert_eq!(parse_stored(&manifest.json), Ok(manifest));
+    assert_each_rejected(&[
+        (
+            &format!("{update}  volumes: ['data:/data:ro']\n"),
+            "7: spec.update.snapshot: /data/ is mounted read-only, so there is nothing to restore; \
+             remove the path",
+        ),
+        (
+            "  update: {snapshot: [/data, /data/]}\n",
+            "7: spec.update.snapshot[1]: /data/ is also the target of item [0]",
+        ),
+    ]);
+}
+
+#[test]
 fn update_strategy_is_stored_and_needs_a_pull_policy_that_pulls() {
     let update = "  update: {strategy: remove-first}\n";
     let manifest = accepted(&workload(update));

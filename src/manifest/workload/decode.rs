@@ -264,6 +264,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     placement::check_reschedule_after(field, &cluster_fields, &spec)?;
     placement::check_on_failure(field, &cluster_fields, &spec)?;
+    volumes::check_snapshot_paths(field, &spec)?;
     Some((spec, cluster_fields))
 }
 
@@ -340,6 +341,7 @@ fn update(field: &Field, pull: PullPolicy) -> Option<UpdateSpec> {
         verify_for: verify_for.filter(|period| period.0 != MIN_STABLE_MS),
         progress_deadline: members.optional("progressDeadline", duration(MIN_UPDATE_PERIOD_MS)),
         on_failure: members.or_default("onFailure", choice(enums::ON_UPDATE_FAILURE)),
+        snapshot: members.or_default("snapshot", volumes::snapshot_paths),
     };
     if strategy == UpdateStrategy::RemoveFirst && pull == PullPolicy::Never {
         return field.reject("the strategy remove-first has to pull images, but pull is never");

@@ -4,8 +4,11 @@
 use serde_json::{Value, json};
 
 use super::devices::list_with_unique_targets;
-use crate::domain::runtime::anonymous_volume::is_anonymous;
-use crate::domain::spec::{Mount, MountOptions, MountSource, Propagation, Relabel, VolumeNaming};
+use crate::domain::runtime::anonymous_volume::{is_anonymous, normalize};
+use crate::domain::runtime::data_source::mount_at;
+use crate::domain::spec::{
+    Mount, MountOptions, MountSource, Propagation, Relabel, Spec, VolumeNaming,
+};
 use crate::limits::MANIFEST_NAME_BYTES;
 use crate::manifest::enums::{self, choice};
 use crate::manifest::schema;
@@ -27,6 +30,30 @@ pub fn mounts(field: &Field) -> Option<Vec<Mount>> {
         false => item.parse(EXPECTED, mount),
     };
     list_with_unique_targets(field, expected, read, |mount| &mount.target)
+}
+
+/// Parses `spec.update.snapshot`.
+pub fn snapshot_paths(field: &Field) -> Option<Vec<String>> {
+    let expected = "a list of paths in the container such as [/var/lib/app]";
+    list_with_unique_targets(field, expected, target, String::as_str)
+}
+
+/// Rejects a path in `update.snapshot` at which an update cannot change any data. A path without a
+/// mount may be a `VOLUME` of the image, which only the update can tell. `field` is the `spec`.
+pub fn check_snapshot_paths(field: &Field, spec: &Spec) -> Option<()> {
+    let mut is_valid = true;
+    for path in &spec.update.snapshot {
+        let mut tmpfs = spec.security_context.tmpfs.iter();
+        let kind = match mount_at(spec, path) {
+            Some(mount) if mount.read_only => "mounted read-only",
+            None if tmpfs.any(|tmpfs| normalize(&tmpfs.target) == normalize(path)) => "a tmpfs",
+            _ => continue,
+        };
+        let message = format!("{path} is {kind}, so there is nothing to restore; remove the path");
+        field.report_at("update.snapshot", message);
+        is_valid = false;
+    }
+    is_valid.then_some(())
 }
 
 /// Renders a volume or bind mount in the short form, as in `data:/var/lib/app:ro`. Uses the long

@@ -7,4 +7,5 @@ pub(crate) mod common;
 pub(crate) mod meta;
 pub(crate) mod registry;
 pub(crate) mod resources;
+mod snapshot;
 pub(crate) mod workload;

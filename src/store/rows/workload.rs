@@ -13,6 +13,7 @@ use super::common::{
     secret_digests,
 };
 use super::resources::AppliedResourcesRow;
+use super::snapshot::DataSnapshotRow;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{
@@ -113,6 +114,8 @@ struct RecordRow<'a> {
     previous: Option<RollbackTargetRow<'a>>,
     #[serde(rename = "discards", borrow, default, skip_serializing_if = "Vec::is_empty")]
     retired: Vec<ContainerRow<'a>>,
+    #[serde(skip_serializing_if = "is_default")]
+    snapshot: Option<DataSnapshotRow>,
     #[serde(skip_serializing_if = "is_default")]
     failed_update: Option<FailedUpdateRow>,
     #[serde(rename = "ownStop", skip_serializing_if = "is_default")]
@@ -343,6 +346,7 @@ impl<'a> RecordRow<'a> {
                 .transpose()?,
             previous: record.previous.as_deref().map(RollbackTargetRow::from_domain).transpose()?,
             retired: retired.collect::<Result<_, _>>()?,
+            snapshot: record.snapshot.as_deref().map(DataSnapshotRow::from_domain),
             failed_update: errors.failed_update.as_deref().map(FailedUpdateRow::from_domain),
             stop_request: requests.stop.as_ref().map(StopRequestRow::from_domain),
             last_exit: runs.last_exit.as_ref().map(ExitRow::from_domain),
@@ -411,6 +415,7 @@ impl<'a> RecordRow<'a> {
             next: self.next.map(|row| Box::new(row.into_domain(parse))),
             previous: self.previous.map(|row| Box::new(row.into_domain(parse))),
             retired: self.retired.into_iter().map(|row| row.into_domain(parse)).collect(),
+            snapshot: self.snapshot.map(|row| Box::new(row.into_domain())),
             requests: Requests {
                 stop: self.stop_request.map(StopRequestRow::into_domain),
                 restart: count(requests.restarts_requested, requests.restarts_completed),

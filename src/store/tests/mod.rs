@@ -11,15 +11,15 @@ use super::error::StoreError;
 use super::snapshot::Entry;
 use super::{OpenedStore, Settings, Store};
 use crate::domain::ids::{
-    BootId, CommitId, ContainerId, ContainerName, DnsLabel, Origin, Source, SpecHash, Uid,
-    WorkloadKey,
+    BootId, CommitId, ContainerId, ContainerName, DnsLabel, Origin, SnapshotId, Source, SpecHash,
+    Uid, WorkloadKey,
 };
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
-    AppliedResources, Backoff, BootScopedInstant, ContainerRecord, Desired, Entry as JournalEntry,
-    Errors, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback, Intent, NextStart, OneOffRun,
-    RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, Seq,
-    StopRequest, WorkloadRecord,
+    AppliedResources, Backoff, BootScopedInstant, ContainerRecord, DataSnapshot, Desired,
+    Entry as JournalEntry, Errors, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback, Intent,
+    NextStart, OneOffRun, RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run,
+    RunHealth, RunHistory, Seq, SnapshotStage, StopRequest, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::spec::{EnvFile, Resources, Spec, WorkloadManifest};
@@ -239,6 +239,12 @@ fn full_record(number: u64) -> WorkloadRecord {
             observed_generation: 1,
         })),
         retired: vec![container_record(number + 2), container_record(number + 3)],
+        snapshot: Some(Box::new(DataSnapshot {
+            id: SnapshotId::new("3-0123abcd"),
+            stage: SnapshotStage::Restoring,
+            container: ContainerName::new("bargee-web-1"),
+            started_at_ns: 6,
+        })),
         requests: Requests {
             stop: Some(StopRequest {
                 container: ContainerId::new("c1"),

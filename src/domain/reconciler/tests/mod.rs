@@ -71,6 +71,7 @@ mod restart;
 mod rollout;
 mod scale;
 mod shutdown;
+mod snapshots;
 mod starts;
 mod states;
 mod stops;

@@ -8,6 +8,7 @@ pub mod recreate;
 pub(super) mod remove_first;
 mod report;
 pub(super) mod rollback;
+mod snapshot;
 mod undo;
 pub(crate) mod verify;
 
@@ -37,6 +38,8 @@ pub struct RolloutState {
     rollback_needs_space: bool,
     /// True once the agent has tried to undo the failed update's changes to the engine.
     is_undone: bool,
+    /// The progress of the steps for `update.snapshot`.
+    snapshot: snapshot::SnapshotState,
     /// True while the update must stay reversible, because it took a host port from a workload
     /// whose own update can still fail.
     pub(super) is_verification_held: bool,
@@ -60,6 +63,7 @@ impl RolloutState {
         self.is_image_evicted = false;
         self.rollback_needs_space = false;
         self.is_undone = false;
+        self.snapshot.completed = None;
     }
 }
 

@@ -132,6 +132,7 @@ impl Workload {
         }
         self.record.edit().observed_generation = previous.observed_generation;
         self.record.edit().current = Some(previous.container);
+        self.require_restore();
         self.set_observation(Slot::Current, observation);
         self.clear_stop();
         self.record.edit().runs.next_start = Default::default();
@@ -153,6 +154,7 @@ impl Workload {
             // update back too.
             self.roll_back();
         }
+        self.require_restore();
         self.record_failed_update(&failure, failed, context);
     }
 

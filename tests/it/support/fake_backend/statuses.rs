@@ -78,6 +78,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         rollout: RolloutStatus {
             rollback_manifests: Vec::new(),
             kept_images: Vec::new(),
+            snapshot: None,
             is_verifying: false,
             is_outdated: false,
             running_since: None,

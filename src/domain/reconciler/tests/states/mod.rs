@@ -66,6 +66,8 @@ const RUNNING: &[Row] = &[
     (ALL, "preparing an update", |p| updating(p, "create")),
     (ALL, "an update waits for a dependent", update_blocked_by_dependent),
     (ALL, "stopping for a restart or update", |p| updating(p, "SIGTERM")),
+    (ALL, "taking a snapshot", |p| updating_with_snapshot(p, "data Take")),
+    (ALL, "restoring a snapshot", |p| updating_with_snapshot(p, "data Restore")),
     (ALL, "starting an update's new container", |p| updating(p, "start")),
     (ALL, "verifying an update", |p| updating(p, "")),
     (ALL, "an update with a volume is not healthy yet", migrating),

@@ -31,6 +31,18 @@ pub(super) fn running(policy: RestartPolicy) -> World {
     world
 }
 
+/// Returns a test world in which `call` hangs during a failing update with `update.snapshot`.
+pub(super) fn updating_with_snapshot(policy: RestartPolicy, call: &'static str) -> World {
+    let mut world = running(policy);
+    world.engine.crashing_images.push("image:2".to_owned());
+    world.faults.hanging_calls.push(call);
+    world.apply(&[&base_manifest(policy, |spec| {
+        spec.image = "image:2".to_owned();
+        spec.update.snapshot = vec!["/data".to_owned()];
+    })]);
+    world
+}
+
 pub(super) fn lose_engine(world: &mut World) {
     world.engine.is_unreachable = true;
     let error = EngineError::new(EngineErrorKind::Unreachable, "connect", "", "refused");

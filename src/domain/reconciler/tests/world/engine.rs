@@ -4,10 +4,11 @@
 use std::collections::btree_map::ValuesMut;
 use std::collections::{BTreeMap, VecDeque};
 
+use super::data::Data;
 use super::faults::{DeferredOperation, FaultPoint, ScheduledCompletion};
 use crate::domain::ids::{ContainerId, EngineId};
 use crate::domain::protocol::{
-    ContainerEvent, Event, NewContainer, OperationKind, OperationResult,
+    ContainerEvent, Event, NewContainer, OperationKind, OperationResult, SnapshotStep,
 };
 use crate::domain::record::ResourceUpdate;
 use crate::domain::runtime::inventory::EngineObject;
@@ -59,6 +60,7 @@ pub struct Engine {
     /// and its start time in nanoseconds, which distinguishes the process from one started later.
     scheduled_exits: Vec<(u64, ContainerId, u64)>,
     pub host: Host,
+    pub data: Data,
     pub quirks: Quirks,
     /// Containers whose removal fails with "device busy".
     pub unremovable: Vec<ContainerId>,
@@ -239,6 +241,13 @@ impl Engine {
                 self.calls.push("undo".to_owned());
                 self.tags.extend(leftovers.tag.clone().map(|tag| (tag.image, tag.from)));
                 Ok(OperationResult::Undone)
+            }
+            OperationKind::Snapshot(request) => {
+                self.calls.push(format!("data {:?}", request.step));
+                assert!(request.step == SnapshotStep::Check || self.running_count() == 0);
+                self.fail_if_injected(FaultPoint::Snapshot)?;
+                self.data.execute(request);
+                Ok(OperationResult::SnapshotStepDone)
             }
             OperationKind::Create(new) => self.create(&new.build()),
             OperationKind::Start(id, manifest, limits) => {
@@ -453,6 +462,7 @@ impl Engine {
         let lifetime = self.exiting_images.get(&image);
         self.scheduled_exits.extend(lifetime.map(|(ms, _)| (now + ms, id.clone(), started_at_ns)));
         let running = self.details(id);
+        self.data.on_start(&image);
         let crashes = self.crashing_images.contains(&image);
         if crashes || self.take_fault(FaultPoint::ExitAfterStart).is_some() {
             // Set the container's exit time earlier than its start time. Some engines record the

@@ -20,6 +20,7 @@ pub enum FaultPoint {
     Start,
     ReadOutput,
     Remove,
+    Snapshot,
     /// Makes a container's process exit right after it starts. The kind of the error queued with
     /// this fault is ignored.
     ExitAfterStart,
@@ -46,6 +47,7 @@ impl FaultPoint {
             Self::Start => "start",
             Self::ReadOutput => "output",
             Self::Remove => "remove",
+            Self::Snapshot => "snapshot",
             Self::ExitAfterStart => "exit after start",
             Self::IgnoreSignal => "ignore signal",
             Self::LoseResponse => "lose response",

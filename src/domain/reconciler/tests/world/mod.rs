@@ -22,6 +22,7 @@ use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
 
 mod catalog;
+mod data;
 mod driver;
 mod engine;
 mod faults;

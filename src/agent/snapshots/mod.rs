@@ -1,0 +1,12 @@
+//! Performs the I/O of `update.snapshot`, and lists and removes the copies that it leaves.
+//!
+//! Each step runs on a thread of its own and has no timeout, because it can take hours and must not
+//! delay other workloads. A workload has at most one step in flight.
+
+pub(super) mod journal;
+pub(super) mod worker;
+
+mod restore;
+mod take;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,52 @@
+//! The steps that copy a workload's data before an update, and restore it in a rollback.
+
+use std::sync::Arc;
+
+use crate::domain::ids::{SnapshotId, Uid};
+use crate::domain::runtime::anonymous_volume::VolumeOwner;
+use crate::domain::spec::WorkloadManifest;
+
+/// One step of `update.snapshot`. Each can be repeated after a crash.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SnapshotStep {
+    /// Delete the copies that the snapshot replaces, and check that it can be taken. The old
+    /// container may still be running.
+    Check,
+    /// Copy each mount of which the snapshot has no complete copy yet.
+    Take,
+    /// Put the complete copies back, and set the data that they replace aside.
+    Restore,
+    /// Delete the snapshot, because no container has been started since it was taken.
+    Discard,
+}
+
+/// A request to run one step for a workload's snapshot.
+#[derive(Clone, PartialEq, Debug)]
+pub struct SnapshotRequest {
+    /// The step to run.
+    pub step: SnapshotStep,
+    /// The snapshot's ID.
+    pub id: SnapshotId,
+    /// The workload that the snapshot belongs to.
+    pub uid: Uid,
+    /// The workload's generation. A copy is canceled once it changes or the workload is stopped.
+    pub generation: u64,
+    /// The update as `UID/GENERATION`, which its automatic retries have in common.
+    pub update: String,
+    /// The workload's desired manifest, which lists the paths to copy.
+    pub manifest: Arc<WorkloadManifest>,
+    /// The snapshot of the workload's last update, if that update was verified.
+    pub replaces: Option<SnapshotId>,
+}
+
+impl SnapshotRequest {
+    /// Returns the owner that names the snapshot's copies.
+    pub fn snapshot_owner(&self) -> VolumeOwner {
+        VolumeOwner::of_snapshot(&self.manifest.key, &self.id)
+    }
+
+    /// Returns the owner that names the data which a restore of the snapshot sets aside.
+    pub fn failed_data_owner(&self) -> VolumeOwner {
+        VolumeOwner::of_failed_data(&self.manifest.key, &self.id)
+    }
+}

@@ -1,0 +1,222 @@
+//! Tests when `update.snapshot` copies and restores a workload's data.
+
+use super::world::{CrashPoint, CrashTiming};
+use super::*;
+use crate::domain::protocol::Rejection;
+use crate::domain::spec::OnUpdateFailure;
+use crate::domain::status::SnapshotWait;
+
+const MINUTE: u64 = 60_000;
+
+fn db_with(version: u32, change: impl FnOnce(&mut Spec)) -> Arc<WorkloadManifest> {
+    workload("db", |spec| {
+        spec.image = format!("image:{version}");
+        spec.mounts = vec![disk_mount()];
+        spec.update.snapshot = vec!["/data".to_owned()];
+        change(spec);
+    })
+}
+
+fn db(version: u32) -> Arc<WorkloadManifest> {
+    db_with(version, |_| {})
+}
+
+/// Returns a test world for each kind of engine, in which `db` runs `image:1`.
+fn worlds() -> [World; 2] {
+    [World::new(), World::with_recreate_on_restart()].map(|mut world| {
+        world.apply(&[&db(1)]);
+        world.advance(MINUTE);
+        world.engine.calls.clear();
+        world
+    })
+}
+
+/// Takes the logged calls that concern a snapshot, or that stop or start a container.
+fn take_steps(world: &mut World) -> Vec<String> {
+    let is_step = |call: &String| ["data", "SIG", "start"].iter().any(|it| call.starts_with(it));
+    world.engine.calls.drain(..).filter(is_step).map(|call| call.replace("data ", "")).collect()
+}
+
+fn waits_for(wait: SnapshotWait) -> StatusReason {
+    StatusReason::Blocked(Blocker::Snapshot(wait))
+}
+
+#[test]
+fn each_attempt_takes_a_snapshot_and_only_the_last_verified_one_is_kept() {
+    let update = ["Check", "SIGTERM", "Take", "start"];
+    for mut world in worlds() {
+        world.apply(&[&db(2)]);
+        assert_eq!(take_steps(&mut world), update);
+        assert!(world.status_of("db").rollout.snapshot.is_some());
+        world.exit("db", 1);
+        assert_eq!(take_steps(&mut world), ["Restore", "start"]);
+        assert_reason!(world.status_of("db"), StatusReason::RolledBack { .. });
+        let Request::Apply(apply) = world.build_apply(&[&db(2)]) else { unreachable!() };
+        world.send_request(Request::Apply(Apply { start: true, ..apply }));
+        world.advance(MINUTE);
+        assert_eq!(take_steps(&mut world), update);
+        assert_eq!(world.status_of("db").rollout.snapshot, None);
+        world.request_action("db", WorkloadAction::Rebuild);
+        world.advance(MINUTE);
+        assert_eq!(take_steps(&mut world), update);
+        assert_eq!(world.engine.data.snapshots.len(), 1);
+    }
+}
+
+/// Runs an update that fails, and crashes the agent at `point`. Returns false if it is not reached.
+fn crash_during_failing_update(mut world: World, point: CrashPoint, cuts_power: bool) -> bool {
+    (world.io_count, world.faults.crash_point) = (0, Some(point));
+    let request = world.build_apply(&[&db(2)]);
+    world.try_request(request);
+    world.advance(MINUTE);
+    let Some(crash) = world.crashed_at.clone() else { return false };
+    world.faults.crash_point = None;
+    if cuts_power {
+        world.cut_power();
+    }
+    world.crash_and_restart();
+    world.apply(&[&db(2)]);
+    world.advance(2 * MINUTE);
+    let status = world.status_of("db");
+    assert!(matches!(status.reason, StatusReason::RolledBack { .. }), "{crash}: {status:?}");
+    assert!(!world.engine.data.has_seen("image:1", "image:2"), "{crash}");
+    assert!(world.engine.data.snapshots.is_empty(), "{crash}");
+    true
+}
+
+#[test]
+fn old_version_never_starts_on_the_failed_versions_data_whenever_the_agent_crashes() {
+    for case in 0..8 {
+        let [fails_at_start, cuts_power, is_before] = [1, 2, 4].map(|bit| case & bit != 0);
+        let timing = if is_before { CrashTiming::Before } else { CrashTiming::After };
+        let reaches = |at: &usize| {
+            let crashed = worlds().map(|mut world| {
+                match fails_at_start {
+                    true => world.engine.crashing_images.push("image:2".to_owned()),
+                    false => drop(world.engine.exiting_images.insert("image:2".into(), (9_000, 1))),
+                }
+                crash_during_failing_update(world, CrashPoint { at: *at, timing }, cuts_power)
+            });
+            crashed.contains(&true)
+        };
+        assert!((1..).take_while(reaches).count() > 10);
+    }
+}
+
+#[test]
+fn failed_check_stops_nothing_and_failed_copy_starts_the_old_version_again() {
+    for mut world in worlds() {
+        world.fail_next(FaultPoint::Snapshot, &[EngineErrorKind::Transient]);
+        world.apply(&[&db(2)]);
+        assert_eq!(take_steps(&mut world), ["Check"]);
+        assert_reason!(world.status_of("db"), StatusReason::RolledBack { .. });
+        world.faults.hanging_calls.push("data Check");
+        world.apply(&[&db(3)]);
+        world.fail_next(FaultPoint::Snapshot, &[EngineErrorKind::Transient]);
+        world.release_responses();
+        assert_eq!(take_steps(&mut world), ["Check", "SIGTERM", "Take", "Discard", "start"]);
+        assert_reason!(world.status_of("db"), StatusReason::RolledBack { .. });
+    }
+}
+
+#[test]
+fn long_copy_has_no_timeout_and_is_discarded_if_the_workload_is_stopped() {
+    for mut world in worlds() {
+        world.faults.hanging_calls.push("data Take");
+        world.apply(&[&db(2)]);
+        world.advance(120 * MINUTE);
+        assert_eq!(world.status_of("db").reason, waits_for(SnapshotWait::Copying));
+        world.request_action("db", WorkloadAction::Stop);
+        world.release_responses();
+        assert_eq!(take_steps(&mut world), ["Check", "SIGTERM", "Take", "Discard"]);
+        assert_eq!(world.status_of("db").reason, StatusReason::Stopped);
+    }
+}
+
+#[test]
+fn nothing_starts_until_a_failing_restore_has_succeeded() {
+    for mut world in worlds() {
+        world.apply(&[&db(2)]);
+        world.fail_next(FaultPoint::Snapshot, &[EngineErrorKind::Transient; 4]);
+        world.exit("db", 1);
+        world.request_action("db", WorkloadAction::Restart);
+        world.apply(&[&db(3)]);
+        let failed = waits_for(SnapshotWait::RestoreFailed("Transient".to_owned()));
+        assert_eq!((&world.status_of("db").reason, world.running_count()), (&failed, 0));
+        world.advance(10 * MINUTE);
+        assert_eq!(world.status_of("db").reason, RUNS_NORMALLY);
+        assert!(!world.engine.data.has_seen("image:3", "image:2"));
+    }
+}
+
+#[test]
+fn failing_restore_does_not_block_a_removal() {
+    for mut world in worlds() {
+        world.apply(&[&db(2)]);
+        world.fail_next(FaultPoint::Snapshot, &[EngineErrorKind::Transient; 99]);
+        world.exit("db", 1);
+        world.request_action("db", WorkloadAction::Remove);
+        assert!(world.workload_statuses.is_empty());
+    }
+}
+
+#[test]
+fn return_to_the_old_manifest_restores_the_data_from_before_all_unverified_updates() {
+    for mut world in worlds() {
+        [2, 3, 1].into_iter().for_each(|version| drop(world.apply(&[&db(version)])));
+        assert_eq!(world.status_of("db").reason, RUNS_NORMALLY);
+        assert!(world.engine.data.has_seen("image:3", "image:2"));
+        assert!(!world.engine.data.has_seen("image:1", "image:2"));
+    }
+}
+
+#[test]
+fn snapshot_of_a_failed_update_that_is_kept_outlives_later_updates() {
+    for goes_forward in [false, true] {
+        for mut world in worlds() {
+            if goes_forward {
+                world.apply(&[&db(2)]);
+                world.exit("db", 1);
+                world.exit("db", 1);
+            } else {
+                world.apply(&[&db_with(2, |spec| spec.update.on_failure = OnUpdateFailure::Keep)]);
+            }
+            world.exit("db", 1);
+            world.apply(&[&db(3)]);
+            world.advance(MINUTE);
+            assert!(world.engine.data.has_seen("image:3", "image:2"));
+            let mut sizes: Vec<_> =
+                world.engine.data.snapshots.values().map(|it| it.len()).collect();
+            sizes.sort();
+            assert_eq!(sizes, [1, 2], "the data of image:1 alone should still exist");
+        }
+    }
+}
+
+#[test]
+fn snapshot_is_rejected_for_data_that_another_workload_writes() {
+    let other = |path: &str, read_only| {
+        let source = MountSource::Host { path: path.to_owned(), mounted: false };
+        workload("other", |spec| spec.mounts = vec![Mount { source, read_only, ..disk_mount() }])
+    };
+    for (other, conflicts) in [
+        (other("/mnt/disk/", false), true),
+        (other("/mnt", false), true),
+        (other("/mnt/disk/wal", false), true),
+        (other("/mnt/disk", true), false),
+        (other("/mnt/disk2", false), false),
+    ] {
+        let db = db(1);
+        for (first, second) in [(vec![&db], vec![&other]), (vec![&other], vec![&db])]
+            .into_iter()
+            .chain([(Vec::new(), vec![&db, &other])])
+        {
+            let mut world = World::new();
+            first.iter().for_each(|manifest| drop(world.apply(&[manifest])));
+            let request = world.build_apply(&second);
+            let response = world.send_request(request);
+            let is_rejected = matches!(response, Response::Rejected(Rejection::Conflict(_)));
+            assert_eq!(is_rejected, conflicts, "{:?}: {response:?}", other.spec.mounts);
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! Implements `update.snapshot`: decides when a workload's data is copied, and when the copy is
+//! restored.
+//!
+//! The record is persisted before the copy and before the restore. Whether a step has finished is
+//! only kept in memory, because a restarted agent simply repeats the step.
+
+use crate::domain::ids::SnapshotId;
+use crate::domain::protocol::{SnapshotRequest, SnapshotStep};
+use crate::domain::record::{ContainerRecord, DataSnapshot, Desired, SnapshotStage};
+use crate::domain::runtime::EngineError;
+use crate::domain::status::SnapshotWait;
+use crate::domain::timing::Context;
+use crate::domain::workload::restart::backoff;
+use crate::domain::workload::{InFlightKind, Workload};
+
+/// What this agent process knows about a workload's snapshot.
+#[derive(Debug, Default)]
+pub(super) struct SnapshotState {
+    /// The last step that has succeeded for the pending update.
+    pub(super) completed: Option<SnapshotStep>,
+    /// True if no container has been started since the snapshot was recorded, so that the data
+    /// cannot differ from it.
+    is_data_unchanged: bool,
+    /// The number of consecutive failures to restore the snapshot, and the last error.
+    restore_failures: Option<Box<(usize, String)>>,
+}
+
+fn started_at_ns(container: &ContainerRecord) -> u64 {
+    container.run.as_ref().map_or(0, |run| run.started_at_ns)
+}
+
+impl Workload {
+    /// Returns the container that runs again if the pending or unverified update fails.
+    fn fallback_container(&self) -> Option<&ContainerRecord> {
+        let previous = self.record.previous.as_ref().map(|previous| &previous.container);
+        previous.or(self.record.current.as_ref())
+    }
+
+    fn snapshot_in(&self, stage: SnapshotStage) -> Option<&DataSnapshot> {
+        self.record.snapshot.as_deref().filter(|snapshot| snapshot.stage == stage)
+    }
+
+    /// Returns the snapshot that a rollback would restore.
+    fn held_snapshot(&self) -> Option<&DataSnapshot> {
+        let fallback = self.fallback_container()?;
+        self.snapshot_in(SnapshotStage::Held).filter(|snapshot| snapshot.container == fallback.name)
+    }
+
+    /// Returns true if the current container is the one that the held snapshot belongs to.
+    fn is_back_at_snapshot(&self) -> bool {
+        self.held_snapshot().is_some() && self.record.previous.is_none()
+    }
+
+    fn set_snapshot_stage(&mut self, stage: SnapshotStage) {
+        if let Some(snapshot) = &mut self.record.edit().snapshot {
+            snapshot.stage = stage;
+        }
+    }
+
+    /// Returns the ID of the snapshot that the workload still needs. A snapshot that cannot be
+    /// restored does not count, so that the user can give up on it by removing it.
+    pub fn needed_snapshot(&self) -> Option<&SnapshotId> {
+        let snapshot = self.held_snapshot().or(self.snapshot_in(SnapshotStage::Restoring))?;
+        self.rollout.snapshot.restore_failures.is_none().then_some(&snapshot.id)
+    }
+
+    /// Returns the step that the pending update needs before its new container may start.
+    pub fn snapshot_step_before_update(&self) -> Option<SnapshotStep> {
+        let has_data = !self.never_ran()
+            || self.record.runs.last_exit.is_some()
+            || self.is_verifying_rollout();
+        if self.record.manifest.spec.update.snapshot.is_empty() || !self.needs_update() || !has_data
+        {
+            return None;
+        }
+        match self.rollout.snapshot.completed {
+            None => Some(SnapshotStep::Check),
+            Some(SnapshotStep::Take) if self.held_snapshot().is_some() => None,
+            Some(_) => Some(SnapshotStep::Take),
+        }
+    }
+
+    /// Returns the step that must come before any start because an update has failed, or was
+    /// abandoned or postponed after its snapshot was taken.
+    pub fn snapshot_step_after_update(&self) -> Option<SnapshotStep> {
+        let (state, desired) = (&self.rollout.snapshot, self.record.desired);
+        let is_abandoned = self.is_back_at_snapshot()
+            && (desired != Desired::Running || !self.needs_update() || self.is_pulling());
+        let is_due = is_abandoned || self.snapshot_in(SnapshotStage::Restoring).is_some();
+        // A broken disk must not keep a workload from being removed.
+        let gives_up = desired == Desired::Deleted && state.restore_failures.is_some();
+        let step =
+            if state.is_data_unchanged { SnapshotStep::Discard } else { SnapshotStep::Restore };
+        (is_due && !gives_up).then_some(step)
+    }
+
+    /// Requires a restore if an update has just been given up for the snapshot's container. A newer
+    /// update must not start on the failed one's data either.
+    pub(super) fn require_restore(&mut self) {
+        if self.is_back_at_snapshot() {
+            self.set_snapshot_stage(SnapshotStage::Restoring);
+        }
+    }
+
+    /// Releases the held snapshot once its update is verified. Forgets a snapshot whose container
+    /// was started outside the agent, because a restore would undo what that container has written.
+    pub(in crate::domain::workload) fn release_snapshot(&mut self) {
+        let held = self.snapshot_in(SnapshotStage::Held).filter(|_| !self.is_verifying_rollout());
+        let Some((snapshot, current)) = held.zip(self.record.current.as_ref()) else { return };
+        if snapshot.container != current.name {
+            if current.stable && self.kept_update().is_none() {
+                self.set_snapshot_stage(SnapshotStage::Verified);
+            }
+        } else if snapshot.started_at_ns != started_at_ns(current) {
+            self.forget_snapshot();
+        }
+    }
+
+    fn forget_snapshot(&mut self) {
+        self.record.edit().snapshot = None;
+        self.rollout.snapshot = SnapshotState::default();
+    }
+
+    /// Records that a container is about to start, and may change the data.
+    pub(in crate::domain::workload) fn note_data_may_change(&mut self) {
+        self.rollout.snapshot.is_data_unchanged = false;
+    }
+
+    /// Records that `step` is about to run, and returns the request for it. `new_id` is used if the
+    /// workload holds no snapshot.
+    pub fn prepare_snapshot_step(
+        &mut self,
+        step: SnapshotStep,
+        new_id: SnapshotId,
+    ) -> Option<SnapshotRequest> {
+        let replaces = self.snapshot_in(SnapshotStage::Verified).map(|old| old.id.clone());
+        let id = match (step, self.held_snapshot()) {
+            (SnapshotStep::Check | SnapshotStep::Take, Some(held)) => held.id.clone(),
+            (SnapshotStep::Check, None) => new_id,
+            (SnapshotStep::Take, None) => {
+                let fallback = self.fallback_container()?;
+                let snapshot = DataSnapshot {
+                    id: new_id.clone(),
+                    stage: SnapshotStage::Held,
+                    container: fallback.name.clone(),
+                    started_at_ns: started_at_ns(fallback),
+                };
+                self.record.edit().snapshot = Some(Box::new(snapshot));
+                self.rollout.snapshot.is_data_unchanged = true;
+                new_id
+            }
+            (SnapshotStep::Restore | SnapshotStep::Discard, _) => {
+                self.set_snapshot_stage(SnapshotStage::Restoring);
+                self.record.snapshot.as_ref()?.id.clone()
+            }
+        };
+        let record = self.record();
+        let (uid, generation) = (record.uid.clone(), record.generation);
+        let update = format!("{uid}/{generation}");
+        let manifest = record.manifest.clone();
+        Some(SnapshotRequest { step, id, uid, generation, update, manifest, replaces })
+    }
+
+    /// Handles the result of a step that was requested at `generation`.
+    pub fn on_snapshot_step_done(
+        &mut self,
+        step: SnapshotStep,
+        generation: u64,
+        error: Option<&EngineError>,
+        context: Context,
+    ) {
+        let is_current = generation == self.record.generation
+            && self.record.desired == Desired::Running
+            && self.needs_update();
+        match (step, error) {
+            (SnapshotStep::Restore, Some(error)) => {
+                let failures = &mut self.rollout.snapshot.restore_failures;
+                let count = failures.as_ref().map_or(0, |earlier| earlier.0) + 1;
+                *failures = Some(Box::new((count, error.message.clone())));
+                self.postpone_until(context.now.instant + backoff::removal_delay(count));
+            }
+            // An unused snapshot that cannot be deleted is left to `bargee volume rm`.
+            (SnapshotStep::Restore | SnapshotStep::Discard, _) => {
+                self.forget_snapshot();
+                self.persist.flush_now = true;
+            }
+            _ if !is_current => {}
+            (_, None) => self.rollout.snapshot.completed = Some(step),
+            (_, Some(error)) if error.kind.is_result_unknown() => self.on_unknown_result(context),
+            (_, Some(error)) => self.fail_update(error.into(), context),
+        }
+    }
+
+    /// Returns the work on the snapshot that the workload is waiting for.
+    pub fn snapshot_wait(&self) -> Option<SnapshotWait> {
+        let running = match self.in_flight_kind() {
+            Some(InFlightKind::Snapshot(step, _)) => Some(step),
+            _ => None,
+        };
+        let failures = self.rollout.snapshot.restore_failures.as_ref();
+        Some(match (running.or_else(|| self.snapshot_step_after_update())?, failures) {
+            (SnapshotStep::Check, _) => SnapshotWait::Checking,
+            (SnapshotStep::Take, _) => SnapshotWait::Copying,
+            (SnapshotStep::Discard, _) => SnapshotWait::Discarding,
+            (SnapshotStep::Restore, None) => SnapshotWait::Restoring,
+            (SnapshotStep::Restore, Some(failed)) => SnapshotWait::RestoreFailed(failed.1.clone()),
+        })
+    }
+}
