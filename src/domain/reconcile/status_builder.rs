@@ -377,7 +377,7 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     }
     if workload.is_verifying_rollout() {
         let generation = record.observed_generation;
-        let spec = &record.manifest.spec;
+        let spec = workload.current_spec();
         let (needs_health, period) = (spec.check().is_some(), workload.verify_period(context));
         // Clients that wait for the update need to know if it takes longer than usual.
         let ends_at = spec.update.verify_for.and(workload.stable_at(context));

@@ -35,6 +35,7 @@ impl Workload {
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
         self.check_progress(context);
+        self.keep_unverified_snapshot();
         self.check_stable(context);
         self.release_snapshot();
         self.watch_new_limits(context);

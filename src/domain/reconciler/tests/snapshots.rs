@@ -170,6 +170,41 @@ fn return_to_the_old_manifest_restores_the_data_from_before_all_unverified_updat
     }
 }
 
+fn verify_slowly(spec: &mut Spec) {
+    spec.update.verify_for = Some(Millis(10 * MINUTE));
+}
+
+#[test]
+fn return_to_a_manifest_with_a_shorter_verification_restores_the_data() {
+    for pull in [PullPolicy::Missing, PullPolicy::Always] {
+        for mut world in worlds() {
+            world.apply(&[&db_with(2, verify_slowly)]);
+            world.advance(MINUTE);
+            world.apply(&[&db_with(1, |spec| spec.pull = pull)]);
+            assert_eq!(world.status_of("db").reason, RUNS_NORMALLY);
+            assert!(!world.engine.data.has_seen("image:1", "image:2"), "{pull:?}");
+        }
+    }
+}
+
+#[test]
+fn snapshot_of_a_kept_update_is_not_released_by_a_shorter_verification() {
+    for mut world in worlds() {
+        world.apply(&[&db_with(2, |spec| {
+            verify_slowly(spec);
+            spec.update.on_failure = OnUpdateFailure::Keep;
+        })]);
+        let snapshot = world.status_of("db").rollout.snapshot.clone().unwrap();
+        world.exit("db", 1);
+        world.advance(2 * MINUTE);
+        for next in [db_with(1, |spec| spec.update.snapshot.clear()), db(3)] {
+            world.apply(&[&next]);
+            world.advance(MINUTE);
+        }
+        assert!(world.engine.data.snapshots.contains_key(&snapshot));
+    }
+}
+
 #[test]
 fn snapshot_of_a_failed_update_that_is_kept_outlives_later_updates() {
     for goes_forward in [false, true] {

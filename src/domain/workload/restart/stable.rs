@@ -61,7 +61,9 @@ impl Workload {
 
     /// Returns true if the running container may be marked stable now.
     pub fn is_stable(&self, context: Context) -> bool {
-        self.has_run_long_enough(context) && !self.rollout.is_verification_held
+        self.has_run_long_enough(context)
+            && !self.rollout.is_verification_held
+            && !self.is_returning_to_previous()
     }
 
     /// Returns true if the running container has been ready for long enough to be marked stable.

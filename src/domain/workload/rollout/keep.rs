@@ -6,7 +6,7 @@
 
 use crate::domain::message::Message;
 use crate::domain::record::{Desired, Exit, FailedUpdate, FailureOutput, Fallback, Retry};
-use crate::domain::spec::OnUpdateFailure;
+use crate::domain::spec::{OnUpdateFailure, Spec};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
@@ -27,10 +27,9 @@ impl Workload {
         self.fallback() == Some(Fallback::Unverified) && self.update_in_backoff()
     }
 
-    /// Returns true if the previous version must not be restored once the new one has run.
-    pub(super) fn forbids_rollback(&self) -> bool {
-        self.record.manifest.spec.update.on_failure == OnUpdateFailure::Keep
-            || self.fallback() == Some(Fallback::Crashed)
+    /// Returns true if the previous version must not be restored once the `new` one has run.
+    pub(super) fn forbids_rollback(&self, new: &Spec) -> bool {
+        new.update.on_failure == OnUpdateFailure::Keep || self.fallback() == Some(Fallback::Crashed)
     }
 
     /// Returns true if a failure of the current container would now fail an update without rolling
@@ -40,7 +39,8 @@ impl Workload {
         match &self.record.previous {
             // An earlier container of the new version may have run and been replaced.
             Some(previous) => {
-                self.forbids_rollback()
+                self.forbids_rollback(self.current_spec())
+                    && !self.is_returning_to_previous()
                     && (has_run || previous.observed_generation != self.record.observed_generation)
             }
             None => {

@@ -4,6 +4,7 @@
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
 use crate::domain::runtime::{ContainerState, Health};
+use crate::domain::spec::Spec;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
@@ -22,7 +23,11 @@ impl Workload {
     /// Returns true if the workload can write to a volume, including an anonymous one, or to a bind
     /// mount.
     pub(super) fn has_writable_data(&self) -> bool {
-        self.record.manifest.spec.has_writable_mount() || !self.record.anonymous_volumes.is_empty()
+        self.can_write_data(&self.record.manifest.spec)
+    }
+
+    fn can_write_data(&self, spec: &Spec) -> bool {
+        spec.has_writable_mount() || !self.record.anonymous_volumes.is_empty()
     }
 
     /// Returns the progress deadline of the running container, if it is new and has not been
@@ -33,8 +38,8 @@ impl Workload {
         let run = current.run.as_ref().filter(|_| is_running)?;
         self.relevant_health(run).filter(|health| !health.has_been_healthy())?;
         let is_replacement = current.generation > 1 || self.is_verifying_rollout();
-        let spec = &self.record.manifest.spec;
-        let period = spec.progress_deadline(is_replacement && self.has_writable_data())?;
+        let spec = self.current_spec();
+        let period = spec.progress_deadline(is_replacement && self.can_write_data(spec))?;
         Some(run.since.instant + period).max(self.rollout.progress.probed_by)
     }
 
@@ -76,8 +81,8 @@ impl Workload {
     /// Returns the error if the running container has failed the manifest's health check, or has
     /// missed its progress deadline. The default deadline never shortens a `startPeriod`.
     pub fn health_failure(&self) -> Option<Message> {
-        let spec = &self.record.manifest.spec;
-        let result = spec.check().and(self.health())?;
+        let spec = self.current_spec();
+        let result = self.record.manifest.spec.check().and(self.health())?;
         let error = result.error_message();
         if self.progress_deadline().is_none() {
             return error;

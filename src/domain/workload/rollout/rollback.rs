@@ -95,13 +95,23 @@ impl Workload {
     }
 
     /// Returns true if the previous container can be reused for the desired spec: it was created
-    /// from that spec, no fresh image is required, and it only stopped because it was replaced.
+    /// from that spec, no fresh image is required, and it only stopped because it was replaced. A
+    /// service with a snapshot needs only the same spec, because only a rollback restores its data.
     pub fn previous_matches_desired(&self) -> bool {
         let Some(previous) = &self.record.previous else { return false };
-        let can_reuse_image = !self.record.pulls_image();
-        can_reuse_image
-            && previous.container.spec_hash == self.desired_hash
-            && previous.last_exit.as_ref().is_some_and(Exit::forces_restart)
+        let has_snapshot = self.held_snapshot().is_some();
+        let was_replaced = previous.last_exit.as_ref().is_some_and(Exit::forces_restart);
+        previous.container.spec_hash == self.desired_hash
+            && (has_snapshot || !self.record.pulls_image())
+            && (was_replaced || has_snapshot && !self.is_job())
+    }
+
+    /// Returns true if the user has asked for the previous version again, so that the rollback
+    /// target must stay whatever happens to the current container.
+    pub(in crate::domain::workload) fn is_returning_to_previous(&self) -> bool {
+        self.previous_matches_desired()
+            && !self.current_has_desired_spec()
+            && !self.update_in_backoff()
     }
 
     /// Forgets the rollback target because its container no longer exists.

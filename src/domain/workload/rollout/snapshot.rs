@@ -41,7 +41,7 @@ impl Workload {
     }
 
     /// Returns the snapshot that a rollback would restore.
-    fn held_snapshot(&self) -> Option<&DataSnapshot> {
+    pub(super) fn held_snapshot(&self) -> Option<&DataSnapshot> {
         let fallback = self.fallback_container()?;
         self.snapshot_in(SnapshotStage::Held).filter(|snapshot| snapshot.container == fallback.name)
     }
@@ -112,6 +112,16 @@ impl Workload {
                 self.set_snapshot_stage(SnapshotStage::Verified);
             }
         } else if snapshot.started_at_ns != started_at_ns(current) {
+            self.forget_snapshot();
+        }
+    }
+
+    /// Leaves the held snapshot to the user if its update is superseded before it is verified or
+    /// rolled back. The success of a later update must not release that snapshot.
+    pub(in crate::domain::workload) fn keep_unverified_snapshot(&mut self) {
+        let held = self.snapshot_in(SnapshotStage::Held).filter(|_| !self.is_verifying_rollout());
+        let Some((snapshot, current)) = held.zip(self.record.current.as_ref()) else { return };
+        if snapshot.container != current.name && !current.stable && !self.is_on_desired_revision() {
             self.forget_snapshot();
         }
     }

@@ -9,7 +9,7 @@
 use crate::domain::message::Message;
 use crate::domain::record::{Fallback, RollbackTarget};
 use crate::domain::runtime::{ContainerDetails, ContainerState, Observation};
-use crate::domain::spec::RestartPolicy;
+use crate::domain::spec::{RestartPolicy, Spec};
 use crate::domain::time::Millis;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::exit::exit_from_details;
@@ -22,9 +22,18 @@ impl Workload {
         self.record.previous.is_some()
     }
 
+    /// Returns the spec of the current container, or the desired spec if there is none. A newer
+    /// manifest's `update` settings apply only to that manifest's container.
+    pub fn current_spec(&self) -> &Spec {
+        let own = self.record.current.as_ref().and_then(|current| self.manifest_for(current));
+        &own.unwrap_or(&self.record.manifest).spec
+    }
+
     /// Returns how long a container must be ready to complete an update or a rollback.
     pub fn verify_period(&self, context: Context) -> Millis {
-        self.record.manifest.spec.update.verify_for.unwrap_or(context.timing.stable)
+        let desired = &self.record.manifest.spec;
+        let spec = if self.is_verifying_rollout() { self.current_spec() } else { desired };
+        spec.update.verify_for.unwrap_or(context.timing.stable)
     }
 
     /// Returns true if the current container is not running and has never been observed running.
@@ -57,7 +66,8 @@ impl Workload {
         if details.state != ContainerState::Exited || details.started_at_ns == 0 {
             return;
         }
-        let is_kept = self.forbids_rollback() && !self.is_superseded(Slot::Next);
+        let is_kept =
+            self.forbids_rollback(&self.record.manifest.spec) && !self.is_superseded(Slot::Next);
         if details.exit_code == 0 && self.is_job() || is_kept {
             self.promote();
             self.classify_exit(context);

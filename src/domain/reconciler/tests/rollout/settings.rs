@@ -65,6 +65,36 @@ fn verify_for_sets_how_long_an_update_can_be_rolled_back() {
 }
 
 #[test]
+fn settings_of_a_newer_version_do_not_apply_to_the_running_one() {
+    let mut world = update(World::new(), |spec| {
+        database(spec);
+        spec.update.verify_for = Some(Millis(5 * MINUTE));
+    });
+    world.set_health("web", Unhealthy);
+    world.engine.missing_images.push("image:3".to_owned());
+    world.faults.hanging_calls.push("pull");
+    world.apply(&[&version(3, |spec| {
+        check(spec);
+        keep(spec);
+        spec.update.progress_deadline = Some(Millis(1_000));
+    })]);
+    world.advance(MINUTE);
+    assert_eq!(running_image(&world), "image:2");
+    world.set_health("web", Healthy);
+    world.advance(MINUTE);
+    world.exit("web", 1);
+    assert_eq!(running_image(&world), "image:1");
+}
+
+#[test]
+fn verify_for_can_be_shortened_in_place() {
+    let mut world = update(World::new(), |spec| spec.update.verify_for = Some(Millis(5 * MINUTE)));
+    world.advance(MINUTE);
+    world.apply(&[&web_manifest(2)]);
+    assert_eq!(container_images(&world), ["image:2"]);
+}
+
+#[test]
 fn migration_may_be_unhealthy_until_the_deadline() {
     let mut world = update(World::new(), database);
     world.set_health("web", Unhealthy);
