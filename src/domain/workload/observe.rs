@@ -303,7 +303,7 @@ impl Workload {
                 self.release_reserved_name();
             }
             Slot::Retired => self.pop_retired(),
-            Slot::Previous => self.clear_rollback_target(),
+            Slot::Previous => self.on_previous_vanished(),
             Slot::Current => {
                 if self.record.desired == Desired::Running {
                     let is_verifying = self.is_verifying_rollout();

@@ -229,6 +229,27 @@ fn snapshot_of_a_failed_update_that_is_kept_outlives_later_updates() {
 }
 
 #[test]
+fn old_container_that_is_removed_during_the_verification_is_recreated_with_its_data() {
+    for fails in [true, false] {
+        let [mut world, _] = worlds();
+        let (id, uid) = (world.container_id("db"), world.status_of("db").uid.clone());
+        world.apply(&[&db(2)]);
+        world.engine.take(id.as_str());
+        world.feed(Event::Container(ContainerEvent { id, uid, action: ContainerAction::Removed }));
+        world.advance(10_000);
+        world.crash_and_restart();
+        if fails {
+            world.exit("db", 1);
+        } else {
+            world.apply(&[&db(1)]);
+        }
+        let images: Vec<_> = world.engine.model.all().map(|container| &*container.image).collect();
+        assert_eq!((images, world.running_count()), (vec!["image:1"], 1));
+        assert!(!world.engine.data.has_seen("image:1", "image:2"));
+    }
+}
+
+#[test]
 fn snapshot_is_rejected_for_data_that_another_workload_writes() {
     let other = |path: &str, read_only| {
         let source = MountSource::Host { path: path.to_owned(), mounted: false };

@@ -141,7 +141,7 @@ impl Workload {
 
     /// Returns the record of `container` without its ID, from which it can be recreated, or `None`
     /// if its manifest is no longer known.
-    fn revision_of(&self, container: &ContainerRecord) -> Option<ContainerRecord> {
+    pub(super) fn revision_of(&self, container: &ContainerRecord) -> Option<ContainerRecord> {
         // A spec hash from an older agent version cannot be compared, so use the generation to
         // recognize the desired revision.
         let has_legacy_hash =

@@ -6,7 +6,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::message::Message;
 use crate::domain::record::{
     Backoff, BootScopedInstant, Desired, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback,
-    Retry,
+    Retry, RollbackTarget,
 };
 use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
 use crate::domain::spec::RestartPolicy;
@@ -114,9 +114,14 @@ impl Workload {
             && !self.update_in_backoff()
     }
 
-    /// Forgets the rollback target because its container no longer exists.
-    pub(in crate::domain::workload) fn clear_rollback_target(&mut self) {
-        self.record.edit().previous = None;
+    /// Handles a rollback target whose container no longer exists. A rollback recreates that
+    /// container, unless its manifest is no longer known.
+    pub(in crate::domain::workload) fn on_previous_vanished(&mut self) {
+        if let Some(previous) = self.record.edit().previous.take()
+            && let Some(container) = self.revision_of(&previous.container)
+        {
+            self.record.edit().previous = Some(Box::new(RollbackTarget { container, ..*previous }));
+        }
         self.take_previous_observation();
     }
 

@@ -398,17 +398,3 @@ fn does_not_roll_back_to_revision_that_was_never_stable() {
         "the backoff should start from the first delay"
     );
 }
-
-#[test]
-fn restarts_new_revision_when_rollback_container_is_gone() {
-    let mut world = stable_world(20_000, 1);
-    let old = world.container_id("web");
-    world.apply(&[&web_manifest(2)]);
-    let uid = world.status_of("web").uid.clone();
-    world.engine.take(old.as_str());
-    let action = ContainerAction::Removed;
-    world.feed(Event::Container(ContainerEvent { id: old, uid, action }));
-    world.advance(20_000);
-    assert_eq!(world.status_of("web").rollout.failed_update, None);
-    assert_reason!(world.status_of("web"), StatusReason::Restarting { restart: 1, .. });
-}
