@@ -170,6 +170,18 @@ fn return_to_the_old_manifest_restores_the_data_from_before_all_unverified_updat
     }
 }
 
+#[test]
+fn crash_on_restored_data_does_not_apply_the_update_again() {
+    for mut world in worlds() {
+        world.apply(&[&db(2)]);
+        world.exit("db", 1);
+        world.exit("db", 1);
+        world.advance(MINUTE);
+        assert_reason!(world.status_of("db"), StatusReason::RolledBack { .. });
+        assert_eq!(world.call_count("create image:2"), 1);
+    }
+}
+
 fn verify_slowly(spec: &mut Spec) {
     spec.update.verify_for = Some(Millis(10 * MINUTE));
 }
@@ -210,7 +222,8 @@ fn snapshot_of_a_failed_update_that_is_kept_outlives_later_updates() {
     for goes_forward in [false, true] {
         for mut world in worlds() {
             if goes_forward {
-                world.apply(&[&db(2)]);
+                let uncovered = Mount::new(MountSource::Volume("index".to_owned()), "/index");
+                world.apply(&[&db_with(2, |spec| spec.mounts.push(uncovered))]);
                 world.exit("db", 1);
                 world.exit("db", 1);
             } else {

@@ -254,6 +254,7 @@ impl Workload {
             },
             fallback: match (self.fallback(), failure) {
                 (Some(Fallback::Crashed), _) => Fallback::Crashed,
+                _ if self.restores_all_data() => Fallback::Previous,
                 (_, UpdateFailure::RunFailed(_)) if !self.has_finished() => Fallback::Unverified,
                 _ => Fallback::Previous,
             },

@@ -8,6 +8,7 @@ use crate::domain::ids::SnapshotId;
 use crate::domain::protocol::{SnapshotRequest, SnapshotStep};
 use crate::domain::record::{ContainerRecord, DataSnapshot, Desired, SnapshotStage};
 use crate::domain::runtime::EngineError;
+use crate::domain::runtime::anonymous_volume::normalize;
 use crate::domain::status::SnapshotWait;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
@@ -100,6 +101,16 @@ impl Workload {
         if self.is_back_at_snapshot() {
             self.set_snapshot_stage(SnapshotStage::Restoring);
         }
+    }
+
+    /// Returns true if a restore is due, and covers all data that the failed version could write.
+    pub(super) fn restores_all_data(&self) -> bool {
+        let spec = &self.record.manifest.spec;
+        let copied: Vec<_> = spec.update.snapshot.iter().map(|path| normalize(path)).collect();
+        let writable = spec.mounts.iter().filter(|mount| !mount.read_only);
+        let mut paths = writable.map(|mount| &mount.target).chain(&self.record.anonymous_volumes);
+        self.snapshot_in(SnapshotStage::Restoring).is_some()
+            && paths.all(|path| copied.contains(&normalize(path)))
     }
 
     /// Releases the held snapshot once its update is verified. Forgets a snapshot whose container
