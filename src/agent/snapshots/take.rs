@@ -87,29 +87,44 @@ fn locate(path: PathBuf, own_store: &Path) -> io::Result<(Root, PathBuf)> {
     Ok((Root { path, is_file, is_mount_point, times: node.times() }, store))
 }
 
-/// Deletes the copies that the new snapshot replaces: the snapshot of the last verified update, an
+/// Returns the copies that the new snapshot replaces: the snapshot of the last verified update, an
 /// interrupted copy, and the data of this update's last retry. Retries therefore need no more
 /// space.
+pub fn replaced(journal: &SnapshotJournal, request: &SnapshotRequest) -> Vec<Entry> {
+    let verified = request.replaces.as_ref().map(|id| id.as_str());
+    let is_replaced = |entry: &Entry| match entry.stage {
+        Stage::Complete | Stage::Deleting => Some(entry.snapshot.as_str()) == verified,
+        Stage::FailedAgain => entry.update == request.update,
+        Stage::Copying => entry.update.starts_with(&format!("{}/", request.uid)),
+        _ => false,
+    };
+    journal.readable().into_iter().filter(is_replaced).collect()
+}
+
+/// Deletes the [`replaced`] copies.
 pub fn delete_replaced(journal: &SnapshotJournal, request: &SnapshotRequest) -> io::Result<()> {
-    let replaced = request.replaces.as_ref().map(|id| id.as_str());
-    for entry in journal.readable() {
-        let is_replaced = match entry.stage {
-            Stage::Complete | Stage::Deleting => Some(entry.snapshot.as_str()) == replaced,
-            Stage::FailedAgain => entry.update == request.update,
-            Stage::Copying => entry.update.starts_with(&format!("{}/", request.uid)),
-            _ => false,
-        };
-        if is_replaced {
-            let is_claimed = entry.snapshot == request.id.as_str();
-            let _claim = (!is_claimed).then(|| journal.claim(&entry.snapshot)).transpose()?;
-            journal.delete(entry)?;
-        }
+    for entry in replaced(journal, request) {
+        let is_claimed = entry.snapshot == request.id.as_str();
+        let _claim = (!is_claimed).then(|| journal.claim(&entry.snapshot)).transpose()?;
+        journal.delete(entry)?;
     }
     Ok(())
 }
 
-/// Checks that the disks have room for the copies, and for what a rollback adds to them.
-pub fn check_space(entries: &[Entry]) -> io::Result<()> {
+/// Returns the bytes and inodes that deleting `copies` would free on `device`. Blocks that may be
+/// shared through reflinks do not count.
+fn reclaimable(copies: &[Entry], device: u64) -> (u64, u64) {
+    let measure = |entry: &Entry| {
+        let store = open_store(&entry.store).ok().filter(|it| it.metadata.dev() == device)?;
+        let usage = Usage::measure(store.child(entry.name.as_ref()).ok()?).ok()?;
+        Some((if usage.can_reflink_into(&store) { 0 } else { usage.bytes }, usage.inodes))
+    };
+    copies.iter().filter_map(measure).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
+}
+
+/// Checks that the disks have room for the copies, and for what a rollback adds to them, once the
+/// `replaced` copies are deleted.
+pub fn check_space(entries: &[Entry], replaced: &[Entry]) -> io::Result<()> {
     let mut needed_by_device = BTreeMap::new();
     for entry in entries {
         let (root, store) = (Node::open(&entry.root.path)?, open_store(&entry.store)?);
@@ -122,10 +137,10 @@ pub fn check_space(entries: &[Entry]) -> io::Result<()> {
         *bytes = bytes.saturating_add(size.saturating_mul(copies));
         *inodes += usage.inodes * copies;
         let space = disk::space(&entry.store)?;
-        let (needed, free) = match space.free_inodes {
-            _ if space.free_bytes < *bytes => {
-                (human::bytes(*bytes), human::bytes(space.free_bytes))
-            }
+        let (more_bytes, more_inodes) = reclaimable(replaced, store.metadata.dev());
+        let free_bytes = space.free_bytes.saturating_add(more_bytes);
+        let (needed, free) = match space.free_inodes.map(|free| free.saturating_add(more_inodes)) {
+            _ if free_bytes < *bytes => (human::bytes(*bytes), human::bytes(free_bytes)),
             Some(free) if free < *inodes => (format!("{inodes} inodes"), free.to_string()),
             _ => continue,
         };

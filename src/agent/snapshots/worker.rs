@@ -73,10 +73,13 @@ pub(super) fn execute(
     match request.step {
         SnapshotStep::Check => {
             let entries = take::plan(journal, request, mounts)?;
-            take::delete_replaced(journal, request)?;
-            take::check_space(&entries)
+            take::check_space(&entries, &take::replaced(journal, request))
         }
-        SnapshotStep::Take => take::copy(journal, take::plan(journal, request, mounts)?, is_wanted),
+        SnapshotStep::Take => {
+            let entries = take::plan(journal, request, mounts)?;
+            take::delete_replaced(journal, request)?;
+            take::copy(journal, entries, is_wanted)
+        }
         SnapshotStep::Restore => restore::run(journal, request),
         SnapshotStep::Discard => {
             let entries = journal.owned_by(&request.snapshot_owner())?;

@@ -9,10 +9,10 @@ use crate::domain::spec::WorkloadManifest;
 /// One step of `update.snapshot`. Each can be repeated after a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotStep {
-    /// Delete the copies that the snapshot replaces, and check that it can be taken. The old
-    /// container may still be running.
+    /// Check that the snapshot can be taken. The old container may still be running.
     Check,
-    /// Copy each mount of which the snapshot has no complete copy yet.
+    /// Delete the copies that the snapshot replaces, and copy each mount of which it has no
+    /// complete copy yet.
     Take,
     /// Put the complete copies back, and set the data that they replace aside.
     Restore,

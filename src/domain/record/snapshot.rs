@@ -14,6 +14,8 @@ pub struct DataSnapshot {
     pub container: ContainerName,
     /// When that container was last started before the snapshot, in Unix nanoseconds.
     pub started_at_ns: u64,
+    /// The snapshot of the last verified update, which is deleted when the copy begins.
+    pub replaces: Option<SnapshotId>,
 }
 
 /// What a snapshot is needed for.

@@ -12,6 +12,8 @@ pub(super) struct DataSnapshotRow {
     stage: StageRow,
     container: String,
     started_at_ns: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replaces: Option<String>,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
@@ -33,6 +35,7 @@ impl DataSnapshotRow {
             },
             container: snapshot.container.to_string(),
             started_at_ns: snapshot.started_at_ns,
+            replaces: snapshot.replaces.as_ref().map(ToString::to_string),
         }
     }
 
@@ -46,6 +49,7 @@ impl DataSnapshotRow {
             },
             container: ContainerName::new(self.container),
             started_at_ns: self.started_at_ns,
+            replaces: self.replaces.map(SnapshotId::new),
         }
     }
 }

@@ -247,4 +247,15 @@ fn snapshot_needs_space_on_the_disk_of_the_data_and_no_other_writer() {
     assert!(file_in(snapshot, "file").starts_with(disk.join(".bargee-snapshots")));
     assert_ne!(agent.run(&["volume", "rm", &snapshot.engine_name]).code, 0);
     assert!(file_in(snapshot, "file").exists(), "a rollback still needs the snapshot");
+
+    let quick = |number: &str| version(number).map(|db| db.with("update.verifyFor", "1s"));
+    assert_eq!(agent.deploy_with(&["--wait"], &quick("3")).code, 0);
+    resize("90m");
+    let output = agent.deploy_with(&["--wait"], &quick("4"));
+    assert!(output.code == 1 && output.err.contains("not enough space"), "{output:?}");
+    assert!(file_in(snapshot, "file").exists(), "a refused update should delete nothing");
+    // The disk has room for the new snapshot only in place of the old one.
+    resize("120m");
+    assert_eq!(agent.deploy_with(&["--wait"], &quick("5")).code, 0);
+    assert!(!file_in(snapshot, "file").exists());
 }

@@ -120,6 +120,28 @@ fn failed_check_stops_nothing_and_failed_copy_starts_the_old_version_again() {
 }
 
 #[test]
+fn verified_snapshot_is_replaced_whenever_the_agent_crashes() {
+    let reaches = |at: &usize| {
+        let [mut world, _] = worlds();
+        world.apply(&[&db(2)]);
+        let verified = world.status_of("db").rollout.snapshot.clone().unwrap();
+        world.advance(MINUTE);
+        let point = CrashPoint { at: *at, timing: CrashTiming::Before };
+        (world.io_count, world.faults.crash_point) = (0, Some(point));
+        let request = world.build_apply(&[&db(3)]);
+        world.try_request(request);
+        let Some(crash) = world.crashed_at.clone() else { return false };
+        world.faults.crash_point = None;
+        world.crash_and_restart();
+        world.apply(&[&db(3)]);
+        world.advance(2 * MINUTE);
+        assert!(!world.engine.data.snapshots.contains_key(&verified), "{crash}");
+        true
+    };
+    assert!((1..).take_while(reaches).count() > 5);
+}
+
+#[test]
 fn long_copy_has_no_timeout_and_is_discarded_if_the_workload_is_stopped() {
     for mut world in worlds() {
         world.faults.hanging_calls.push("data Take");

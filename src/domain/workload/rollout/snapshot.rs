@@ -154,7 +154,8 @@ impl Workload {
         step: SnapshotStep,
         new_id: SnapshotId,
     ) -> Option<SnapshotRequest> {
-        let replaces = self.snapshot_in(SnapshotStage::Verified).map(|old| old.id.clone());
+        let verified = self.snapshot_in(SnapshotStage::Verified).map(|old| old.id.clone());
+        let replaces = verified.or_else(|| self.held_snapshot()?.replaces.clone());
         let id = match (step, self.held_snapshot()) {
             (SnapshotStep::Check | SnapshotStep::Take, Some(held)) => held.id.clone(),
             (SnapshotStep::Check, None) => new_id,
@@ -165,6 +166,7 @@ impl Workload {
                     stage: SnapshotStage::Held,
                     container: fallback.name.clone(),
                     started_at_ns: started_at_ns(fallback),
+                    replaces: replaces.clone(),
                 };
                 self.record.edit().snapshot = Some(Box::new(snapshot));
                 self.rollout.snapshot.is_data_unchanged = true;

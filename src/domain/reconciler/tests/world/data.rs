@@ -30,10 +30,9 @@ impl Data {
 
     pub fn execute(&mut self, request: &SnapshotRequest) {
         match request.step {
-            SnapshotStep::Check => {
-                self.snapshots.retain(|id, _| request.replaces.as_ref() != Some(id))
-            }
+            SnapshotStep::Check => {}
             SnapshotStep::Take => {
+                self.snapshots.retain(|id, _| request.replaces.as_ref() != Some(id));
                 self.snapshots.entry(request.id.clone()).or_insert_with(|| self.writers.clone());
             }
             SnapshotStep::Restore => {
