@@ -12,7 +12,8 @@ use crate::domain::ids::Source;
 use crate::domain::protocol::ImageChoice;
 use crate::domain::record::Desired;
 use crate::domain::record::history::{HistoryEntry, default_rollback_target};
-use crate::domain::status::WorkloadStatus;
+use crate::domain::runtime::anonymous_volume::VolumeOwner;
+use crate::domain::status::{RolloutPhase, WorkloadStatus};
 
 /// Lists the stored generations of a workload, oldest first. Only administrators see the manifests
 /// and the changed fields.
@@ -63,6 +64,7 @@ pub fn roll_back(
     let restored = history.iter().find(|entry| {
         status.rollout.failed_update.is_some()
             && entry.generation == status.observed_generation
+            && entry.generation != status.generation
             && entry.manifest.json == status.manifest.json
     });
     let target = match to {
@@ -80,11 +82,38 @@ pub fn roll_back(
     let name = format!("generation {} of {key}", target.generation);
     let file = ManifestFile { name, text: target.manifest.json.to_string() };
     let options = ApplyOptions { image_choice: ImageChoice::Running, ..options };
+    let warnings = unrestored_snapshot_warnings(backend, &status, target.generation);
     let mut response = applied(backend, &backend.apply(&[file], options)?);
+    response.warnings.extend(warnings);
     for item in &mut response.items {
         item.restored_generation = Some(target.generation);
     }
     Ok(Reply::ok(&response))
+}
+
+/// Returns a warning for each copy that a failed update which was kept has left, and that a
+/// rollback to the generation `target` does not restore.
+fn unrestored_snapshot_warnings(
+    backend: &dyn Backend,
+    status: &WorkloadStatus,
+    target: u64,
+) -> Vec<String> {
+    if status.rollout.phase != RolloutPhase::Failed {
+        return Vec::new();
+    }
+    let key = &status.manifest.key;
+    let owner = VolumeOwner::new(key, None);
+    let volumes = backend.volumes(None).unwrap_or_default();
+    let warnings = volumes.iter().filter_map(|volume| {
+        let generation = owner.snapshot_generation(&volume.item.name).filter(|it| *it > target)?;
+        Some(format!(
+            "{key} keeps the data that the failed version has written; to get back the data from \
+             before generation {generation}, stop the workload and replace the mount's files with \
+             those in {}",
+            volume.item.path
+        ))
+    });
+    warnings.collect()
 }
 
 /// Returns why the workload cannot be rolled back through the API, and what to do instead.

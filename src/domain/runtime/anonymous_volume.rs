@@ -65,6 +65,13 @@ impl VolumeOwner {
         Self::new(key, None).tagged(FAILED_DATA_TAG, id)
     }
 
+    /// Returns the generation whose update took the copy `name`, if that is one of this workload's
+    /// snapshots.
+    pub fn snapshot_generation(&self, name: &str) -> Option<u64> {
+        let id = name.strip_prefix(&self.prefix)?.strip_prefix(SNAPSHOT_TAG)?;
+        id.split_once('-')?.0.parse().ok()
+    }
+
     fn tagged(self, tag: &str, id: &SnapshotId) -> Self {
         Self { prefix: format!("{}{tag}{id}", self.prefix), ..self }
     }

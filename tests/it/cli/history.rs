@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use bargee::api::backend::WithUsers;
 use bargee::domain::ids::{Source, Uid};
 use bargee::domain::protocol::{Applied, Change};
 use bargee::domain::record::history::HistoryEntry;
+use bargee::domain::runtime::StoredVolume;
 use bargee::domain::spec::WorkloadManifest;
 use bargee::domain::status::{RolloutPhase, WorkloadStatus};
 use bargee::manifest;
@@ -100,6 +102,25 @@ fn rollback_skips_failed_generations_and_those_with_the_current_manifest() {
         let files = server.fake.set(|state| state.applied[0].0.clone());
         assert_eq!(*files[0].text, *web_manifest(SPECS[restored - 1]).json);
     }
+}
+
+#[test]
+fn rollback_leaves_a_kept_update_and_names_its_snapshot() {
+    let server = agent(2, Source::Local, Change::Replaced);
+    server.fake.set(|state| {
+        let web = Arc::make_mut(&mut state.views[0]);
+        web.rollout.phase = RolloutPhase::Failed;
+        web.rollout.failed_update = Some((2, "crashed".into()));
+        for copy in ["web.snapshot-1", "web.snapshot-2", "web.failed-2", "db.snapshot-2"] {
+            let name = format!("bargee-shop._{copy}-0123abcd_data");
+            let item = StoredVolume { name, path: format!("/copies/{copy}") };
+            state.inventory.volumes.push(WithUsers { item, size_bytes: None, users: [].into() });
+        }
+    });
+    let applied = Terminal::of(&server).run("rollback web -o json").json();
+    assert_eq!(applied["items"][0]["restoredGeneration"], 1);
+    let [warning] = &applied["warnings"].as_array().unwrap()[..] else { panic!("{applied}") };
+    assert!(warning.as_str().unwrap().ends_with("/copies/web.snapshot-2"), "{warning}");
 }
 
 #[test]
