@@ -50,7 +50,7 @@ pub struct Root {
     pub times: Times,
 }
 
-/// What a copy holds, or the step that is in progress.
+/// The contents of a copy, or the step that is in progress.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum Stage {

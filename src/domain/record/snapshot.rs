@@ -8,7 +8,7 @@ use crate::domain::ids::{ContainerName, SnapshotId};
 pub struct DataSnapshot {
     /// The snapshot's ID, which is part of the names of its copies.
     pub id: SnapshotId,
-    /// What the snapshot is needed for.
+    /// The purpose for which the snapshot is kept.
     pub stage: SnapshotStage,
     /// The container that the update can be rolled back to, which needs the snapshot's data.
     pub container: ContainerName,
@@ -18,7 +18,7 @@ pub struct DataSnapshot {
     pub replaces: Option<SnapshotId>,
 }
 
-/// What a snapshot is needed for.
+/// The purpose for which a snapshot is kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotStage {
     /// The update has not been verified.

@@ -25,7 +25,7 @@ const MAX_NAME_BYTES: usize = 240;
 /// The characters of a path that are escaped in the name of an anonymous volume.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-');
 
-/// What follows the workload's name in the name of a snapshot, and of a failed version's data.
+/// The parts that follow the workload's name in the name of a snapshot, and of failed data.
 const SNAPSHOT_TAG: &str = ".snapshot-";
 const FAILED_DATA_TAG: &str = ".failed-";
 

@@ -1,4 +1,4 @@
-//! What a workload keeps of the Compose service that it was converted from.
+//! Identifies the Compose service that a workload was converted from.
 
 use std::collections::BTreeMap;
 

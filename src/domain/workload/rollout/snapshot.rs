@@ -14,7 +14,7 @@ use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
 use crate::domain::workload::{InFlightKind, Workload};
 
-/// What this agent process knows about a workload's snapshot.
+/// In-memory state of a workload's snapshot.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotState {
     /// The last step that has succeeded for the pending update.
