@@ -191,6 +191,12 @@ impl Route {
     }
 }
 
+fn apply_workloads(query: &mut Query) -> ApiResult<Route> {
+    let (options, overcommit) = (query::apply(query)?, query.flag("overcommit")?);
+    let image_choice = if query.flag("pull")? { ImageChoice::Pull } else { ImageChoice::Local };
+    Ok(Unary(Apply(ApplyOptions { overcommit, image_choice, ..options })))
+}
+
 /// Returns the allowed methods and the route for the path `segments` of a request that concerns
 /// this agent itself.
 fn local_route(
@@ -225,12 +231,7 @@ fn local_route(
         ["v1", "ms", name, "rollback"] => ("POST", roll_back(name, query)?),
         ["v1", "ms", name, action] => ("POST", change_workload(name, action, query)?),
         ["v1", "tasks", id] => ("GET", Unary(ShowTask(TaskId(number("task", id)?)))),
-        ["v1", "deploy", "microservices:apply"] => {
-            let (options, overcommit) = (query::apply(query)?, query.flag("overcommit")?);
-            let image_choice =
-                if query.flag("pull")? { ImageChoice::Pull } else { ImageChoice::Local };
-            ("POST", Unary(Apply(ApplyOptions { overcommit, image_choice, ..options })))
-        }
+        ["v1", "deploy", "microservices:apply"] => ("POST", apply_workloads(query)?),
         ["v1", "deploy", "microservices:run"] => {
             let (one_off, id) = query::run(query)?;
             ("POST", Unary(Run { one_off, id }))

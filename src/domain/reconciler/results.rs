@@ -51,24 +51,21 @@ impl Reconciler {
         self.cx.update(&uid, |workload, _| workload.apply_deferred_events());
     }
 
-    fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, result: OperationResult) {
-        let Self { cx, engine, engine_recovery, .. } = self;
-        let InFlight { kind, resource_update, .. } = in_flight;
-        let mut limits = resource_update.map(|update| *update);
-        if matches!(result, OperationResult::StartedWithOldResources(_)) {
-            limits = None;
-        }
-        let may_be_on_lost_engine = engine.may_be_on_lost_engine(cx, uid);
-        let context = cx.env.context();
-        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+    /// Returns the slot of the container that must be inspected again, because an engine outage may
+    /// explain `result`.
+    fn slot_with_doubtful_result(
+        &self,
+        uid: &Uid,
+        kind: InFlightKind,
+        result: &OperationResult,
+    ) -> Option<Slot> {
+        let engine = &self.engine;
         match (kind, result) {
-            (InFlightKind::Inspect(slot), OperationResult::NotFound) if may_be_on_lost_engine => {
-                return workload.inspect_later(slot, context);
+            (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
+                engine.may_be_on_lost_engine(&self.cx, uid).then_some(slot)
             }
-            (InFlightKind::Inspect(slot), OperationResult::Found(details))
-                if engine.is_outage_suspected() && !details.state.is_live() =>
-            {
-                return workload.inspect_later(slot, context);
+            (InFlightKind::Inspect(slot), OperationResult::Found(details)) => {
+                (engine.is_outage_suspected() && !details.state.is_live()).then_some(slot)
             }
             // An engine that shuts down finishes a pending start and then stops the container, so
             // wait for the container list that attributes the exit to the outage.
@@ -76,11 +73,31 @@ impl Reconciler {
                 InFlightKind::Start(slot),
                 OperationResult::Started(details)
                 | OperationResult::StartedWithOldResources(details),
-            ) if (engine.is_outage_suspected() || engine.missed_events())
-                && !details.state.is_live() =>
-            {
-                return workload.inspect_later(slot, context);
+            ) => {
+                let is_outage = engine.is_outage_suspected() || engine.missed_events();
+                (is_outage && !details.state.is_live()).then_some(slot)
             }
+            _ => None,
+        }
+    }
+
+    fn on_operation_succeeded(&mut self, uid: &Uid, in_flight: InFlight, result: OperationResult) {
+        let InFlight { kind, resource_update, .. } = in_flight;
+        if let Some(slot) = self.slot_with_doubtful_result(uid, kind, &result) {
+            let context = self.cx.env.context();
+            if let Some(workload) = self.cx.workloads.get_mut(uid) {
+                workload.inspect_later(slot, context);
+            }
+            return;
+        }
+        let Self { cx, engine, engine_recovery, .. } = self;
+        let mut limits = resource_update.map(|update| *update);
+        if matches!(result, OperationResult::StartedWithOldResources(_)) {
+            limits = None;
+        }
+        let context = cx.env.context();
+        let Some(workload) = cx.workloads.get_mut(uid) else { return };
+        match (kind, result) {
             (InFlightKind::Inspect(slot), OperationResult::NotFound) => {
                 cx.workloads.unindex_container(uid, slot);
                 cx.update(uid, |workload, context| workload.observe_absent(slot, context));

@@ -1,7 +1,7 @@
 //! Tests of updates that keep the manifest's spec, such as `bargee rebuild`, and of crash-loop
 //! detection.
 
-use crate::support::agent::Agent;
+use crate::support::agent::{Agent, write_file};
 use crate::support::engine::shared;
 use crate::support::manifest::Manifest;
 use crate::support::registry::Registry;
@@ -184,7 +184,7 @@ fn failed_migration_fails_the_rebuild_and_gets_its_tag_back() {
     let api = agent.until_state("api", "Running(Ok)");
     let old_image = agent.workload("migrate").image_id;
     registry.publish("1");
-    std::fs::write(dir.path().join("fail"), "").unwrap();
+    write_file(&dir.path().join("fail"), b"");
     let output = agent.run(&["rebuild", "api", "migrate"]);
     assert_eq!(output.code, 1, "{output:?}");
     assert_eq!(agent.workload("migrate").result.reason, wire::DeployReason::RolledBack);
