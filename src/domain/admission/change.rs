@@ -60,6 +60,12 @@ pub(crate) enum PendingChange {
 impl PendingChange {
     /// Returns the change that gives `workload` a new manifest.
     pub fn update(workload: &Workload, manifest: Arc<WorkloadManifest>) -> Self {
+        let current = &workload.record().manifest;
+        // A change of `spec.compose` alone must not apply a secret file that has changed meanwhile.
+        let kept = manifest.with_secret_digests_from(current).into_owned();
+        let is_compose_change =
+            kept.spec.compose != current.spec.compose && kept.equals_except_compose(current);
+        let manifest = if is_compose_change { Arc::new(kept) } else { manifest };
         let revision = workload.record().revision_for(&manifest);
         Self::UpdateSpec(workload.uid().clone(), manifest, revision)
     }
@@ -109,6 +115,11 @@ impl PendingChange {
     /// the workload's own record.
     pub(super) fn failure_write(&self, workload: &Workload) -> Option<Write> {
         let has_failed = match self {
+            Self::UpdateSpec(_, manifest, revision)
+                if keeps_generation(workload.record(), manifest, revision) =>
+            {
+                false
+            }
             Self::UpdateSpec(..) | Self::Action(_, WorkloadAction::Rebuild) => {
                 workload.failed_update().is_some()
             }
@@ -196,6 +207,19 @@ pub(crate) fn classify_change(workload: &Workload, manifest: &WorkloadManifest) 
     (record.next_generation(), if replaces { Change::Replaced } else { Change::UpdatedInPlace })
 }
 
+/// Returns true if an update to `manifest` and `revision` changes only `spec.compose`. That is no
+/// new version of the workload, so it keeps the generation, a failed update and the backoff.
+pub(super) fn keeps_generation(
+    record: &WorkloadRecord,
+    manifest: &WorkloadManifest,
+    revision: &DesiredRevision,
+) -> bool {
+    manifest.spec.compose != record.manifest.spec.compose
+        && record.one_off.is_none()
+        && manifest.equals_except_compose(&record.manifest)
+        && revision.hash_for(manifest) == record.desired_hash()
+}
+
 /// Applies a change of the desired state to the stored record of the affected workload.
 pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange) {
     match change {
@@ -215,6 +239,11 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::RetryUpdate(_) => retry_update(record),
         PendingChange::CancelRemoval(_) => set_desired_running(record),
+        PendingChange::UpdateSpec(_, manifest, revision)
+            if keeps_generation(record, manifest, revision) =>
+        {
+            record.manifest = manifest.clone();
+        }
         PendingChange::UpdateSpec(_, manifest, revision) => {
             record.set_revision(manifest, revision.clone());
             set_manifest(record, manifest);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::change::{PendingChange, classify_change};
+use super::change::{PendingChange, classify_change, keeps_generation};
 use super::checks::{
     changed_manifests, check_ports, check_projects, check_workloads, find_blocked_removal,
     plan_registry_change, port_claims,
@@ -88,7 +88,10 @@ impl Validator<'_> {
             }
             let mut generation = record.generation;
             if change != Change::Unchanged {
-                generation = record.next_generation();
+                match keeps_generation(record, &manifest, &revision) {
+                    true => change = Change::Unchanged,
+                    false => generation = record.next_generation(),
+                }
                 changes.push(PendingChange::UpdateSpec(uid.clone(), manifest, revision));
             }
             if record.desired == Desired::Deleted {

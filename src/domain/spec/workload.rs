@@ -52,6 +52,13 @@ impl WorkloadManifest {
         self.labels == other.labels && self.with_image_spelling_of(other).spec == other.spec
     }
 
+    /// Returns true if the manifests differ at most in `spec.compose`, which older agents did not
+    /// store.
+    pub fn equals_except_compose(&self, other: &Self) -> bool {
+        let spec = || Spec { compose: other.spec.compose.clone(), ..self.spec.clone() };
+        self.labels == other.labels && spec() == other.spec
+    }
+
     /// Returns this manifest with the image reference of `other`, if both name the same image.
     pub(super) fn with_image_spelling_of(&self, other: &Self) -> Cow<'_, Self> {
         let (own, spelling) = (&self.spec.image, &other.spec.image);

@@ -155,7 +155,14 @@ fn update(
             manifest.key
         )));
     }
-    let (mut workload, mut change) = replace_manifest(existing, manifest);
+    // A generation's manifest never changes, and a new generation would restart a paused or failed
+    // rollout. A manifest from an older agent therefore gets `spec.compose` with its next change.
+    let current = &*existing.manifest;
+    let is_same = current.spec.compose.is_none() && manifest.equals_except_compose(current);
+    let (mut workload, mut change) = match is_same {
+        true => (existing.stored.clone(), Change::Unchanged),
+        false => replace_manifest(existing, manifest),
+    };
     workload.policy.rollout = policy.rollout;
     workload.rollout.rolled_back = None;
     if placement.is_some() {

@@ -113,9 +113,7 @@ impl ClusterView {
                 && revisions.contains_key(&stored.generation)
         });
         let strategy = match (stable.as_ref().map(|stable| &stable.manifest), &stored.placement) {
-            (Some(old), _) if old.labels == latest.labels && old.spec == latest.spec => {
-                Strategy::Revert
-            }
+            (Some(old), _) if old.equals_except_compose(latest) => Strategy::Revert,
             (_, Some(Placement::Node(_))) => Strategy::SingleNode,
             _ => Strategy::Staged,
         };

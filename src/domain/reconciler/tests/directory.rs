@@ -392,3 +392,35 @@ fn application_belongs_to_one_compose_project() {
     assert_eq!(world.condition(ConditionType::ManifestsRejected), None);
     assert_eq!((world.state("db"), world.container_count()), (State::RunningOk, 1));
 }
+
+#[test]
+fn adding_the_compose_section_keeps_a_failed_update() {
+    let job = |image: &str, compose| {
+        workload("job", |spec| {
+            (spec.image, spec.compose) = (image.to_owned(), compose);
+            spec.restart.policy = RestartPolicy::Never;
+        })
+    };
+    for is_directory in [false, true] {
+        let mut world = World::new();
+        let apply = |world: &mut World, manifest: Arc<WorkloadManifest>| match is_directory {
+            true => world.scan_files(&[("shop", valid_file(&[&manifest]))]),
+            false => drop(world.apply(&[&manifest])),
+        };
+        for (image, code) in [("image:1", 0), ("image:2", 1)] {
+            apply(&mut world, job(image, None));
+            world.exit("job", code);
+        }
+        world.advance(60_000);
+        let (before, starts) = (world.stored_record("job").clone(), world.call_count("start"));
+        assert!(before.errors.failed_update.is_some());
+        let manifest = job("image:2", compose_service("default", None));
+        apply(&mut world, manifest.clone());
+        world.advance(60_000);
+        let after = world.stored_record("job");
+        assert_eq!((&after.manifest, after.generation), (&manifest, 2));
+        assert_eq!(after.errors.failed_update, before.errors.failed_update);
+        assert_eq!(world.call_count("start"), starts);
+        assert!(world.store.durable.failed_generations.is_empty());
+    }
+}

@@ -52,6 +52,7 @@ fn apply_classifies_changes_and_keeps_an_omitted_placement() {
     assert_eq!(accept(&a, web("placement: {node: n0}")), ["web 1 Created"]);
     assert_eq!(accept(&a, web("placement: {node: n1}")), ["web 1 UpdatedInPlace"]);
     assert_eq!(accept(&a, web("")), ["web 1 Unchanged"]);
+    assert_eq!(accept(&a, web("compose: {project: shop}")), ["web 1 Unchanged"]);
     assert_eq!(accept(&a, web("schedule: 7")), ["web 2 UpdatedInPlace"]);
     assert_eq!(accept(&a, web("env: {A: b}")), ["web 3 Replaced"]);
     assert_eq!(cluster.workloads()[&key("web")].placement, Some(Placement::Node(node("n1"))));
