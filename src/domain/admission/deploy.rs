@@ -48,8 +48,7 @@ pub(super) fn plan(
     let deployed = container.and_then(ContainerRecord::known_image_id);
     let has_moved = match (tagged, deployed.or(revision.image_id.as_deref())) {
         (Some(tagged), Some(deployed)) => !is_same_image(tagged, deployed),
-        // The update may have failed for lack of the image.
-        (Some(_), None) => has_failed,
+        (Some(_), None) => has_failed && workload.lacked_desired_image(),
         (None, _) => false,
     };
     match restored.filter(|old| has_moved && old.known_image_id() == tagged) {

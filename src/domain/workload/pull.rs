@@ -234,6 +234,11 @@ impl Workload {
         }
     }
 
+    /// Returns true if the last start or update failed for lack of the manifest's image.
+    pub fn lacked_desired_image(&self) -> bool {
+        self.pull.lacked_image == Some(normalize(&self.record.manifest.spec.image))
+    }
+
     /// Cancels the backoff of a start or update that failed for lack of `image`. Returns true if
     /// there was one.
     pub fn retry_with_image(&mut self, image: &str, context: Context) -> bool {

@@ -87,6 +87,24 @@ fn failed_image_is_not_deployed_again_until_its_tag_moves() {
 }
 
 #[test]
+fn failed_update_without_a_known_image_is_deployed_again_only_if_it_lacked_the_image() {
+    for (point, change) in
+        [(FaultPoint::Pull, Change::Replaced), (FaultPoint::Create, Change::Unchanged)]
+    {
+        let [mut world, _] = worlds();
+        deploy(&mut world, &[&web_manifest(1)]);
+        if change == Change::Replaced {
+            world.engine.missing_images.push("image:2".to_owned());
+        }
+        world.fail_next(point, &[EngineErrorKind::Transient]);
+        world.apply(&[&web_manifest(2)]);
+        assert!(world.status_of("web").rollout.failed_update.is_some());
+        tag(&mut world, "image:2", "new");
+        assert_eq!(deploy(&mut world, &[&web_manifest(2)]), [change]);
+    }
+}
+
+#[test]
 fn failed_rebuild_restores_the_tag_and_is_retried_only_with_a_pull() {
     for mut world in worlds() {
         deploy(&mut world, &[&web_manifest(1)]);
