@@ -19,7 +19,8 @@ use crate::domain::workload::Workload;
 use crate::limits;
 
 /// Rejects `changes` if they exceed the node's limit on the number of workloads, publish a host
-/// port twice, snapshot data that another workload writes, or create a dependency cycle.
+/// port twice, snapshot data that another workload writes, bypass a snapshot, or create a
+/// dependency cycle.
 ///
 /// A workload that `changes` removes does not count toward the limit. A workload whose removal was
 /// requested earlier counts until it is gone, so that unfinished removals cannot pile up.
@@ -38,7 +39,9 @@ pub(crate) fn check_workloads(cx: &Cx, changes: &[PendingChange]) -> Result<(), 
         return Err(Rejection::Conflict(format!("a node can have at most {max} workloads")));
     }
     check_ports(cx, changes)?;
-    if let Some((_, text)) = snapshots::find_conflict(cx, changed_manifests(cx, changes)) {
+    let conflict = snapshots::find_conflict(cx, changed_manifests(cx, changes));
+    if let Some((_, text)) = conflict.or_else(|| snapshots::find_unprotected_takeover(cx, changes))
+    {
         return Err(Rejection::Conflict(text));
     }
     find_cycle(cx, changes).map_or(Ok(()), |keys| Err(Rejection::Manifest(cycle::describe(&keys))))
@@ -78,6 +81,9 @@ pub(crate) fn find_problem(
     }
     if let Some((key, message)) = snapshots::find_conflict(cx, changed_manifests(cx, changes)) {
         return Some(Problem { keys: vec![key], field: "spec.volumes", message });
+    }
+    if let Some((key, message)) = snapshots::find_unprotected_takeover(cx, changes) {
+        return Some(Problem { keys: vec![key], field: "spec.update.snapshot", message });
     }
     let (key, message) = resources.find_cpu_shortage(cx, &changed_manifests(cx, changes))?;
     Some(Problem { keys: vec![key.clone()], field: "spec.resources", message })

@@ -65,6 +65,6 @@ pub(super) fn plan(
 
 /// Compares two image IDs. containerd reports a reference by digest instead of an ID for a
 /// container of an early version of bargee, and such a container is kept.
-fn is_same_image(tagged: &str, deployed: &str) -> bool {
+pub(super) fn is_same_image(tagged: &str, deployed: &str) -> bool {
     tagged == deployed || deployed.contains('@')
 }

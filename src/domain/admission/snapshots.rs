@@ -1,10 +1,13 @@
 //! Keeps `update.snapshot` away from data that another workload writes, because a rollback would
-//! undo that workload's writes too.
+//! undo that workload's writes too, and rejects updates that would bypass the snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::change::PendingChange;
+use super::deploy::is_same_image;
 use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::record::{ContainerRecord, Desired};
 use crate::domain::runtime::data_source::snapshot_sources;
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::state::Cx;
@@ -41,5 +44,47 @@ fn find_writer<'a>(
             owner.key
         );
         Some((writer, text))
+    })
+}
+
+/// Returns a workload that `changes` would start in a new version on the data of the Compose
+/// replica that it replaces, and a message.
+pub(super) fn find_unprotected_takeover(
+    cx: &Cx,
+    changes: &[PendingChange],
+) -> Option<(WorkloadKey, String)> {
+    let is_removed = |uid: &Uid| {
+        changes.iter().any(|change| {
+            matches!(change, PendingChange::Action(id, action) if id == uid && action.is_removal())
+        })
+    };
+    changes.iter().find_map(|change| {
+        let (new, revision, is_created) = match change {
+            PendingChange::Insert(record) => (&record.manifest, &record.revision, true),
+            PendingChange::UpdateSpec(uid, new, revision)
+                if !cx.workloads.get(uid)?.ran_before() =>
+            {
+                (new, revision, false)
+            }
+            _ => return None,
+        };
+        let mut alternates = cx.workloads.alternates(new);
+        let old = alternates.find(|old| {
+            let record = old.record();
+            let is_same_service = match record.manifest.spec.compose {
+                Some(_) => new.is_alternate_of(&record.manifest),
+                // A manifest from an older agent does not say which service it belongs to.
+                None => old.has_anonymous_volumes() || is_removed(old.uid()),
+            };
+            is_same_service && !(is_created && record.desired == Desired::Deleted)
+        });
+        let old = old?.record();
+        // After a rollback, the data belongs to the container's manifest, not to the workload's.
+        let current = old.current.as_ref();
+        let running = current.and_then(|it| it.manifest.as_ref()).unwrap_or(&old.manifest);
+        let ids =
+            revision.image_id.as_deref().zip(current.and_then(ContainerRecord::known_image_id));
+        let has_new_image = revision.pull || ids.is_some_and(|(new, old)| !is_same_image(new, old));
+        Some((new.key.clone(), new.check_takeover(running, has_new_image).err()?))
     })
 }

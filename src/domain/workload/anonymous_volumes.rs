@@ -58,7 +58,7 @@ impl Workload {
     }
 
     /// Returns true if the workload has an image's volume, or an anonymous one of a Compose file.
-    fn has_anonymous_volumes(&self) -> bool {
+    pub fn has_anonymous_volumes(&self) -> bool {
         let prefix = volume_prefix(&self.key().application);
         !self.record.anonymous_volumes.is_empty()
             || self.record.manifest.spec.mounts.iter().any(|mount| {

@@ -60,6 +60,7 @@ pub(super) fn apply(
         let is_renamed = successor.is_some_and(|successor| successor.is_alternate_of(manifest));
         // A job of `bargee run` has no manifest file, so it is never pruned.
         if (request.prune || is_renamed) && is_missing && workload.one_off.is_none() {
+            check_takeover(view, manifest, &applied)?;
             let deletion = Some(Deletion::default());
             let removed = ClusterWorkload { deletion, ..workload.clone() };
             proposal.set_workload(key, &removed, Change::Removed)?;
@@ -83,6 +84,25 @@ pub(super) fn apply(
         proposal.objects.clear();
     }
     Ok(proposal)
+}
+
+/// Rejects the removal of `old` if a new workload in `applied` would take over its data and bypass
+/// `update.snapshot`.
+fn check_takeover(
+    view: &ClusterView,
+    old: &WorkloadManifest,
+    applied: &[&WorkloadManifest],
+) -> Result<(), Rejection> {
+    let successor = applied.iter().find(|new| {
+        new.alternate_key().as_ref() == Some(&old.key)
+            && (old.spec.compose.is_none() || new.is_alternate_of(old))
+            && !view.workloads().contains_key(&new.key)
+    });
+    let Some(new) = successor else { return Ok(()) };
+    // Until a rollout is complete, some nodes run the stable generation.
+    let stable = view.rollout(&old.key).and_then(|rollout| rollout.stable.as_ref());
+    let running = stable.map_or(old, |stable| &*stable.manifest);
+    new.check_takeover(running, false).map_err(Rejection::Conflict)
 }
 
 /// Returns warnings about workloads that will not run because they have no placement, or because

@@ -1,5 +1,6 @@
 //! Tests when `update.snapshot` copies and restores a workload's data.
 
+use super::directory::valid_file;
 use super::world::{CrashPoint, CrashTiming};
 use super::*;
 use crate::domain::protocol::Rejection;
@@ -309,5 +310,47 @@ fn snapshot_is_rejected_for_data_that_another_workload_writes() {
             let is_rejected = matches!(response, Response::Rejected(Rejection::Conflict(_)));
             assert_eq!(is_rejected, conflicts, "{:?}: {response:?}", other.spec.mounts);
         }
+    }
+}
+
+/// Returns the first replica of the Compose service `db`, at a scale of one or of several.
+fn replica(is_scaled: bool, version: u32) -> Arc<WorkloadManifest> {
+    let (name, alternate) = if is_scaled { ("db-1", "db") } else { ("db", "db-1") };
+    workload(name, |spec| {
+        spec.image = format!("image:{version}");
+        spec.ports = vec![tcp_port(5432 + u16::from(is_scaled))];
+        spec.mounts = vec![Mount::new(MountSource::Volume(format!("{name}_data")), "/data")];
+        spec.update.snapshot = vec!["/data".to_owned()];
+        let mut compose = compose_service("default", Some(alternate)).unwrap();
+        let owners = [name, alternate].map(|owner| DnsLabel::parse(owner).unwrap());
+        compose.anonymous_volumes.insert("/data".to_owned(), owners.into());
+        spec.compose = Some(compose);
+    })
+}
+
+#[test]
+fn scaling_is_rejected_if_it_also_updates_a_workload_with_a_snapshot() {
+    let is_rejected = |world: &mut World, version| {
+        let request = world.build_apply(&[&replica(true, version)]);
+        matches!(world.send_request(request), Response::Rejected(Rejection::Conflict(_)))
+    };
+    let mut world = World::new();
+    world.engine.tags.insert("image:1".to_owned(), "old".to_owned());
+    world.apply(&[&replica(false, 1)]);
+    world.advance(MINUTE);
+    assert!(is_rejected(&mut world, 2));
+    world.apply(&[&replica(false, 2)]);
+    world.exit("db", 1);
+    assert!(is_rejected(&mut world, 2), "the version that was rolled back is still an update");
+    world.engine.tags.insert("image:1".to_owned(), "moved".to_owned());
+    assert!(is_rejected(&mut world, 1));
+    world.engine.tags.insert("image:1".to_owned(), "old".to_owned());
+    assert!(!is_rejected(&mut world, 1));
+
+    let mut world = World::new();
+    for (is_scaled, version, running) in [(false, 1, "db"), (true, 2, "db"), (true, 1, "db-1")] {
+        world.scan_files(&[("shop", valid_file(&[&replica(is_scaled, version)]))]);
+        world.advance(MINUTE);
+        assert_eq!((world.state(running), world.container_count()), (State::RunningOk, 1));
     }
 }

@@ -228,3 +228,16 @@ fn scaling_replaces_the_first_replica_and_another_compose_project_is_rejected() 
     assert!(matches!(reject(&a, replica("db", "my-app", "db-1")), Rejection::Conflict(_)));
     assert_eq!(accept(&a, replica("db-1", "my_app", "db")), ["db-1 1 Created", "db 1 Removed"]);
 }
+
+#[test]
+fn scaling_is_rejected_if_it_also_updates_a_workload_with_a_snapshot() {
+    let (_cluster, a) = start();
+    let replica = |name, alternate: &str, version: &str| {
+        let compose = format!("compose: {{project: shop, alternateName: {alternate}}}");
+        let spec = format!("{compose}, env: {{V: {version}}}, update: {{snapshot: [/data]}}");
+        apply(&[workload(name, &spec)])
+    };
+    accept(&a, replica("db", "db-1", "old"));
+    assert!(matches!(reject(&a, replica("db-1", "db", "new")), Rejection::Conflict(_)));
+    assert_eq!(accept(&a, replica("db-1", "db", "old")), ["db-1 1 Created", "db 1 Removed"]);
+}
