@@ -10,6 +10,10 @@ pub const THREAD_STACK_BYTES: usize = if cfg!(debug_assertions) { 1 << 20 } else
 pub const WORKERS: usize = 4;
 /// Disk space that must remain free after the copies of `update.snapshot` have been made.
 pub const SNAPSHOT_RESERVE_BYTES: u64 = 64 << 20;
+/// Number of files that reserve disk space for restoring a snapshot on a full disk.
+pub const RESTORE_RESERVE_FILES: u64 = 16;
+/// Size of each file that reserves disk space for restoring a snapshot.
+pub const RESTORE_RESERVE_FILE_BYTES: u64 = 1 << 20;
 /// Maximum amount of file data that is copied before the agent checks whether to go on.
 pub const COPY_CHUNK_BYTES: u64 = 8 << 20;
 /// Maximum depth of the directories in a snapshot. Each level takes stack space and descriptors.

@@ -38,7 +38,7 @@ mod uncertain;
 mod verify_commit;
 
 pub use open::open;
-pub(crate) use reserve::{RemovalReserve, Requester};
+pub(crate) use reserve::{RemovalReserve, Requester, allocate};
 
 use database::{WriteError, Writer, put_meta};
 use error::StoreError;

@@ -186,7 +186,7 @@ impl RemovalReserve {
 }
 
 /// Makes the file at `path` occupy `bytes` on the disk.
-fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
+pub fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     let file: File =
         OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
     let length = bytes.try_into().map_err(io::Error::other)?;

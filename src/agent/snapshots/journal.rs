@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::reserve;
 use crate::domain::runtime::anonymous_volume::VolumeOwner;
 use crate::domain::runtime::data_source::DataSource;
 use crate::os::atomic_file;
@@ -117,12 +118,23 @@ impl SnapshotJournal {
         Ok(data_dir.join(DIRECTORY))
     }
 
+    /// Returns the journal's directory, which may not exist.
+    pub(super) fn directory(&self) -> PathBuf {
+        self.data_dir.join(DIRECTORY)
+    }
+
+    /// Releases a part of the reserved space if the disk is full. Call this right before a store
+    /// write that a rollback waits for.
+    pub fn make_room(&self) {
+        reserve::release(&self.directory(), 1);
+    }
+
     fn file(&self, name: &str) -> PathBuf {
-        self.data_dir.join(DIRECTORY).join(format!("{name}.json"))
+        self.directory().join(format!("{name}.json"))
     }
 
     fn names(&self) -> io::Result<BTreeSet<String>> {
-        let files = match fs::read_dir(self.data_dir.join(DIRECTORY)) {
+        let files = match fs::read_dir(self.directory()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
             files => files?,
         };
@@ -171,7 +183,11 @@ impl SnapshotJournal {
             }
         }
         fs::remove_file(self.file(&entry.name))?;
-        atomic_file::sync_directory(&self.data_dir.join(DIRECTORY))
+        for store in [entry.store, self.directory()] {
+            // A reserve that remains is used by the next snapshot.
+            let _ = reserve::remove_if_unused(&store);
+        }
+        atomic_file::sync_directory(&self.directory())
     }
 }
 

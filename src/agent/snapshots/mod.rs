@@ -6,6 +6,7 @@
 pub(super) mod journal;
 pub(super) mod worker;
 
+mod reserve;
 mod restore;
 mod take;
 #[cfg(test)]

@@ -7,14 +7,18 @@ use std::ffi::OsString;
 use std::{fs, io};
 
 use super::journal::{Entry, Root, SnapshotJournal, Stage, open_store};
+use super::reserve;
 use super::take::at;
 use crate::domain::protocol::SnapshotRequest;
+use crate::limits::RESTORE_RESERVE_FILES;
 use crate::os::file_tree::{Copier, Node};
 
 /// Restores every complete copy of the snapshot, or continues an interrupted restore. Nothing of
 /// the snapshot remains afterward, so a repeated call does nothing.
 pub fn run(journal: &SnapshotJournal, request: &SnapshotRequest) -> io::Result<()> {
     for mut entry in journal.owned_by(&request.snapshot_owner())? {
+        reserve::release(&journal.directory(), RESTORE_RESERVE_FILES);
+        reserve::release(&entry.store, RESTORE_RESERVE_FILES);
         if entry.stage == Stage::Complete || entry.stage.is_restoring() {
             restore(journal, request, &mut entry).map_err(|error| at(&entry.target, &error))?;
         }

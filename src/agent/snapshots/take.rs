@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::journal::{Entry, Root, SnapshotJournal, Stage, open_store};
+use super::reserve;
 use crate::domain::protocol::SnapshotRequest;
 use crate::domain::runtime::data_source::DataSource;
 use crate::limits::SNAPSHOT_RESERVE_BYTES;
@@ -191,6 +192,8 @@ fn copy_one(
         }
         None => Copier::new(&store, &proceed).copy(&root, entry.name.as_ref())?,
     }
+    reserve::fill(&entry.store)?;
+    reserve::fill(&journal.directory())?;
     store.sync_file_system()?;
     journal.record(entry, Stage::Complete)
 }

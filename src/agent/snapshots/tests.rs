@@ -80,7 +80,8 @@ impl Device {
     fn copies(&self) -> Vec<String> {
         let entries = self.journal.readable();
         let files = fs::read_dir(self.top.join("agent/snapshots")).unwrap().count();
-        assert_eq!(files, 2 * entries.len(), "each copy should have one journal entry");
+        let reserves = usize::from(!entries.is_empty());
+        assert_eq!(files, 2 * entries.len() + reserves, "each copy should have one journal entry");
         let copies = entries.iter().map(|entry| {
             let text = self.read(&format!("agent/snapshots/{}/a", entry.name));
             format!("{}={text}", entry.name.strip_prefix("bargee-shop._db.").unwrap())

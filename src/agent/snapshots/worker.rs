@@ -59,7 +59,11 @@ pub fn run(context: &AgentContext, request: &SnapshotRequest) -> EngineResult<()
     let result = checked.try_for_each(|data| check_no_other_writer(context, &request.uid, data));
     let result = result.and_then(|()| execute(&context.snapshots, request, mounts, &is_wanted));
     result.map_err(|error| {
-        EngineError::new(Transient, call_name(request.step), "", error.to_string())
+        let text = match error.kind() {
+            io::ErrorKind::StorageFull => format!("the disk is full: {error}"),
+            _ => error.to_string(),
+        };
+        EngineError::new(Transient, call_name(request.step), "", text)
     })
 }
 

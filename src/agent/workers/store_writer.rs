@@ -85,6 +85,9 @@ impl Writer {
         if batch.iter().any(|commit| commit.is_part_of_removal(self.store.catalog())) {
             self.context.removal_reserve.make_room(Requester::User);
         }
+        if batch.iter().any(Commit::is_part_of_restore) {
+            self.context.snapshots.make_room();
+        }
         let results = commit(&mut self.store, batch);
         self.flush_deadline_ms =
             self.flush_deadline_ms.filter(|_| self.store.has_events_to_flush());

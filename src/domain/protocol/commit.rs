@@ -5,7 +5,8 @@ use std::sync::Arc;
 use crate::domain::ids::{CommitId, EngineId, EngineKind, Uid};
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::record::{
-    AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
+    AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, SnapshotStage,
+    WorkloadRecord,
 };
 use crate::domain::spec::Registries;
 
@@ -29,6 +30,19 @@ impl Commit {
             Write::Update(record) => record.desired == Desired::Deleted,
             Write::Catalog(all) => stored.keys().any(|key| !all.contains_key(key)),
             write => matches!(write, Write::Delete(_)),
+        })
+    }
+
+    /// Returns true if the restore of a snapshot may wait for this commit, or the stop of an
+    /// unverified container that comes before the restore.
+    pub fn is_part_of_restore(&self) -> bool {
+        self.writes.iter().any(|write| {
+            let Write::Update(record) = write else { return false };
+            match record.snapshot.as_ref().map(|snapshot| snapshot.stage) {
+                Some(SnapshotStage::Restoring) => true,
+                Some(SnapshotStage::Held) => record.requests.stop.is_some(),
+                Some(SnapshotStage::Verified) | None => false,
+            }
         })
     }
 }

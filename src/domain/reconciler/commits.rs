@@ -18,6 +18,7 @@ impl Reconciler {
         } else if self.cx.out.conditions.clear(ConditionType::StoreWriteFailed) {
             self.cx.out.info("store writes have recovered");
         }
+        self.note_record_writes(&commit_kind, result.as_ref().err());
         let Self { cx, journal, .. } = self;
         let durable = result.is_ok();
         journal.on_committed(cx, commit, durable);
@@ -48,6 +49,21 @@ impl Reconciler {
                 self.with_possible_resume(|Self { cx, mode, tasks, .. }| {
                     mode.on_quiesce_written(cx, tasks, request_id, quiesce, result)
                 })
+            }
+        }
+    }
+
+    /// Tells the workloads whose records a commit contained how it ended.
+    fn note_record_writes(&mut self, kind: &CommitKind, error: Option<&CommitError>) {
+        let uids = match kind {
+            CommitKind::BeforeOperation(uid, _) => vec![uid],
+            CommitKind::ObservedState(uids) => uids.iter().collect(),
+            _ => return,
+        };
+        let workloads = &mut self.cx.workloads;
+        for uid in uids {
+            if workloads.get_mut(uid).is_some_and(|it| it.note_write_before_restore(error)) {
+                workloads.mark(uid);
             }
         }
     }

@@ -259,3 +259,27 @@ fn snapshot_needs_space_on_the_disk_of_the_data_and_no_other_writer() {
     assert_eq!(agent.deploy_with(&["--wait"], &quick("5")).code, 0);
     assert!(!file_in(snapshot, "file").exists());
 }
+
+#[test]
+#[ignore = "test.sh --full docker"]
+fn rollback_restores_the_data_after_the_new_version_has_filled_the_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let (disk, _mount) = (directory.path(), TestMount::tmpfs(directory.path()));
+    let options = ["-o", "remount,size=90m,nr_inodes=200"];
+    assert!(Command::new("mount").args(options).arg(disk).status().unwrap().success());
+    fs::create_dir(disk.join("db")).unwrap();
+    write_file(&disk.join("db/file"), b"old");
+    let engine = TestEngine::start();
+    let agent = Agent::on(&engine);
+    let db = || {
+        Manifest::service("db")
+            .with("volumes", json!([format!("{}/db:/data", disk.display())]))
+            .with("update", json!({"snapshot": ["/data"], "verifyFor": "1h"}))
+    };
+    agent.deploy(&[db()]);
+    agent.until_running(&["db"]);
+    let fill = "cat /dev/zero >/data/file; i=0; while touch /data/$i; do i=$((i+1)); done; exit 1";
+    agent.deploy(&[db().with("command", json!(["sh", "-c", fill]))]);
+    agent.until("db", "rolled back", |db| db.reason == Reason::RolledBack);
+    assert_eq!(fs::read_to_string(disk.join("db/file")).unwrap(), "old");
+}

@@ -173,6 +173,21 @@ fn nothing_starts_until_a_failing_restore_has_succeeded() {
 }
 
 #[test]
+fn restore_that_waits_for_the_store_reports_the_error() {
+    for mut world in worlds() {
+        world.apply(&[&db(2)]);
+        world.store.fails = true;
+        world.exit("db", 1);
+        world.advance(MINUTE);
+        let failed = waits_for(SnapshotWait::RestoreFailed("disk full".to_owned()));
+        assert_eq!(world.status_of("db").reason, failed);
+        world.store.fails = false;
+        world.advance(MINUTE);
+        assert_reason!(world.status_of("db"), StatusReason::RolledBack { .. });
+    }
+}
+
+#[test]
 fn failing_restore_does_not_block_a_removal() {
     for mut world in worlds() {
         world.apply(&[&db(2)]);

@@ -5,7 +5,7 @@
 //! only kept in memory, because a restarted agent simply repeats the step.
 
 use crate::domain::ids::SnapshotId;
-use crate::domain::protocol::{SnapshotRequest, SnapshotStep};
+use crate::domain::protocol::{CommitError, SnapshotRequest, SnapshotStep};
 use crate::domain::record::{ContainerRecord, DataSnapshot, Desired, SnapshotStage};
 use crate::domain::runtime::EngineError;
 use crate::domain::runtime::anonymous_volume::normalize;
@@ -24,6 +24,8 @@ pub(super) struct SnapshotState {
     is_data_unchanged: bool,
     /// The number of consecutive failures to restore the snapshot, and the last error.
     restore_failures: Option<Box<(usize, String)>>,
+    /// Why the store write that the restore waits for has failed.
+    write_error: Option<Box<str>>,
 }
 
 fn started_at_ns(container: &ContainerRecord) -> u64 {
@@ -214,19 +216,33 @@ impl Workload {
         }
     }
 
+    /// Handles the result of writing the workload's record, which a due restore waits for. Returns
+    /// true if that changes the workload's status.
+    pub fn note_write_before_restore(&mut self, error: Option<&CommitError>) -> bool {
+        let error = error.filter(|_| self.snapshot_in(SnapshotStage::Restoring).is_some());
+        let text = error.map(|error| match error {
+            CommitError::DiskFull(_) => Box::from("the disk of the data directory is full"),
+            other => other.to_string().into_boxed_str(),
+        });
+        let has_changed = text != self.rollout.snapshot.write_error;
+        self.rollout.snapshot.write_error = text;
+        has_changed
+    }
+
     /// Returns the work on the snapshot that the workload is waiting for.
     pub fn snapshot_wait(&self) -> Option<SnapshotWait> {
         let running = match self.in_flight_kind() {
             Some(InFlightKind::Snapshot(step, _)) => Some(step),
             _ => None,
         };
-        let failures = self.rollout.snapshot.restore_failures.as_ref();
-        Some(match (running.or_else(|| self.snapshot_step_after_update())?, failures) {
+        let SnapshotState { restore_failures, write_error, .. } = &self.rollout.snapshot;
+        let error = write_error.as_deref().or(restore_failures.as_ref().map(|it| it.1.as_str()));
+        Some(match (running.or_else(|| self.snapshot_step_after_update())?, error) {
             (SnapshotStep::Check, _) => SnapshotWait::Checking,
             (SnapshotStep::Take, _) => SnapshotWait::Copying,
             (SnapshotStep::Discard, _) => SnapshotWait::Discarding,
             (SnapshotStep::Restore, None) => SnapshotWait::Restoring,
-            (SnapshotStep::Restore, Some(failed)) => SnapshotWait::RestoreFailed(failed.1.clone()),
+            (SnapshotStep::Restore, Some(error)) => SnapshotWait::RestoreFailed(error.to_owned()),
         })
     }
 }
