@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::snapshots::STORE_NAME;
 use crate::config::Config;
 use crate::domain::spec::WorkloadManifest;
 use crate::os::links::RemoteMounts;
@@ -10,7 +11,12 @@ use crate::os::links::RemoteMounts;
 const SERVICE_ENVIRONMENT_FILE: &str = "/etc/default/bargee";
 
 /// The subdirectories of the data directory that hold the agent's state, not a container's data.
-const STATE_DIRECTORIES: [&str; 4] = ["catalog", "configs", "iofog", "volume-names"];
+const STATE_DIRECTORIES: [&str; 6] =
+    ["catalog", "configs", "iofog", "logs", "snapshots", "volume-names"];
+
+/// The directory in the data directory with an ioFog Controller's volume mounts, which the agent
+/// mounts into microservices, and writable if the Controller says so.
+const CONTROLLER_MOUNTS: &str = "iofog/mounts";
 
 /// The files and directories that control the agent.
 #[derive(Clone, Debug)]
@@ -83,6 +89,18 @@ impl OwnFiles {
         };
         if let Some((name, path)) = self.paths.iter().find(|(_, path)| is_mounted(path)) {
             return Some(format!("the agent's {name} {}", path.display()));
+        }
+        let is_below = |name: &str| {
+            let directory = remote.resolve_local(&self.data_dir.join(name));
+            source.target().parent().is_some_and(|parent| parent.starts_with(directory.target()))
+        };
+        if let Some(name) = STATE_DIRECTORIES.into_iter().find(|name| is_below(name))
+            && !is_below(CONTROLLER_MOUNTS)
+        {
+            return Some(format!("the agent's state in {}", self.data_dir.join(name).display()));
+        }
+        if source.target().iter().any(|name| name == STORE_NAME) {
+            return Some(format!("the agent's snapshots in {STORE_NAME}"));
         }
         // The scan of the manifests directory skips hidden entries.
         let is_hidden = source.target().file_name()?.as_encoded_bytes().starts_with(b".");

@@ -11,3 +11,6 @@ mod restore;
 mod take;
 #[cfg(test)]
 mod tests;
+
+/// The directory for copies at the top of a mount that does not hold the data directory.
+pub(super) const STORE_NAME: &str = ".bargee-snapshots";

@@ -7,16 +7,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::journal::{Entry, Root, SnapshotJournal, Stage, open_store};
-use super::reserve;
+use super::{STORE_NAME, reserve};
 use crate::domain::protocol::SnapshotRequest;
 use crate::domain::runtime::data_source::DataSource;
 use crate::limits::SNAPSHOT_RESERVE_BYTES;
 use crate::os::disk;
 use crate::os::file_tree::{Copier, Node, Usage};
 use crate::util::human;
-
-/// The directory for copies at the top of a mount that does not hold the data directory.
-const STORE_NAME: &str = ".bargee-snapshots";
 
 /// A path of `update.snapshot`, and the data that is mounted there.
 pub struct MountedData {

@@ -22,7 +22,8 @@ fn writable_mount_of_the_agents_files_is_rejected() {
         device.apply(&workload("web", "serve", &spec))
     };
     let own = ["/", "config.yaml", "keys", "data", "data/lock", "alias", "etc/manifests.d/shop"];
-    for name in own {
+    let state = ["data/snapshots", "data/configs/x", "data/iofog/mounts", "d/.bargee-snapshots/x"];
+    for name in own.into_iter().chain(state) {
         let (status, body) = apply(name, "", "");
         assert!(status >= 400 && body.contains("could take over"), "{name}: {body}");
     }
@@ -32,6 +33,7 @@ fn writable_mount_of_the_agents_files_is_rejected() {
     assert!(device.workloads().is_empty());
     for (name, options, extra) in [
         ("etc/manifests.d/shop/data", "", ""),
+        ("data/iofog/mounts/x", "", ""),
         ("etc", ":ro", ""),
         ("etc", "", ", privileged: true"),
     ] {
