@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::image;
-use crate::api::wire::{Applied, Change};
+use crate::api::wire::{Accepted, Applied, Change, TaskState};
 use crate::cli::compose_checks;
 use crate::cli::context::Context;
-use crate::cli::error::Result;
+use crate::cli::error::{CliError, Result};
 use crate::cli::global::parse_duration;
 use crate::cli::input::{InputArgs, Manifests};
 use crate::cli::output::changes;
@@ -15,6 +15,7 @@ use crate::cli::wait::catalog::wait_for_items;
 use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
+use crate::cli::wait::task::wait_for_end_of_pull;
 use crate::domain::spec::PullPolicy;
 use crate::domain::time::Millis;
 use crate::limits;
@@ -136,9 +137,15 @@ impl Args {
         let kept: BTreeSet<_> = kept.map(|item| item.key).collect();
         workloads.retain(|workload| kept.contains(&workload.key.to_string()));
         for name in workloads.iter().map(|it| &it.spec.image).collect::<BTreeSet<_>>() {
-            match image::pull(cx, name) {
-                Ok(task) => cx.io.note(&task.message),
-                Err(error) if self.pull => return Err(error),
+            match pull_image(cx, name) {
+                Ok(message) => cx.io.note(&message),
+                Err(error) if self.pull => {
+                    let users = workloads.iter().filter(|it| it.spec.image == *name);
+                    let users: Vec<_> = users.map(|it| it.key.to_string()).collect();
+                    let message =
+                        format!("nothing was deployed: {}: {}", users.join(", "), error.message);
+                    return Err(CliError { message, ..error });
+                }
                 // An offline device must still accept other changes.
                 Err(error) => cx
                     .io
@@ -166,4 +173,17 @@ impl Args {
         let others = changes::describe_other_objects(applied, self.dry_run);
         others.iter().try_for_each(|(_, line)| cx.io.println(line))
     }
+}
+
+/// Pulls the image `name`, and returns the agent's message about the result.
+fn pull_image(cx: &mut Context, name: &str) -> Result<String> {
+    let accepted: Accepted = cx.post(&image::pull_path(name), b"")?;
+    let task = wait_for_end_of_pull(cx, name, accepted.task, "deploy --pull")?;
+    if task.state == TaskState::Done {
+        return Ok(task.message);
+    }
+    Err(CliError::failed(task.message).with_hint(
+        "if the image exists only on this device, set `pull: never`, or `pull_policy: never` in a \
+         Compose file",
+    ))
 }

@@ -105,12 +105,12 @@ impl Command {
 }
 
 /// Pulls `image` and waits for the result.
-pub(super) fn pull(cx: &mut Context, image: &str) -> Result<Task> {
+fn pull(cx: &mut Context, image: &str) -> Result<Task> {
     let accepted: Accepted = cx.post(&pull_path(image), b"")?;
     wait_for_pull(cx, image, accepted.task, &format!("image pull {image}"))
 }
 
-fn pull_path(image: &str) -> String {
+pub(super) fn pull_path(image: &str) -> String {
     format!("/v1/images:pull?image={}", encode(image))
 }
 

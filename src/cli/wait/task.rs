@@ -51,6 +51,21 @@ pub(crate) fn wait_for_action(
 /// Waits without a timeout until the image, model or knowledge base `key` has been pulled, and
 /// shows the progress. `command` is the subcommand with which the user can repeat the pull.
 pub(crate) fn wait_for_pull(cx: &mut Context, key: &str, id: u64, command: &str) -> Result<Task> {
+    let task = wait_for_end_of_pull(cx, key, id, command)?;
+    if task.state == TaskState::Done {
+        return Ok(task);
+    }
+    let reason = if task.pull_error.is_empty() { "failed" } else { &task.pull_error };
+    Err(CliError::failed(format!("{reason}: {}", task.message)))
+}
+
+/// Waits like [`wait_for_pull`], but also returns the task of a pull that has failed.
+pub(crate) fn wait_for_end_of_pull(
+    cx: &mut Context,
+    key: &str,
+    id: u64,
+    command: &str,
+) -> Result<Task> {
     let mut delay_ms = limits::TASK_POLL_FIRST_MS;
     let mut progress = TransferProgress::new(cx.io);
     loop {
@@ -65,15 +80,11 @@ pub(crate) fn wait_for_pull(cx: &mut Context, key: &str, id: u64, command: &str)
             Err(error) => return Err(error.into()),
         };
         match task.state {
-            TaskState::Done => return Ok(task),
             TaskState::Pending | TaskState::Running if task.blocked => {
                 return Err(quiesced_error(&task));
             }
             TaskState::Pending | TaskState::Running => {}
-            _ => {
-                let reason = if task.pull_error.is_empty() { "failed" } else { &task.pull_error };
-                return Err(CliError::failed(format!("{reason}: {}", task.message)));
-            }
+            _ => return Ok(task),
         }
         let state = task.pull_progress.map_or_else(|| "queued".to_owned(), PullProgress::describe);
         let row = Row { text: format!("{key}: {state}"), bar: task.pull_progress.map(Into::into) };

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bargee::api::backend::{BackendError, PruneResult, WithUsers};
 use bargee::domain::ids::Uid;
-use bargee::domain::protocol::{Rejection, Request};
+use bargee::domain::protocol::{Applied, Change, Rejection, Request};
 use bargee::domain::runtime::inventory::{users_of_image, users_of_volume};
 use bargee::domain::runtime::{
     EngineError, EngineErrorKind, PullErrorReason, StoredImage, StoredVolume, UserName,
@@ -235,4 +235,24 @@ fn workload_without_a_container_keeps_its_anonymous_volumes_in_use() {
     assert_eq!(usage.volumes, ["bargee-shop._web_data"]);
     // A volume that the workload's container does not mount is left over from an older image.
     assert!(anonymous_volume_usage(&web, &[usage], &volumes).volumes.is_empty());
+}
+
+#[test]
+fn failed_pull_of_a_deploy_names_the_workload_and_deploys_nothing() {
+    let server = agent();
+    let failed = pull_task(TaskState::Failed, "pull team/app:1: no such host");
+    let failed = Task { pull_error_reason: Some(PullErrorReason::Dns), ..failed };
+    let key = view("shop", "web", WEB).manifest.key.clone();
+    let kept = Applied { key, uid: Uid::new(WEB), generation: 1, change: Change::Unchanged };
+    server.fake.set(|state| {
+        state.inventory.pull_polls = [failed].into();
+        state.apply_results.push_back(Ok(vec![kept]));
+    });
+    let stdin = "{apiVersion: bargee/v1, kind: Workload, metadata: {name: web, application: \
+                 shop}, spec: {image: 'team/app:1'}}";
+    let output = Terminal { stdin, ..Terminal::of(&server) }.run("deploy -f - --pull");
+    let error = "error: nothing was deployed: shop/web: pull team/app:1: no such host\n";
+    assert!(output.exit == 1 && output.err.starts_with(error), "{output:?}");
+    assert!(output.err.contains("pull_policy: never"), "{output:?}");
+    assert!(server.fake.set(|state| state.applied.iter().all(|(_, options)| options.dry_run)));
 }
