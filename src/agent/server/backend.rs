@@ -1,7 +1,7 @@
 //! Implements the API's backend traits on top of the running agent. `Inventory` has its own module.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,10 +28,12 @@ use crate::api::wire::{Accepted, MessageResponse, Settings};
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
 use crate::domain::protocol::catalog::CatalogRequest;
-use crate::domain::protocol::{Apply, Found, HostListener, Rejection, Request, Response};
+use crate::domain::protocol::{Apply, Event, Found, HostListener, Rejection, Request, Response};
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
-use crate::domain::runtime::{Attach, EngineErrorKind, EngineResult, ExecCommand, Size};
+use crate::domain::runtime::{
+    Attach, EngineErrorKind, EngineResult, ExecCommand, Size, StaleMount,
+};
 use crate::domain::spec::{ItemKind, WorkloadManifest};
 use crate::domain::status::{ItemStatus, NodeStatus, Task, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
@@ -95,14 +97,21 @@ impl AgentBackend {
     }
 
     /// Tells the reconciler which of the deployed workloads have stale mounts. The periodic check
-    /// would miss a file that was replaced just before the deploy.
-    fn check_mounts(&self, manifests: &[WorkloadManifest]) {
+    /// would miss a file that was replaced just before the deploy. Returns the replaced paths.
+    fn check_mounts(&self, manifests: &[WorkloadManifest]) -> BTreeMap<Uid, String> {
         let keys: BTreeSet<_> = manifests.iter().map(|manifest| &manifest.key).collect();
         let workloads = self.context.status_cache.workloads();
         let deployed = workloads.iter().filter(|status| keys.contains(&status.manifest.key));
-        if let Some(event) = stale_mounts::check(deployed) {
-            self.context.try_send(event);
-        }
+        let Some(Event::MountsChecked(checks)) = stale_mounts::check(deployed) else {
+            return BTreeMap::new();
+        };
+        let replaced = checks.iter().filter_map(|check| match &check.stale {
+            Some(StaleMount::Replaced(path)) => Some((check.uid.clone(), path.clone())),
+            _ => None,
+        });
+        let replaced = replaced.collect();
+        self.context.try_send(Event::MountsChecked(checks));
+        replaced
     }
 
     /// Rejects `manifests` if a container outside bargee uses their data. A deploy must work while
@@ -228,10 +237,10 @@ impl Commands for AgentBackend {
         let uids = workloads.iter().map(|_| generate_uid()).collect::<Result<_, _>>()?;
         self.check_other_writers(&workloads)?;
         let host_listeners = self.find_listeners(&workloads);
-        self.check_mounts(&workloads);
+        let replaced_paths = self.check_mounts(&workloads);
         let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();
         let ApplyOptions { dry_run, prune, start, overcommit, image_choice } = options;
-        let found = outdated::find(&self.context, self, &manifests);
+        let found = Found { replaced_paths, ..outdated::find(&self.context, self, &manifests) };
         let source = Source::Local;
         let apply = Apply {
             source,

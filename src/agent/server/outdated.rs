@@ -29,6 +29,7 @@ pub fn find(
     Found {
         image_ids: image_ids(context, manifests),
         outdated_labels: applied.filter_map(labels).collect(),
+        ..Found::default()
     }
 }
 

@@ -25,6 +25,13 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     warnings.extend(ambiguous_name_warnings(backend, changes));
     let mut converted = wire::Applied { warnings, ..changes_to_wire(changes) };
     for (item, applied) in converted.items.iter_mut().zip(&changes.workloads) {
+        if let Some(path) = changes.found.replaced_paths.get(&applied.uid)
+            && matches!(applied.change, Change::Restarted | Change::UpdatedInPlace)
+        {
+            let key = &applied.key;
+            let text = format!("{key}: {path} was replaced on the host, which takes a restart");
+            converted.warnings.push(text);
+        }
         if applied.change == Change::Unchanged {
             let status = backend.workload(&applied.uid);
             item.failed_update = status.and_then(|status| failed_update(&status, Role::Admin));

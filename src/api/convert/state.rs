@@ -88,7 +88,9 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::HostPath(_) => Reason::HostPathUnavailable,
         Blocker::Volume(_) => Reason::VolumeNotFound,
         Blocker::DataInUse(_) => Reason::DataInUse,
-        Blocker::OldWorkload | Blocker::Predecessor(_) => Reason::WaitingForRemoval,
+        Blocker::OldWorkload | Blocker::Predecessor(_) | Blocker::PredecessorRemoval(_) => {
+            Reason::WaitingForRemoval
+        }
         Blocker::ForeignContainer(_) => Reason::ForeignContainer,
         Blocker::Catalog(wait) if wait.is_failure() => Reason::CatalogItemFailed,
         Blocker::Catalog(_) => Reason::WaitingForCatalogItem,

@@ -156,12 +156,14 @@ impl RolloutWatch {
     /// ended.
     pub(crate) fn time_out(&mut self, timeout: Millis) {
         let WaitState::Waiting { stage, detail } = &self.state else { return };
+        let continues =
+            if self.is_update { "; the update continues in the background" } else { "" };
         let suffix = if self.awaits_uptime {
-            format!(", but for less than {}", Millis(limits::DEPLOY_MIN_RUNNING_MS))
+            format!(", but for less than {}{continues}", Millis(limits::DEPLOY_MIN_RUNNING_MS))
         } else if self.pull.is_some() {
             format!(", {detail}; the pull continues in the background")
         } else {
-            String::new()
+            continues.to_owned()
         };
         let message =
             format!("timed out after {timeout} waiting for {}: {stage}{suffix}", self.name());

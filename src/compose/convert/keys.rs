@@ -139,7 +139,10 @@ pub const RESTART_POLICY: Keys = Keys {
 
 pub const UPDATE_CONFIG: Keys = Keys {
     honored: "monitor failure_action",
-    ignored: &[("parallelism delay max_failure_ratio order", SWARM)],
+    ignored: &[
+        ("parallelism delay max_failure_ratio", "bargee updates each replica on its own"),
+        ("order", "bargee always stops the old container before it starts the new one"),
+    ],
     unsupported: &[],
 };
 

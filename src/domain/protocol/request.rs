@@ -116,6 +116,8 @@ pub struct Found {
     /// The labels of each workload's container that does not have those of its stored manifest.
     /// Earlier versions of bargee kept a container when its labels changed.
     pub outdated_labels: BTreeMap<Uid, StringMap>,
+    /// For each workload with a stale mount, a host path that was replaced after it started.
+    pub replaced_paths: BTreeMap<Uid, String>,
 }
 
 /// A process of the host, or a container that bargee does not manage, that listens on a port which

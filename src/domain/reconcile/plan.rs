@@ -5,7 +5,6 @@
 //! yields [`Decision::Nothing`].
 
 use super::{drain, network_owner, snapshot};
-use crate::domain::ids::WorkloadKey;
 use crate::domain::reconcile::blocker::{Query, find_blocker};
 use crate::domain::reconcile::decision::{Decision, DependencyGate, plan_inspect};
 use crate::domain::reconcile::stop::{
@@ -30,7 +29,7 @@ pub struct PlanContext<'a> {
     /// True if an earlier workload with the same name, or its container, is still being removed.
     pub old_workload_exists: bool,
     /// The workload whose anonymous volumes this one takes over, if it still exists.
-    pub predecessor: Option<&'a WorkloadKey>,
+    pub predecessor: Option<&'a Workload>,
     /// True if the application's network is being removed.
     pub network_being_removed: bool,
     /// The name of a container that was created for this workload name with another state database,
@@ -270,8 +269,11 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
     if inputs.old_workload_exists || inputs.network_being_removed {
         return Some(Blocker::OldWorkload);
     }
-    if let Some(key) = inputs.predecessor {
-        return Some(Blocker::Predecessor(key.clone()));
+    if let Some(old) = inputs.predecessor {
+        return Some(match old.record().desired {
+            Desired::Deleted => Blocker::PredecessorRemoval(old.key().clone()),
+            Desired::Running | Desired::Stopped => Blocker::Predecessor(old.key().clone()),
+        });
     }
     let name = inputs.foreign_container.filter(|_| workload.record().current.is_none())?;
     Some(Blocker::ForeignContainer(name.to_owned()))

@@ -212,7 +212,7 @@ impl Reconciler {
             engine_ready: self.engine.is_ready(),
             old_workload_exists: is_active
                 && (waits_for_orphan || self.cx.workloads.being_removed(key).next().is_some()),
-            predecessor: alternates.find(|one| workload.takes_over_from(one)).map(Workload::key),
+            predecessor: alternates.find(|one| workload.takes_over_from(one)),
             network_being_removed: self.gc.is_removing_network(&key.application),
             foreign_container: self.engine.foreign_container(&self.cx, key),
             last_of_application: !is_active

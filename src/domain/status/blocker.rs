@@ -31,6 +31,8 @@ pub enum Blocker {
     OldWorkload,
     /// This workload is the same Compose replica at another scale, and still has its volumes.
     Predecessor(WorkloadKey),
+    /// Like `Predecessor`, but that workload is already being removed.
+    PredecessorRemoval(WorkloadKey),
     /// The container with this name belongs to the workload, but was created by an agent with a
     /// different state store.
     ForeignContainer(String),
@@ -62,9 +64,12 @@ impl fmt::Display for Blocker {
             }
             Self::Predecessor(key) => write!(
                 f,
-                "waiting for the removal of {key}, to take over its anonymous volumes; if it is \
-                 not being removed, deploy with --prune"
+                "waiting for the removal of {key}, to take over its anonymous volumes; deploy with \
+                 --prune to remove it"
             ),
+            Self::PredecessorRemoval(key) => {
+                write!(f, "waiting for the removal of {key}, to take over its anonymous volumes")
+            }
             Self::ForeignContainer(name) => write!(
                 f,
                 "container {name} was created by an agent with a different database; restore \

@@ -110,6 +110,8 @@ fn deploy_restarts_only_the_workloads_whose_mounts_are_stale() {
 
     // A deploy does not depend on the periodic check.
     replace_file(b"newest");
+    let diff = agent.run_with_stdin(&["diff", "-f", "-"], &Manifest::to_yaml(&manifests));
+    assert!(diff.err.contains(&format!("{} was replaced", file.display())), "{diff:?}");
     assert_eq!(deploy(&agent).matches(" restarted ").count(), 1);
     assert_eq!(agent.ok(&["exec", "file", "--", "cat", "/bound"]), "newest");
 

@@ -63,8 +63,13 @@ fn replica(name: &str, alternate: &str) -> Arc<WorkloadManifest> {
     workload(name, |spec| spec.compose = compose_service("default", Some(alternate)))
 }
 
-fn waits_for(world: &World, name: &str, predecessor: &str) -> bool {
-    let blocker = Blocker::Predecessor(world.status_of(predecessor).manifest.key.clone());
+fn waits_for(
+    world: &World,
+    name: &str,
+    predecessor: &str,
+    blocker: fn(WorkloadKey) -> Blocker,
+) -> bool {
+    let blocker = blocker(world.status_of(predecessor).manifest.key.clone());
     world.status_of(name).reason == StatusReason::Blocked(blocker)
 }
 
@@ -81,7 +86,8 @@ fn scaling_replaces_the_first_replica_and_never_runs_both() {
     for (old, new) in [(&single, &scaled), (&scaled, &single)] {
         world.fail_next(FaultPoint::Remove, &[EngineErrorKind::Transient]);
         assert_eq!(world.apply(&[new, &web(new)])[2].1, Change::Removed);
-        assert!(waits_for(&world, new.key.name.as_str(), old.key.name.as_str()));
+        let (name, predecessor) = (new.key.name.as_str(), old.key.name.as_str());
+        assert!(waits_for(&world, name, predecessor, Blocker::PredecessorRemoval));
         world.advance(20_000);
         assert_eq!(world.state(new.key.name.as_str()), State::RunningOk);
         assert_eq!(world.container_count(), 2);
@@ -92,7 +98,7 @@ fn scaling_replaces_the_first_replica_and_never_runs_both() {
 fn replica_from_an_older_agent_is_awaited_but_not_removed() {
     let mut world = world_with_anonymous_volume();
     assert_eq!(world.apply(&[&replica("db-1", "db")]), [(1, Change::Created)]);
-    assert!(waits_for(&world, "db-1", "db"));
+    assert!(waits_for(&world, "db-1", "db", Blocker::Predecessor));
     world.request_action("db", WorkloadAction::Remove);
     assert_eq!(world.state("db-1"), State::RunningOk);
 }

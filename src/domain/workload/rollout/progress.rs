@@ -90,7 +90,10 @@ impl Workload {
         let has_failed = self.rollout.progress.is_overdue
             && (result.health == Health::Unhealthy || spec.update.progress_deadline.is_some());
         let period = spec.progress_deadline(true).filter(|_| has_failed)?;
-        let summary = format!("not healthy within the progress deadline of {period}");
+        let summary = format!(
+            "not healthy within the progress deadline of {period} (raise update.progressDeadline \
+             if it needs longer)"
+        );
         Some(Message::from(summary).and(error.unwrap_or_default()))
     }
 }
