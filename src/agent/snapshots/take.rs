@@ -85,7 +85,7 @@ fn locate(path: PathBuf, own_store: &Path) -> io::Result<(Root, PathBuf)> {
     Ok((Root { path, is_file, is_mount_point, times: node.times() }, store))
 }
 
-/// Returns the copies that the new snapshot replaces: the snapshot of the last verified update, an
+/// Returns the copies that the new snapshot replaces: the older of two verified snapshots, an
 /// interrupted copy, and the data of this update's last retry. Retries therefore need no more
 /// space.
 pub fn replaced(journal: &SnapshotJournal, request: &SnapshotRequest) -> Vec<Entry> {

@@ -35,7 +35,7 @@ pub struct SnapshotRequest {
     pub update: String,
     /// The workload's desired manifest, which lists the paths to copy.
     pub manifest: Arc<WorkloadManifest>,
-    /// The snapshot of the workload's last update, if that update was verified.
+    /// The snapshot of the verified update before the last one, which is no longer kept.
     pub replaces: Option<SnapshotId>,
 }
 

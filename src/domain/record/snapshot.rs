@@ -14,7 +14,9 @@ pub struct DataSnapshot {
     pub container: ContainerName,
     /// When that container was last started before the snapshot, in Unix nanoseconds.
     pub started_at_ns: u64,
-    /// The snapshot of the last verified update, which is deleted when the copy begins.
+    /// The snapshot of the last verified update before this one, which is kept as well.
+    pub earlier: Option<SnapshotId>,
+    /// The verified snapshot before `earlier`, which is deleted when the copy begins.
     pub replaces: Option<SnapshotId>,
 }
 
@@ -25,6 +27,7 @@ pub enum SnapshotStage {
     Held,
     /// The update was rolled back. No container may start until the snapshot has been restored.
     Restoring,
-    /// The update was verified. The snapshot stays until the next update takes one.
+    /// The update was verified. The snapshot stays until a later update has been verified, and
+    /// another one begins.
     Verified,
 }

@@ -13,6 +13,8 @@ pub(super) struct DataSnapshotRow {
     container: String,
     started_at_ns: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    earlier: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     replaces: Option<String>,
 }
 
@@ -35,6 +37,7 @@ impl DataSnapshotRow {
             },
             container: snapshot.container.to_string(),
             started_at_ns: snapshot.started_at_ns,
+            earlier: snapshot.earlier.as_ref().map(ToString::to_string),
             replaces: snapshot.replaces.as_ref().map(ToString::to_string),
         }
     }
@@ -49,6 +52,7 @@ impl DataSnapshotRow {
             },
             container: ContainerName::new(self.container),
             started_at_ns: self.started_at_ns,
+            earlier: self.earlier.map(SnapshotId::new),
             replaces: self.replaces.map(SnapshotId::new),
         }
     }

@@ -244,6 +244,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             stage: SnapshotStage::Restoring,
             container: ContainerName::new("bargee-web-1"),
             started_at_ns: 6,
+            earlier: Some(SnapshotId::new("2-4567abcd")),
             replaces: Some(SnapshotId::new("2-4567abcd")),
         })),
         requests: Requests {

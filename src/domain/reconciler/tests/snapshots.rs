@@ -43,7 +43,7 @@ fn waits_for(wait: SnapshotWait) -> StatusReason {
 }
 
 #[test]
-fn each_attempt_takes_a_snapshot_and_only_the_last_verified_one_is_kept() {
+fn each_attempt_takes_a_snapshot_and_only_the_last_two_verified_ones_are_kept() {
     let update = ["Check", "SIGTERM", "Take", "start"];
     for mut world in worlds() {
         world.apply(&[&db(2)]);
@@ -57,10 +57,35 @@ fn each_attempt_takes_a_snapshot_and_only_the_last_verified_one_is_kept() {
         world.advance(MINUTE);
         assert_eq!(take_steps(&mut world), update);
         assert_eq!(world.status_of("db").rollout.snapshot, None);
-        world.request_action("db", WorkloadAction::Rebuild);
+        for _ in 0..3 {
+            world.request_action("db", WorkloadAction::Rebuild);
+            world.advance(MINUTE);
+            assert_eq!(take_steps(&mut world), update);
+            assert_eq!(world.engine.data.snapshots.len(), 2);
+        }
+    }
+}
+
+#[test]
+fn return_to_the_old_version_keeps_the_snapshot_of_its_data() {
+    for mut world in worlds() {
+        world.apply(&[&db(2)]);
         world.advance(MINUTE);
-        assert_eq!(take_steps(&mut world), update);
-        assert_eq!(world.engine.data.snapshots.len(), 1);
+        let old_data = world.engine.data.snapshots.clone();
+        assert_eq!(old_data.len(), 1);
+        world.apply(&[&db(1)]);
+        world.exit("db", 1);
+        world.advance(MINUTE);
+        world.request_action("db", WorkloadAction::Rebuild);
+        world.exit("db", 1);
+        world.advance(MINUTE);
+        assert_eq!(world.engine.data.snapshots, old_data);
+        for (version, is_kept) in [(3, true), (4, false)] {
+            world.apply(&[&db(version)]);
+            world.advance(MINUTE);
+            let snapshots = &world.engine.data.snapshots;
+            assert_eq!(old_data.keys().all(|id| snapshots.contains_key(id)), is_kept);
+        }
     }
 }
 
@@ -126,6 +151,8 @@ fn verified_snapshot_is_replaced_whenever_the_agent_crashes() {
         let [mut world, _] = worlds();
         world.apply(&[&db(2)]);
         let verified = world.status_of("db").rollout.snapshot.clone().unwrap();
+        world.advance(MINUTE);
+        world.request_action("db", WorkloadAction::Rebuild);
         world.advance(MINUTE);
         let point = CrashPoint { at: *at, timing: CrashTiming::Before };
         (world.io_count, world.faults.crash_point) = (0, Some(point));

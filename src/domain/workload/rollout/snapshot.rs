@@ -139,8 +139,23 @@ impl Workload {
         }
     }
 
+    /// Returns the ID of the snapshot that the last verified update took.
+    fn last_verified_snapshot(&self) -> Option<SnapshotId> {
+        let snapshot = self.record.snapshot.as_deref()?;
+        match snapshot.stage {
+            SnapshotStage::Verified => Some(snapshot.id.clone()),
+            SnapshotStage::Held | SnapshotStage::Restoring => snapshot.earlier.clone(),
+        }
+    }
+
+    /// Replaces the recorded snapshot with that of the last verified update, if there is one.
     fn forget_snapshot(&mut self) {
-        self.record.edit().snapshot = None;
+        let (verified, stage) = (self.last_verified_snapshot(), SnapshotStage::Verified);
+        let record = self.record.edit();
+        record.snapshot = record.snapshot.take().zip(verified).map(|(old, id)| {
+            let DataSnapshot { container, started_at_ns, replaces: earlier, .. } = *old;
+            Box::new(DataSnapshot { id, stage, container, started_at_ns, earlier, replaces: None })
+        });
         self.rollout.snapshot = SnapshotState::default();
     }
 
@@ -156,8 +171,10 @@ impl Workload {
         step: SnapshotStep,
         new_id: SnapshotId,
     ) -> Option<SnapshotRequest> {
-        let verified = self.snapshot_in(SnapshotStage::Verified).map(|old| old.id.clone());
-        let replaces = verified.or_else(|| self.held_snapshot()?.replaces.clone());
+        // The last verified snapshot stays, because this update may be a return to the version that
+        // needs its data.
+        let oldest = self.snapshot_in(SnapshotStage::Verified).and_then(|it| it.earlier.clone());
+        let replaces = oldest.or_else(|| self.held_snapshot()?.replaces.clone());
         let id = match (step, self.held_snapshot()) {
             (SnapshotStep::Check | SnapshotStep::Take, Some(held)) => held.id.clone(),
             (SnapshotStep::Check, None) => new_id,
@@ -168,6 +185,7 @@ impl Workload {
                     stage: SnapshotStage::Held,
                     container: fallback.name.clone(),
                     started_at_ns: started_at_ns(fallback),
+                    earlier: self.last_verified_snapshot(),
                     replaces: replaces.clone(),
                 };
                 self.record.edit().snapshot = Some(Box::new(snapshot));
