@@ -14,8 +14,8 @@ use super::error::StoreError;
 use super::rows::common::{self, SecretDigests, is_default};
 use super::{Store, StoredManifestParser};
 use crate::domain::ids::Uid;
-use crate::domain::record::WorkloadRecord;
 use crate::domain::record::history::HistoryEntry;
+use crate::domain::record::{ContainerRecord, WorkloadRecord};
 use crate::limits::MANIFESTS_KEPT;
 
 /// The stored form of a manifest in the `history` table. The JSON keys must not change.
@@ -26,6 +26,8 @@ struct Body<'a> {
     manifest: &'a RawValue,
     #[serde(default, skip_serializing_if = "is_default")]
     secret_digests: SecretDigests,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    image_id: Option<String>,
 }
 
 impl Store {
@@ -59,12 +61,13 @@ fn read(
         if text(row, 4).ok()? != sum(uid, generation, &body) {
             return None;
         }
-        let Body { manifest, secret_digests } = serde_json::from_str(&body).ok()?;
+        let Body { manifest, secret_digests, image_id } = serde_json::from_str(&body).ok()?;
         Some(HistoryEntry {
             generation,
             applied_at_ms: number(1).unwrap_or(0),
             failed: number(2) == Some(1),
             manifest: common::parse_manifest(manifest, secret_digests, parse).ok()?,
+            image_id,
         })
     };
     let sql = "SELECT generation, at_ms, failed, body, sum FROM history
@@ -87,6 +90,7 @@ pub(super) fn put(
     let body = Body {
         manifest: common::as_raw_json(&manifest.json).map_err(invalid)?,
         secret_digests: common::secret_digests(manifest),
+        image_id: record.revision.image_id.clone(),
     };
     let body = serde_json::to_string(&body).map_err(|error| invalid(error.to_string()))?;
     let sum = sum(uid, *generation, &body);
@@ -95,21 +99,49 @@ pub(super) fn put(
     if newest.as_ref() == Some(&sum) {
         return Ok(());
     }
+    put_running_image_id(connection, record)?;
     let at_ms = if *generation == 1 { record.created_at_ms } else { now_ms };
     let (uid, generation, at_ms) = (uid.as_str(), generation.cast_signed(), at_ms.cast_signed());
     // A commit that was reported as failed may still have been written. Delete any history entries
     // that it left behind.
-    let sql = "DELETE FROM history WHERE uid = ?1
-               AND (generation > ?2 OR generation = ?2 AND sum != ?3)";
-    connection.execute(sql, params![uid, generation, sum])?;
-    let sql = "INSERT OR IGNORE INTO history (uid, generation, at_ms, failed, body, sum)
-               VALUES (?1, ?2, ?3, 0, ?4, ?5)";
+    let sql = "DELETE FROM history WHERE uid = ?1 AND generation > ?2";
+    connection.execute(sql, params![uid, generation])?;
+    // A generation keeps its time when its image ID becomes known.
+    let sql = "INSERT INTO history (uid, generation, at_ms, failed, body, sum)
+               VALUES (?1, ?2, ?3, 0, ?4, ?5)
+               ON CONFLICT (uid, generation) DO UPDATE SET body = ?4, sum = ?5";
     connection.execute(sql, params![uid, generation, at_ms, body, sum])?;
     let sql = format!(
         "DELETE FROM history WHERE uid = ?1 AND generation <= (SELECT generation FROM history
              WHERE uid = ?1 ORDER BY generation DESC LIMIT 1 OFFSET {MANIFESTS_KEPT})"
     );
     connection.execute(&sql, [uid])?;
+    Ok(())
+}
+
+/// Stores the image ID of the older generation that `record` still runs. The record may not have
+/// been written since that generation started, or only by an agent that stored no image IDs.
+fn put_running_image_id(connection: &Connection, record: &WorkloadRecord) -> rusqlite::Result<()> {
+    let (uid, generation) = (&record.uid, record.observed_generation);
+    let old = record.current.as_ref().filter(|current| current.generation <= generation);
+    let id =
+        old.and_then(ContainerRecord::known_image_id).filter(|_| generation < record.generation);
+    let Some(id) = id else { return Ok(()) };
+    let add_id = |row: &Row<'_>| {
+        let (stored, stored_sum) = (text(row, 0).ok()?, text(row, 1).ok()?);
+        if stored_sum != sum(uid, generation, &stored) {
+            return None;
+        }
+        let body: Body<'_> = serde_json::from_str(&stored).ok()?;
+        serde_json::to_string(&Body { image_id: Some(id.to_owned()), ..body }).ok()
+    };
+    let (key, number) = (uid.as_str(), generation.cast_signed());
+    let sql = "SELECT body, sum FROM history WHERE uid = ?1 AND generation = ?2";
+    let body = connection.query_row(sql, params![key, number], |row| Ok(add_id(row))).optional()?;
+    if let Some(body) = body.flatten() {
+        let sql = "UPDATE history SET body = ?3, sum = ?4 WHERE uid = ?1 AND generation = ?2";
+        connection.execute(sql, params![key, number, body, sum(uid, generation, &body)])?;
+    }
     Ok(())
 }
 

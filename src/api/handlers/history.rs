@@ -1,5 +1,7 @@
 //! Handlers that list a workload's earlier manifests, and that apply one of them again.
 
+use serde_json::Value;
+
 use crate::api::backend::role::Role;
 use crate::api::backend::{ApplyOptions, Backend, ManifestFile};
 use crate::api::convert::deploy::{applied, changed_fields};
@@ -13,6 +15,7 @@ use crate::domain::protocol::ImageChoice;
 use crate::domain::record::Desired;
 use crate::domain::record::history::{HistoryEntry, default_rollback_target};
 use crate::domain::runtime::anonymous_volume::VolumeOwner;
+use crate::domain::spec::hash::needs_new_container;
 use crate::domain::status::{RolloutPhase, WorkloadStatus};
 
 /// Lists the stored generations of a workload, oldest first. Only administrators see the manifests
@@ -39,11 +42,29 @@ pub fn entries(
             current: *generation == status.generation,
             running: *generation == status.observed_generation && status.container.pid != 0,
             failed: entry.failed || failed_now == Some(*generation),
-            fields: previous.map_or_else(Vec::new, |old| changed_fields(&old.manifest, manifest)),
+            fields: previous.map_or_else(Vec::new, |old| changes(old, entry)),
             manifest: visible_manifest(manifest, status.source, role),
         }
     });
     Ok(entries.collect())
+}
+
+/// Returns what differs between two consecutive generations. One that changes neither the manifest
+/// nor the image is a rebuild.
+fn changes(old: &HistoryEntry, new: &HistoryEntry) -> Vec<wire::FieldChange> {
+    let change = |path: &str, old, new| wire::FieldChange {
+        path: path.to_owned(),
+        old,
+        new,
+        new_container: true,
+    };
+    let mut fields = changed_fields(&old.manifest, &new.manifest);
+    if old.tag_has_moved(new) {
+        fields.push(change("imageId", old.image_id.clone().into(), new.image_id.clone().into()));
+    } else if old.manifest == new.manifest {
+        fields.push(change("rebuild", Value::Null, Value::Bool(true)));
+    }
+    fields
 }
 
 /// Applies the manifest of the generation `to` as a new generation of the workload, like `kubectl
@@ -79,6 +100,7 @@ pub fn roll_back(
                 ))
             })?,
     };
+    check_tag(&status, &history, target)?;
     let name = format!("generation {} of {key}", target.generation);
     let file = ManifestFile { name, text: target.manifest.json.to_string() };
     let options = ApplyOptions { image_choice: ImageChoice::Running, ..options };
@@ -89,6 +111,31 @@ pub fn roll_back(
         item.restored_generation = Some(target.generation);
     }
     Ok(Reply::ok(&response))
+}
+
+/// Fails if the manifest of `target` would not bring back its image, because the workload has since
+/// been updated to another image with the same tag.
+fn check_tag(
+    status: &WorkloadStatus,
+    history: &[HistoryEntry],
+    target: &HistoryEntry,
+) -> ApiResult<()> {
+    let has_failed = status.rollout.failed_update.is_some();
+    let generation = if has_failed { status.observed_generation } else { status.generation };
+    let has_moved =
+        history.iter().any(|it| it.generation == generation && it.tag_has_moved(target));
+    // Until an update is complete, the old manifest brings back the old container.
+    let reuses_container = (status.rollout.is_verifying || status.is_updating())
+        && needs_new_container(&status.manifest, &target.manifest);
+    let Some(id) = target.image_id.as_ref().filter(|_| has_moved && !reuses_container) else {
+        return Ok(());
+    };
+    let (key, image, old) = (&status.manifest.key, &target.manifest.spec.image, target.generation);
+    Err(ApiError::conflict(format!(
+        "failed to roll back {key}: the tag {image} has moved since generation {old}, which had \
+         the image {id}; give that image the tag again, or name it by another tag or its digest, \
+         and deploy the manifest of generation {old}"
+    )))
 }
 
 /// Returns a warning for each copy that a failed update which was kept has left, and that a

@@ -26,8 +26,9 @@ pub struct HistoryEntry {
     /// Whether the update to this generation was rolled back, or the engine rejected its resource
     /// limits.
     pub failed: bool,
-    /// The manifest fields that differ from the previous entry in the history. Omitted for
-    /// read-only tokens.
+    /// The manifest fields that differ from the previous entry in the history. The path
+    /// `imageId` stands for a new image under the same tag, and `rebuild` for a generation that
+    /// changes nothing else. Omitted for read-only tokens.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldChange>,
     /// The manifest, with defaults filled in. Omitted for read-only tokens. If the source is

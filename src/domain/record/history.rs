@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::{WorkloadManifest, image_ref};
 
 /// One generation of a workload's manifest, as kept in the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,13 +17,28 @@ pub struct HistoryEntry {
     pub failed: bool,
     /// The workload's manifest at this generation.
     pub manifest: Arc<WorkloadManifest>,
+    /// The ID of the image that this generation was last deployed, pulled or run with, if known.
+    pub image_id: Option<String>,
+}
+
+impl HistoryEntry {
+    /// Returns true if both generations have the same image reference, and it is known to have
+    /// named different images.
+    pub fn tag_has_moved(&self, other: &Self) -> bool {
+        let ids = self.image_id.as_ref().zip(other.image_id.as_ref());
+        ids.is_some_and(|(own, other)| own != other)
+            && image_ref::is_same(&self.manifest.spec.image, &other.manifest.spec.image)
+    }
 }
 
 /// Returns the generation that `bargee rollback` restores by default: the newest one that did not
-/// fail and whose manifest differs from the `current` one. `history` is ordered oldest first.
+/// fail and whose manifest or image differs from the `current` one. `history` is ordered oldest
+/// first.
 pub fn default_rollback_target<'a>(
     history: &'a [HistoryEntry],
     current: &WorkloadManifest,
 ) -> Option<&'a HistoryEntry> {
-    history.iter().rev().find(|entry| !entry.failed && entry.manifest.json != current.json)
+    let newest = history.last()?;
+    let mut candidates = history.iter().rev().filter(|entry| !entry.failed);
+    candidates.find(|entry| entry.manifest.json != current.json || entry.tag_has_moved(newest))
 }

@@ -69,3 +69,15 @@ fn damaged_manifest_is_skipped_and_a_repaired_workload_keeps_the_others() {
     );
     assert_eq!(history(&test_dir.open().store), ["1 nginx:1", "3 app:3"]);
 }
+
+#[test]
+fn image_id_is_added_to_a_stored_generation() {
+    let test_dir = store_with(&[minimal_record(1)]);
+    let (mut store, mut record) = (test_dir.open().store, at_generation(2, "app:2"));
+    commit_ok(&mut store, true, vec![update(&record)]);
+    let mut expected = store.history(&record.uid, &parse).unwrap();
+    record.revision.image_id = Some("sha256:new".to_owned());
+    expected[1].image_id.clone_from(&record.revision.image_id);
+    commit_ok(&mut store, true, vec![update(&record)]);
+    assert_eq!(store.history(&record.uid, &parse).unwrap(), expected);
+}

@@ -44,6 +44,7 @@ fn agent(generation: u64, source: Source, change: Change) -> TestServer {
         applied_at_ms: [0, 5_000].get(generation as usize - 1).copied().unwrap_or(NOW.wall_ms),
         failed: generation == 3,
         manifest: web_manifest(spec),
+        image_id: None,
     };
     let history: Vec<_> = (1..=generation).zip(SPECS).map(entry).collect();
     let manifest = history.last().unwrap().manifest.clone();
@@ -121,6 +122,27 @@ fn rollback_leaves_a_kept_update_and_names_its_snapshot() {
     assert_eq!(applied["items"][0]["restoredGeneration"], 1);
     let [warning] = &applied["warnings"].as_array().unwrap()[..] else { panic!("{applied}") };
     assert!(warning.as_str().unwrap().ends_with("/copies/web.snapshot-2"), "{warning}");
+}
+
+#[test]
+fn new_image_under_the_same_tag_is_listed_and_not_rolled_back() {
+    let server = agent(4, Source::Local, Change::Replaced);
+    server.fake.set(|state| {
+        for (entry, id) in state.history[1..].iter_mut().zip(["old", "new", "new"]) {
+            (entry.manifest, entry.failed) = (web_manifest(SPECS[3]), false);
+            entry.image_id = Some(format!("sha256:{id}"));
+        }
+    });
+    let terminal = Terminal::of(&server);
+    let history = terminal.run("history web -o json").json();
+    assert_eq!(history["items"][2]["fields"][0]["path"], "imageId");
+    assert_eq!(history["items"][3]["fields"][0]["path"], "rebuild");
+    for command in ["rollback web", "rollback web --to 2"] {
+        let output = terminal.run(command);
+        assert!(output.exit == 5 && output.err.contains("sha256:old"), "{output:?}");
+    }
+    assert!(server.fake.set(|state| state.applied.is_empty()));
+    assert_eq!(terminal.run("rollback web --to 1").exit, 0);
 }
 
 #[test]

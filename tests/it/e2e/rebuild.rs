@@ -158,7 +158,10 @@ fn deploy_updates_only_the_workloads_with_a_new_image_or_label() {
     let text = Manifest::to_yaml(&[web(&registry, "missing")]);
     let diff = agent.run_with_stdin(&["diff", "-f", "-"], &text);
     assert!(diff.code == 1 && diff.out.contains("imageId: sha256:"), "{diff:?}");
+    let old_image = agent.workload("web").image_id;
     assert!(deploy(&[], web(&registry, "missing")));
+    let output = agent.run(&["rollback", "web"]);
+    assert!(output.code == 5 && output.err.contains(&old_image), "{output:?}");
     registry.publish_large("1", 5 << 20);
     assert!(deploy(&["--pull"], web(&registry, "missing")));
     assert!(!deploy(&[], web(&registry, "always")));
