@@ -218,13 +218,14 @@ impl DependencyGraph {
         if !has_dependencies && !self.dependents.contains_key(workload.key()) {
             return;
         }
-        let readiness = Readiness::new(
+        let mut readiness = Readiness::new(
             workload,
             status,
             needs_dependencies(cx, workload),
             may_wait_indefinitely(cx, workload),
             cx.env.context(),
         );
+        readiness.update_expected = is_update_expected(cx, workload);
         let previous = workload.dependencies().readiness;
         cx.update(uid, |workload, _| workload.publish_readiness(readiness));
         let Some(workload) = cx.workloads.get(uid).filter(|_| readiness != previous) else {
@@ -273,7 +274,10 @@ fn unmet_dependencies<'a>(
         let is_affected = workload.is_alive() || workload.dependencies().awaits_cluster_update;
         let updates_together =
             on_update != OnUpdate::Ignore && readiness.update_pending && is_affected;
-        let is_being_replaced = updates_together && readiness.meets(condition);
+        // `onUpdate` only protects a running container. A new revision, such as a migration, must
+        // never start against a container that is about to be replaced.
+        let follows_update = readiness.update_expected && workload.starts_new_revision();
+        let is_being_replaced = (updates_together || follows_update) && readiness.meets(condition);
         let is_met = match other {
             Some(_) => readiness.meets(condition) && !is_being_replaced,
             None => remote.is_met(workload, key, condition) || remote.may_skip(workload),
@@ -290,4 +294,14 @@ fn may_wait_indefinitely(cx: &Cx, workload: &Workload) -> bool {
         !unmet.is_being_replaced
             && !other.is_some_and(|other| other.dependencies().readiness.update_pending)
     })
+}
+
+/// Returns true if the workload has an update that waits for nothing that needs the user's help.
+fn is_update_expected(cx: &Cx, workload: &Workload) -> bool {
+    let will_be_met = |unmet: &UnmetDependency| {
+        let other = cx.workloads.by_key(&unmet.key).map(|other| other.dependencies().readiness);
+        unmet.is_being_replaced
+            || other.is_some_and(|it| it.update_expected || it.should_meet(unmet.condition))
+    };
+    workload.has_update_ahead() && workload.dependencies().unmet.iter().all(will_be_met)
 }

@@ -83,8 +83,13 @@ impl DependencyState {
 pub struct Readiness {
     /// Whether the workload meets each dependency condition, indexed by `Condition`.
     conditions_met: [bool; Condition::NAMES.len()],
+    /// Whether each condition is met or may still be met without the user's help.
+    conditions_possible: [bool; Condition::NAMES.len()],
     /// True if the workload is about to be replaced by a new revision.
     pub update_pending: bool,
+    /// True if a new revision will replace the workload without the user's help, even if it first
+    /// waits for a download or for its own dependencies.
+    pub update_expected: bool,
     /// True if the workload needs its own dependencies, because it is running or about to start.
     pub needs_dependencies: bool,
     /// True if the workload is running while its update is still being prepared, so the new
@@ -107,11 +112,16 @@ impl Readiness {
         let is_up_to_date =
             status.state != State::RunningOk || !workload.needs_inspect(Slot::Current);
         let mut conditions_met = [false; Condition::NAMES.len()];
+        let mut conditions_possible = conditions_met;
         for &(_, condition) in Condition::NAMES {
+            conditions_possible[condition as usize] =
+                condition.unsatisfiable_reason(Some(status)).is_none();
             conditions_met[condition as usize] = is_up_to_date && condition.is_met_by(Some(status));
         }
         Self {
             conditions_met,
+            conditions_possible,
+            update_expected: false,
             update_pending: workload.record.desired == Desired::Running
                 && workload.needs_update()
                 && !is_update_stalled,
@@ -124,12 +134,19 @@ impl Readiness {
     /// Returns true if the change in a workload's readiness since `before` may affect whether the
     /// workload blocks the update of a dependency.
     pub fn blocks_differently_from(self, before: Self) -> bool {
-        Self { conditions_met: before.conditions_met, ..self } != before
+        let relevant = |it: Self| (it.update_pending, it.needs_dependencies, it.preparing_update);
+        relevant(self) != relevant(before)
     }
 
     /// Returns true if the workload meets `condition`, so a dependent waiting for it may start.
     pub fn meets(&self, condition: Condition) -> bool {
         self.conditions_met[condition as usize]
+    }
+
+    /// Returns true if the workload should come to meet `condition` without the user's help. A
+    /// failure is never expected.
+    pub fn should_meet(&self, condition: Condition) -> bool {
+        condition != Condition::Failed && self.conditions_possible[condition as usize]
     }
 }
 
@@ -212,6 +229,25 @@ impl Workload {
             self.dependencies.admitted_generation == Some(self.record.generation);
         let was_admitted = is_desired_admitted || self.is_on_old_revision() && !self.needs_update();
         was_admitted && !self.waits_after_dependency_update()
+    }
+
+    /// Returns true if the workload's next start is the first one of its latest generation.
+    pub fn starts_new_revision(&self) -> bool {
+        let is_first = self.record.observed_generation < self.record.generation
+            && !self.is_alive()
+            && !self.update_in_backoff();
+        // During a pull, only the old container can start.
+        (self.needs_update() || is_first) && !self.is_pulling()
+    }
+
+    /// Returns true if the current container is to be replaced, now or once the dependencies,
+    /// models and knowledge bases of the new revision are ready.
+    pub fn has_update_ahead(&self) -> bool {
+        let awaits_download = self.update_catalog_wait().is_some_and(|wait| !wait.is_failure())
+            && self.record.observed_generation < self.record.generation
+            && !self.update_in_backoff();
+        self.record.desired == Desired::Running
+            && (self.needs_update() || self.dependencies.old_revision_active || awaits_download)
     }
 
     /// Returns true if the current container is from an older revision than the desired one, and

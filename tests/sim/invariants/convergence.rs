@@ -81,7 +81,7 @@ impl World {
             return None;
         }
         if status.state == State::PendingWaitingToStart {
-            return (!self.has_unmet_dependency(status))
+            return (!self.waits_for_dependency(status, 9))
                 .then(|| "is waiting although all its dependencies are met".to_owned());
         }
         if status.state == State::PendingStartingFailed {

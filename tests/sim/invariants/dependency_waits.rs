@@ -26,7 +26,7 @@ impl World {
                 self.update_is_blocked_within(status, depth)
             }
             Desired::Running => {
-                self.has_unmet_dependency(status) || self.port_is_blocked(status, depth)
+                self.waits_for_dependency(status, depth) || self.port_is_blocked(status, depth)
             }
             Desired::Stopped => false,
             Desired::Deleted => self.removal_is_blocked(status),
@@ -46,6 +46,21 @@ impl World {
         let mut dependencies = status.manifest.spec.depends_on.iter();
         dependencies
             .any(|(key, dependency)| !self.condition_holds(key, dependency.condition, self.now))
+    }
+
+    /// Returns true if a dependency condition of the workload is unmet, or if its new generation
+    /// has to follow the blocked update of a dependency. Follows at most `depth` other workloads.
+    pub fn waits_for_dependency(&self, status: &WorkloadStatus, depth: u32) -> bool {
+        // A failed update counts as pending, because the agent retries it.
+        let has_update = |v: &WorkloadStatus| v.observed_generation < v.generation;
+        let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
+        let depends_on = &status.manifest.spec.depends_on;
+        let mut dependencies = statuses.filter(|v| depends_on.contains_key(&v.manifest.key));
+        self.has_unmet_dependency(status)
+            || depth > 0
+                && has_update(status)
+                && dependencies
+                    .any(|v| has_update(v) && self.update_is_blocked_within(v, depth - 1))
     }
 
     fn has_live_container(&self, status: &WorkloadStatus) -> bool {
@@ -80,7 +95,7 @@ impl World {
     /// - an unmet dependency condition
     /// - a dependent that may not be stopped
     /// - a workload that keeps its host port
-    /// - the blocked update of a dependency that must be updated together with this workload
+    /// - the blocked update of a dependency
     pub fn update_is_blocked(&self, status: &WorkloadStatus) -> bool {
         self.update_is_blocked_within(status, 9)
     }
@@ -88,21 +103,9 @@ impl World {
     /// Returns true if the workload's update has to wait for other workloads, following
     /// dependencies at most `depth` levels deep. `depth` must exceed the number of workloads.
     fn update_is_blocked_within(&self, status: &WorkloadStatus, depth: u32) -> bool {
-        let dependencies = status.manifest.spec.depends_on.iter();
-        let mut coupled =
-            dependencies.filter(|(_, dependency)| dependency.on_update != OnUpdate::Ignore);
-        let statuses = || self.agent.iter().flat_map(|agent| agent.statuses.values());
-        self.has_unmet_dependency(status)
+        self.waits_for_dependency(status, depth)
             || self.has_blocking_dependent(&status.manifest.key)
             || self.port_is_blocked(status, depth)
-            || coupled.any(|(key, _)| {
-                let mut others = statuses().filter(|v| v.manifest.key == *key);
-                let depth = depth.saturating_sub(1);
-                // A failed update counts as pending, because the agent retries it.
-                let has_update = |v: &WorkloadStatus| v.observed_generation < v.generation;
-                others
-                    .any(|v| depth > 0 && has_update(v) && self.update_is_blocked_within(v, depth))
-            })
     }
 
     /// Returns true if a direct or indirect dependent is running and may not be stopped for an

@@ -10,6 +10,7 @@ mod random_walk;
 mod removal;
 mod start;
 mod update;
+mod update_order;
 
 /// Builds a manifest for `name` that depends on each listed workload with the given condition.
 fn dependent(name: &str, others: &[(&str, Condition)]) -> Arc<WorkloadManifest> {
