@@ -1,6 +1,6 @@
 //! Tracks the image pull that a workload is waiting for, and which of its revisions were pulled.
 
-use crate::domain::record::{Desired, Retry};
+use crate::domain::record::{Desired, Fallback, Retry};
 use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::normalize;
 use crate::domain::spec::{Image, PullPolicy};
@@ -117,17 +117,28 @@ impl Workload {
     /// image, the agent pulls once more.
     fn fall_back_to_local_image(&mut self, error: &EngineError) -> bool {
         let record = &self.record;
-        // After a rollback, the tag may name the old image again.
-        let needs_same_image = self.failed_update().is_some() && record.revision.image_id.is_some();
+        // If a rollback has moved the tag back, the local image is not the one to retry.
+        let is_tag_restored =
+            self.fallback() == Some(Fallback::Previous) && self.moved_tag().is_some();
         let falls_back = self.must_pull_before_create()
             && record.manifest.spec.pull == PullPolicy::Missing
             && !self.update_in_backoff()
-            && !needs_same_image;
+            && !is_tag_restored;
         if falls_back {
             let fallback = LocalImage { generation: record.generation, error: error.to_string() };
             self.pull.fallback = Some(Box::new(fallback));
         }
         falls_back
+    }
+
+    /// Makes the retry of a failed update pull again, because the registry may have a different
+    /// image by then.
+    pub(super) fn reset_pull_for_retry(&mut self) {
+        if self.pull_fallback_error().is_some() && self.moved_tag().is_some() {
+            // The pull failed, so the user has moved the tag. Keep that image for the retry.
+            self.record.edit().revision.pull = false;
+        }
+        (self.pull.pulled_generation, self.pull.fallback) = (0, None);
     }
 
     /// Records that a pull of `image`, which the workload waits for, yielded the image `id`.

@@ -211,10 +211,7 @@ impl Workload {
         self.record.edit().backoff.until = None;
         self.blocked_on = None;
         self.leave_pull();
-        // Pull the image again when the update is retried, because the registry may have a
-        // different image by then.
-        self.pull.pulled_generation = 0;
-        self.pull.fallback = None;
+        self.reset_pull_for_retry();
         self.rollout.reset_checks();
         self.rollout.failed_at = Some(context.now.instant);
         if self.is_final_run(failure)

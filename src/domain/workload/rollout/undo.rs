@@ -19,15 +19,23 @@ impl Workload {
             && !self.rollout.is_undone;
         let restored = record.current.as_ref().filter(|_| is_due)?;
         let (old, new) = (&restored.manifest.as_ref()?.spec, &record.manifest.spec);
+        let tag = self.moved_tag();
+        let has_networks = new.network.is_customized() && new.network != old.network;
+        (tag.is_some() || has_networks).then_some(UpdateLeftovers { tag, has_networks })
+    }
+
+    /// Returns the tag that the update's pull has moved away from the current container's image.
+    pub(in crate::domain::workload) fn moved_tag(&self) -> Option<MovedTag> {
+        let record = &self.record;
+        let restored = record.current.as_ref()?;
+        let (old, new) = (&restored.manifest.as_ref()?.spec, &record.manifest.spec);
         // If the update does not pull, the user has moved the tag, and a retry relies on that.
         let may_have_moved = record.pulls_image() && image_ref::is_same(&old.image, &new.image);
         let ids = restored.known_image_id().zip(record.revision.image_id.as_deref());
-        let tag = ids.filter(|(from, to)| may_have_moved && from != to).map(|(from, to)| {
+        ids.filter(|(from, to)| may_have_moved && from != to).map(|(from, to)| {
             let [image, from, to] = [new.image.as_str(), from, to].map(str::to_owned);
             MovedTag { workload: record.uid.clone(), image, from, to }
-        });
-        let has_networks = new.network.is_customized() && new.network != old.network;
-        (tag.is_some() || has_networks).then_some(UpdateLeftovers { tag, has_networks })
+        })
     }
 
     /// Records that the agent has undone the failed update's changes, or has given up on that.

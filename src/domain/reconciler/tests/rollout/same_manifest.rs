@@ -121,6 +121,28 @@ fn failed_rebuild_restores_the_tag_and_is_retried_only_with_a_pull() {
 }
 
 #[test]
+fn retry_of_an_offline_rebuild_uses_the_same_local_image() {
+    for id in ["old", "loaded"] {
+        for mut world in worlds() {
+            deploy(&mut world, &[&web_manifest(1)]);
+            tag(&mut world, "image:1", id);
+            world.fail_next(FaultPoint::Pull, &[EngineErrorKind::Transient; 9]);
+            world.request_action("web", WorkloadAction::Rebuild);
+            world.exit("web", 1);
+            world.advance(MINUTE);
+            assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::RolledBack);
+            deploy_with(&mut world, |apply| apply.start = true);
+            let status = world.status_of("web");
+            assert_eq!(
+                (status.rollout.phase, status.observed_generation),
+                (RolloutPhase::Complete, 2)
+            );
+            assert_eq!(image_id(&world, "web"), id);
+        }
+    }
+}
+
+#[test]
 fn explicit_rollback_gives_up_a_failed_rebuild() {
     for mut world in worlds() {
         deploy(&mut world, &[&web_manifest(1)]);
