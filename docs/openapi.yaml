@@ -4480,8 +4480,9 @@ components:
           type: boolean
         fields:
           description: >-
-            The manifest fields that differ from the previous entry in the history. Omitted
-            for read-only tokens.
+            The manifest fields that differ from the previous entry in the history. The
+            path `imageId` stands for a new image under the same tag, and `rebuild` for a
+            generation that changes nothing else. Omitted for read-only tokens.
           type: array
           items:
             $ref: "#/components/schemas/FieldChange"
