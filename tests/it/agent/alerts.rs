@@ -21,7 +21,8 @@ fn device_with_webhook(port: u16) -> Device {
 }
 
 fn crash_three_times(device: &Device, name: &str) {
-    device.deploy(&workload(name, "serve", "restart: {delay: 100ms, maxDelay: 100ms}"));
+    let restart = "restart: {delay: 100ms, maxDelay: 100ms, recreate: false}";
+    device.deploy(&workload(name, "serve", restart));
     device.until_running(&[name]);
     for _ in 0..3 {
         let before = device.container(name);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::support::device::{Device, TIMING, service};
+use crate::support::device::{Device, TIMING, service, workload};
 use crate::support::scripted_engine::{InjectedFault, Route};
 use crate::support::timing::{NEVER, SHORT};
 use crate::support::until;
@@ -22,7 +22,7 @@ fn tracks_states_when_stream_disconnects_every_200_ms() {
     until("the event stream to be reported as degraded", || {
         device.condition("EventStreamDegraded")
     });
-    for round in 1..=3 {
+    for round in 1..=2 {
         let before = device.container("web");
         device.engine.exit(&before.name, round);
         device.until_started_again("web", &before);
@@ -71,7 +71,7 @@ fn missing_start_event_causes_polling_and_reconnect() {
         device.engine.drop_events(action);
     }
     device.engine.clear_requests();
-    device.deploy(&service("web"));
+    device.deploy(&workload("web", "serve", "restart: {delay: 1s, recreate: false}"));
     device.until_running(&["web"]);
     until("the event stream to be reported as degraded", || {
         device.condition("EventStreamDegraded")

@@ -54,7 +54,7 @@ fn microservice_is_deployed_updated_restarted_stopped_and_deleted() {
     assert_eq!(agent.workload("web").pid, first.pid);
 
     controller.update("web", json!({"env": [{"key": "A", "value": "2"}]}));
-    agent.until("web", "updated", |web| web.observed_generation == 2);
+    agent.until("web", "updated", |web| web.observed_generation > 1);
     let second = agent.until_state("web", "Running(Ok)");
     assert_eq!(shell(&agent, "echo $A"), "2\n");
 

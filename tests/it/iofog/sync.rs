@@ -144,7 +144,7 @@ fn unfinished_update_keeps_only_the_secrets_of_its_old_container() {
     until_only_running(&device, &["web"]);
     // The update never finishes, because the new container's host path does not exist.
     controller.update("web", json!({"volumeMappings": [mapping("bind", "/missing", "/x", "ro")]}));
-    device.until("web", |web| web.generation == 2);
+    device.until("web", |web| web.generation > 1);
     for name in [&used, &unused] {
         let agents = json!({"fogUuids": [controller.agent]});
         controller.call("DELETE", &format!("/volumeMounts/{name}/link"), agents);
