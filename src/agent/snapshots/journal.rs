@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::reserve;
+use super::store_directory::open_store;
 use crate::domain::runtime::anonymous_volume::VolumeOwner;
 use crate::domain::runtime::data_source::DataSource;
 use crate::os::atomic_file;
@@ -189,16 +189,4 @@ impl SnapshotJournal {
         }
         atomic_file::sync_directory(&self.directory())
     }
-}
-
-/// Opens a directory that holds copies. Only the agent's user may have access to it, because a copy
-/// is no longer protected by the permissions of the directories around the original.
-pub fn open_store(path: &Path) -> io::Result<Node> {
-    let store = Node::open(path)?;
-    let is_own = store.metadata.uid() == nix::unistd::geteuid().as_raw();
-    if store.metadata.is_dir() && is_own && store.metadata.mode() & 0o077 == 0 {
-        return Ok(store);
-    }
-    let path = path.display();
-    Err(io::Error::other(format!("{path} must be a directory that only the agent can access")))
 }

@@ -8,6 +8,7 @@ pub(super) mod worker;
 
 mod reserve;
 mod restore;
+mod store_directory;
 mod take;
 #[cfg(test)]
 mod tests;

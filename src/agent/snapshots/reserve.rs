@@ -7,7 +7,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 
-use super::journal::open_store;
+use super::store_directory::open_store;
 use crate::limits::{RESTORE_RESERVE_FILE_BYTES, RESTORE_RESERVE_FILES};
 use crate::os::disk;
 use crate::os::file_tree::Node;

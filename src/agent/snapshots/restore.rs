@@ -6,8 +6,9 @@
 use std::ffi::OsString;
 use std::{fs, io};
 
-use super::journal::{Entry, Root, SnapshotJournal, Stage, open_store};
+use super::journal::{Entry, Root, SnapshotJournal, Stage};
 use super::reserve;
+use super::store_directory::open_store;
 use super::take::at;
 use crate::domain::protocol::SnapshotRequest;
 use crate::limits::RESTORE_RESERVE_FILES;

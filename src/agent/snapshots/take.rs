@@ -6,7 +6,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::journal::{Entry, Root, SnapshotJournal, Stage, open_store};
+use super::journal::{Entry, Root, SnapshotJournal, Stage};
+use super::store_directory::open_store;
 use super::{STORE_NAME, reserve};
 use crate::domain::protocol::SnapshotRequest;
 use crate::domain::runtime::data_source::DataSource;
