@@ -193,9 +193,13 @@ impl DependencyGraph {
             BlockingDependents::default()
         };
         let should_run = workload.record().desired == Desired::Running;
+        // A workload that must stop for a dependency's update keeps its own plan until its
+        // dependents have stopped, because only that plan wakes it up again.
+        let stops_dependents =
+            workload.is_stopped_for_update() && workload.is_alive() && !blockers.is_empty();
         // If this workload's update is waiting for a dependency, the workloads that were stopped
         // for the update may start again in the meantime.
-        let is_updating = waits_for.is_empty()
+        let is_updating = (waits_for.is_empty() || stops_dependents)
             && (is_waiting && should_run
                 || matches!(
                     workload.deferral(),
