@@ -10,6 +10,9 @@ use crate::domain::spec::{OnUpdateFailure, Spec};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
+/// The exit codes of a process that has received SIGTERM, with and without a handler for it.
+const STOP_EXIT_CODES: [i32; 2] = [0, 143];
+
 impl Workload {
     /// Returns which version the workload has fallen back to, if its update has failed.
     pub(in crate::domain::workload) fn fallback(&self) -> Option<Fallback> {
@@ -111,8 +114,11 @@ impl Workload {
             let cause = self.exit_failure(exit, context).message();
             return self.keep_failed_update(cause, context);
         }
-        // A container that was removed or has lost its process says nothing about the data.
-        let has_crashed = exit.code().is_some() && self.record.desired == Desired::Running;
+        // A container that was removed, has lost its process or was told to stop says nothing about
+        // the data.
+        let has_crashed =
+            exit.code().is_some_and(|code| exit.unhealthy || !STOP_EXIT_CODES.contains(&code))
+                && self.record.desired == Desired::Running;
         let has_survived =
             self.record.current_run().is_some_and(|run| self.was_stable(run, context));
         if !self.is_verifying_rollback() || !has_crashed {
