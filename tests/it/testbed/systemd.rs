@@ -1,6 +1,6 @@
 //! The agent as a systemd service, next to engines that systemd starts, stops and restarts.
 
-use bargee::api::wire::{State, Workload};
+use bargee::api::wire::{DeployReason, State, Workload};
 use serde_json::json;
 
 use super::guest::{Guest, deploy_command};
@@ -142,4 +142,27 @@ fn agent_listens_on_privileged_port_and_restarts_no_container() {
     // not merely because Podman is installed, as it is in every guest.
     let is_sandboxed = guest.ok("systemctl show --value -p NoNewPrivileges bargee") == "yes";
     assert_eq!(is_sandboxed, guest.engine != Kind::Podman);
+}
+
+#[test]
+#[ignore = "test.sh --full systemd"]
+fn snapshot_is_restored_from_inside_the_sandbox() {
+    let guest = Guest::with_agent();
+    guest.ok("mkdir -p /home/db/private && cd /home/db && echo rows >private/table && \
+              chown -R 70:70 . && chmod 2700 private");
+    let version = |line: &str| {
+        let manifest = Manifest::shell("db", line)
+            .with("volumes", json!(["/home/db:/db", "wal:/wal"]))
+            .with("update.snapshot", json!(["/db", "/wal"]));
+        deploy_command(&[manifest])
+    };
+    guest.ok(&version(WAIT_FOR_SIGTERM));
+    guest.until_running("db");
+    let show = "bargee exec db -- sh -c 'cat /db/private/table; stat -c %u:%a /db/*; ls /wal'";
+    let before = guest.ok(show);
+
+    guest.ok(&version("rm -r /db/private; touch /wal/converted; exit 1"));
+    guest.until_workload("db", |db| db.result.reason == DeployReason::RolledBack && db.pid != 0);
+    assert_eq!(guest.ok(show), before);
+    assert!(guest.ok("bargee volume ls").contains("_db.failed-2-"));
 }
