@@ -53,8 +53,10 @@ fn b02_restarted_agent_adopts_containers_with_one_list_and_no_inspect() {
         // The test proxy cannot decode containerd's gRPC requests, so skip the request checks.
         return;
     }
-    let requests = proxy.take_requests();
+    let mut requests = proxy.take_requests();
     assert!(requests.iter().all(|line| line.starts_with("GET ")), "{requests:#?}");
+    // Podman is also asked which containers have been given a restart policy.
+    requests.retain(|line| !line.contains("restart-policy"));
     let count = |path: &str| requests.iter().filter(|line| line.contains(path)).count();
     assert_eq!(count("/containers/json?"), 1, "{requests:#?}");
     // If the container list arrives late, its uptimes look too short, so the agent suspects a
