@@ -28,6 +28,7 @@ pub(crate) use checks::{
     Problem, changed_manifests, check_workloads, find_blocked_removal, find_problem,
     plan_registry_change,
 };
+pub(crate) use snapshots::inherited_revision;
 pub(crate) use validator::Validator;
 
 /// The validated changes to the desired state that an API request asks for, and the reply to send

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::change::PendingChange;
 use super::deploy::is_same_image;
 use crate::domain::ids::{Uid, WorkloadKey};
-use crate::domain::record::{ContainerRecord, Desired};
+use crate::domain::record::{ContainerRecord, Desired, DesiredRevision};
 use crate::domain::runtime::data_source::snapshot_sources;
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::state::Cx;
@@ -87,4 +87,18 @@ pub(super) fn find_unprotected_takeover(
         let has_new_image = revision.pull || ids.is_some_and(|(new, old)| !is_same_image(new, old));
         Some((new.key.clone(), new.check_takeover(running, has_new_image).err()?))
     })
+}
+
+/// Returns the revision of a new workload from a source that does not look up tags. If the workload
+/// needs a snapshot and replaces a Compose replica, it gets that replica's image, because the tag
+/// may have moved to a version that converts the data.
+pub(crate) fn inherited_revision(cx: &Cx, new: &WorkloadManifest) -> DesiredRevision {
+    let old = cx.workloads.alternates(new).map(|old| old.record()).find(|old| {
+        new.takes_over_snapshot_data()
+            && new.is_alternate_of(&old.manifest)
+            && new.spec.image == old.manifest.spec.image
+    });
+    let current = old.and_then(|old| old.current.as_ref());
+    let image_id = current.and_then(ContainerRecord::known_image_id).map(str::to_owned);
+    DesiredRevision { image_id, ..DesiredRevision::default() }
 }

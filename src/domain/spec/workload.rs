@@ -103,6 +103,12 @@ impl WorkloadManifest {
         let names = |one: &Self, other: &Self| one.alternate_key().as_ref() == Some(&other.key);
         names(self, other) && names(other, self)
     }
+
+    /// Returns true if the workload's first container may start on data of another replica that
+    /// `update.snapshot` protects.
+    pub fn takes_over_snapshot_data(&self) -> bool {
+        self.alternate_key().is_some() && !self.spec.update.snapshot.is_empty()
+    }
 }
 
 /// The `spec` section of a manifest. The fields are documented in `docs/manifest.md`.

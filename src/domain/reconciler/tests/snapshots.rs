@@ -396,3 +396,14 @@ fn scaling_is_rejected_if_it_also_updates_a_workload_with_a_snapshot() {
         assert_eq!((world.state(running), world.container_count()), (State::RunningOk, 1));
     }
 }
+
+#[test]
+fn scaling_in_the_manifests_directory_keeps_the_image_whose_tag_has_moved() {
+    let mut world = World::new();
+    for (is_scaled, tagged, running) in [(false, "old", "db"), (true, "moved", "db-1")] {
+        world.engine.tags.insert("image:1".to_owned(), tagged.to_owned());
+        world.scan_files(&[("shop", valid_file(&[&replica(is_scaled, 1)]))]);
+        world.advance(MINUTE);
+        assert_eq!(world.status_of(running).container.image_id, "old");
+    }
+}

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::domain::admission::{PendingChange, classify_change};
+use crate::domain::admission::{PendingChange, classify_change, inherited_revision};
 use crate::domain::cluster::assignment::{Assignment, AssignmentSnapshot, ParsedAssignment};
 use crate::domain::cluster::desired::Deletion;
 use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
@@ -193,6 +193,7 @@ impl<'a> Candidate<'a> {
         PendingChange::Insert(Box::new(WorkloadRecord {
             assignment: Some(Box::new(self.applied(self.assignment.generation))),
             one_off: self.one_off(),
+            revision: inherited_revision(cx, manifest),
             desired: if is_stopped { Desired::Stopped } else { Desired::Running },
             ..WorkloadRecord::new(uid, Source::Cluster, manifest.clone(), now_ms)
         }))

@@ -10,7 +10,8 @@ use super::schedule::SyncSchedule;
 use super::update_condition;
 use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Requester, changed_manifests, check_workloads,
-    classify_change, find_blocked_removal, find_problem, plan_registry_change, summarize_changes,
+    classify_change, find_blocked_removal, find_problem, inherited_revision, plan_registry_change,
+    summarize_changes,
 };
 use crate::domain::catalog::{Catalog, check_item_count};
 use crate::domain::ids::{Source, Uid, WorkloadKey, format_names};
@@ -317,9 +318,9 @@ fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange
             let existing = owner.and_then(|uid| cx.workloads.get(&uid));
             let blocked_removal = || find_blocked_removal(cx, &manifest.key, Source::Directory);
             let Some(workload) = existing.or_else(blocked_removal) else {
-                let wall_ms = cx.env.now.wall_ms;
+                let (wall_ms, revision) = (cx.env.now.wall_ms, inherited_revision(cx, &manifest));
                 let record = WorkloadRecord::new(new_uid, Source::Directory, manifest, wall_ms);
-                let record = WorkloadRecord { origin: Some(origin), ..record };
+                let record = WorkloadRecord { origin: Some(origin), revision, ..record };
                 return changes.push(PendingChange::Insert(Box::new(record)));
             };
             let uid = workload.uid();

@@ -58,10 +58,15 @@ impl Workload {
     pub fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
         let record = &self.record;
         let limits = self.with_assigned_cpus(&self.next_manifest().spec.resources);
-        let has_run = record.observed_generation == record.generation && self.has_no_container();
+        let takes_over = record.observed_generation == 0
+            && record.manifest.takes_over_snapshot_data()
+            && !record.pulls_image();
+        let keeps_image = self.has_no_container()
+            && (takes_over || record.observed_generation == record.generation);
         let fresh = ContainerRecord {
-            // A container that replaces a lost one keeps the image, even if its tag has moved.
-            image_id: record.revision.image_id.clone().filter(|_| has_run),
+            // A container that replaces a lost one, or another replica, keeps the image even if its
+            // tag has moved.
+            image_id: record.revision.image_id.clone().filter(|_| keeps_image),
             resources: AppliedResources::at_creation(limits),
             ..ContainerRecord::new(name, record.generation, self.next_hash().clone())
         };
