@@ -115,6 +115,8 @@ fn stale_pid_file_is_cured_by_a_new_container_with_the_same_data() {
     let line = "[ ! -e /ready ] || { echo already running; exit 1; }
         echo run >>/data/seed; /busybox touch /ready; /busybox sleep 100000";
     let db = Manifest::new("db", &["/busybox", "sh", "-c", line]).with("image", image);
+    // Anonymous volumes are named after the workload, and other tests on this engine have a `db`.
+    let db = db.application("stale-pid");
     agent.deploy(&[db.with("stop.signal", "SIGKILL").with("restart.delay", "200ms")]);
     let (first, _) = next_container(&agent, "");
 

@@ -254,9 +254,11 @@ fn snapshot_needs_space_on_the_disk_of_the_data_and_no_other_writer() {
     let output = agent.deploy_with(&["--wait"], &quick("4"));
     assert!(output.code == 1 && output.err.contains("not enough space"), "{output:?}");
     assert!(file_in(snapshot, "file").exists(), "a refused update should delete nothing");
-    // The disk has room for the new snapshot only in place of the old one.
-    resize("120m");
+    // The disk has room for two snapshots, so the third must take the place of the oldest.
+    resize("150m");
     assert_eq!(agent.deploy_with(&["--wait"], &quick("5")).code, 0);
+    assert!(file_in(snapshot, "file").exists());
+    assert_eq!(agent.deploy_with(&["--wait"], &quick("6")).code, 0);
     assert!(!file_in(snapshot, "file").exists());
 }
 

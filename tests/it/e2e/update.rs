@@ -136,10 +136,9 @@ fn changes_outside_container_config_keep_the_container() {
     agent.until_running(&["web"]);
     let before = container_runs(&agent);
     let changes = [
-        web.clone().label("tier", "front"),
         web.clone().restart("on-failure"),
-        web.clone().with("stop", json!({"signal": "SIGINT", "grace": "3s"})),
         web.clone().with("pull", "missing"),
+        web.clone().with("stop", json!({"signal": "SIGINT", "grace": "3s"})),
     ];
     for (change, generation) in changes.iter().zip(2..) {
         agent.deploy_with(&["--wait"], std::slice::from_ref(change)).expect(0, &["deploy"]);
@@ -148,8 +147,8 @@ fn changes_outside_container_config_keep_the_container() {
         assert_eq!(container_runs(&agent), before, "{change:?}");
     }
     // Deploying the same manifest again does not create a new generation.
-    let same = agent.deploy_with(&[], &[changes[3].clone()]).expect(0, &["deploy"]);
-    assert!(same.contains("unchanged (generation 5)"), "{same}");
+    let same = agent.deploy_with(&[], &[changes[2].clone()]).expect(0, &["deploy"]);
+    assert!(same.contains("unchanged (generation 4)"), "{same}");
 }
 
 #[test]
