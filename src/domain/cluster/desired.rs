@@ -329,6 +329,9 @@ pub struct NodeSettings {
     pub drain: bool,
     /// If true, the node counts as up without a heartbeat, unless it is also cordoned.
     pub test: bool,
+    /// The interval between the node's heartbeats, if it differs from the cluster's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heartbeat: Option<Millis>,
     /// The last change that the node had applied when an operator ran `bargee cluster confirm`. The
     /// leader adds it to the change IDs in `assign/{node}/head`, so that the node follows its
     /// assignments again.

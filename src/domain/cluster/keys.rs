@@ -11,6 +11,25 @@ use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, WorkloadKey};
 pub enum Key {
     /// The cluster's [`Meta`](super::coordination::Meta).
     Meta,
+    /// The cluster's [`Authority`](super::membership::Authority).
+    Authority,
+    /// The [`ClusterSettings`](super::membership::ClusterSettings).
+    Settings,
+    /// A [`Token`] that is present from a wipe or restore of the store until `bargee cluster
+    /// confirm`.
+    Unconfirmed,
+    /// A node's [`Member`](super::membership::Member) record.
+    Member(NodeName),
+    /// The revision of the cluster's CAs that a node has stored, as a number.
+    Enrolled(NodeName),
+    /// The name of the removed node whose public key has this fingerprint.
+    Revoked(String),
+    /// The [`StoredJoinToken`](super::membership::StoredJoinToken) with this ID.
+    JoinToken(Token),
+    /// The leased [`Challenge`](super::membership::Challenge) to a node's heartbeat.
+    Challenge(NodeName),
+    /// When a node that is down was last seen, in milliseconds since the Unix epoch.
+    LastSeen(NodeName),
     /// The leased [`Holder`](super::coordination::Holder) that registers the coordinator with this
     /// address.
     Service(String),
@@ -74,6 +93,14 @@ pub const SERVICES_PREFIX: &str = "services/";
 pub const JOURNALS_PREFIX: &str = "wal/";
 /// The prefix of all requests to recompute a node's allocated resources.
 pub const REPAIRS_PREFIX: &str = "repair/";
+/// The prefix of the nodes that have joined.
+pub const MEMBERS_PREFIX: &str = "members/";
+/// The prefix of the revoked keys.
+pub const REVOKED_PREFIX: &str = "revoked/";
+/// The prefix of the join tokens.
+pub const JOIN_TOKENS_PREFIX: &str = "tokens/";
+/// The prefix of the challenges to nodes' heartbeats.
+pub const CHALLENGES_PREFIX: &str = "challenges/";
 
 /// Returns the prefix of the keys that the leader writes for `node`, and that the node may read.
 pub fn assignments_prefix(node: &NodeName) -> String {
@@ -114,6 +141,15 @@ impl Key {
         let segments: Vec<&str> = text.split('/').collect();
         Some(match *segments {
             ["meta"] => Self::Meta,
+            ["cluster", "authority"] => Self::Authority,
+            ["cluster", "settings"] => Self::Settings,
+            ["cluster", "unconfirmed"] => Self::Unconfirmed,
+            ["members", name] => Self::Member(node(name)?),
+            ["enrolled", name] => Self::Enrolled(node(name)?),
+            ["revoked", fingerprint] => Self::Revoked(fingerprint.to_owned()),
+            ["tokens", id] => Self::JoinToken(Token::new(id)),
+            ["challenges", name] => Self::Challenge(node(name)?),
+            ["seen", name] => Self::LastSeen(node(name)?),
             ["services", at] => Self::Service(address(at)?),
             ["selfmon", "active"] => Self::Leader,
             ["selfmon", "write"] => Self::LeaderWrite,
@@ -178,6 +214,15 @@ impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Meta => f.write_str("meta"),
+            Self::Authority => f.write_str("cluster/authority"),
+            Self::Settings => f.write_str("cluster/settings"),
+            Self::Unconfirmed => f.write_str("cluster/unconfirmed"),
+            Self::Member(node) => write!(f, "{MEMBERS_PREFIX}{node}"),
+            Self::Enrolled(node) => write!(f, "enrolled/{node}"),
+            Self::Revoked(fingerprint) => write!(f, "{REVOKED_PREFIX}{fingerprint}"),
+            Self::JoinToken(id) => write!(f, "{JOIN_TOKENS_PREFIX}{id}"),
+            Self::Challenge(node) => write!(f, "{CHALLENGES_PREFIX}{node}"),
+            Self::LastSeen(node) => write!(f, "seen/{node}"),
             Self::Service(address) => write!(f, "{SERVICES_PREFIX}{}", escape(address)),
             Self::Leader => f.write_str("selfmon/active"),
             Self::LeaderWrite => f.write_str("selfmon/write"),
@@ -220,6 +265,8 @@ mod tests {
     fn keys_round_trip() {
         let keys = "meta services/https:%2F%2Fa:1 selfmon/active wal/a:1/00000000000000000007 \
             wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
+            cluster/authority cluster/settings cluster/unconfirmed members/n enrolled/n revoked/ab \
+            tokens/t challenges/n seen/n \
             selfmon/write selfmon/probe rollouts/shop/web/revisions/2 rollouts/shop/web/batch \
             staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \
             assign/n/remote/shop/db alloc/n report/n/heartbeat report/n/node report/n/instances/i";

@@ -9,6 +9,7 @@ pub mod assignment;
 pub mod coordination;
 pub mod desired;
 pub mod keys;
+pub mod membership;
 pub(super) mod met_conditions;
 pub mod revision;
 pub mod timing;
