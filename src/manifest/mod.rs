@@ -177,10 +177,8 @@ pub fn parse_stored(text: &str) -> Result<WorkloadManifest, String> {
         (None, Some(Document::Workload(manifest, _))) => Ok(*manifest),
         (None, _) => Err("the stored manifest does not contain exactly one workload".to_owned()),
         (Some(mut diagnostic), _) => {
-            // Leave out the value, because the error appears in conditions and cluster reports.
-            if let Some(at) = diagnostic.message.find(", found ") {
-                diagnostic.message.truncate(at);
-            }
+            // The message can quote a value, and the error appears in conditions and reports.
+            diagnostic.message = "is not valid in this version of bargee".to_owned();
             Err(validation_error("stored manifest", diagnostic).to_string())
         }
     }

@@ -411,8 +411,6 @@ fn invalid_stored_manifest_is_rejected() {
     );
     assert_eq!(
         parse_stored("{apiVersion: bargee/v1, kind: Pod}"),
-        Err("stored manifest:1: kind: must be Workload, Registry, Model, Knowledge, \
-             ControlPlane or Node"
-            .to_owned())
+        Err("stored manifest:1: kind: is not valid in this version of bargee".to_owned())
     );
 }
