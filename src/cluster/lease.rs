@@ -29,8 +29,21 @@ impl HeldLease {
         value: Value,
         ttl: Millis,
     ) -> StoreResult<Option<Self>> {
+        Self::acquire_if(store, platform, &[], expected, value, ttl)
+    }
+
+    /// Like [`Self::acquire`], but also returns `None` unless the store holds all `conditions`.
+    pub fn acquire_if(
+        store: &dyn ClusterStore,
+        platform: &dyn Platform,
+        conditions: &[Entry],
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Self>> {
         let sent_at = platform.now().instant;
-        Ok(store.acquire(expected, value, ttl)?.map(|lease| Self::renewed(lease, sent_at)))
+        let lease = store.acquire_if(conditions, expected, value, ttl)?;
+        Ok(lease.map(|lease| Self::renewed(lease, sent_at)))
     }
 
     fn renewed(lease: Lease, sent_at: BootInstant) -> Self {

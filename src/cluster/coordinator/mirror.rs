@@ -37,7 +37,7 @@ impl Mirror {
         if had_watch && self.replaced_at.replace(now).is_some_and(|at| now < at + MAX_WATCH_LAG) {
             return Err(NotServing::Behind("its watch for changes keeps disconnecting"));
         }
-        let Watch { initial, changes, guard } = shared.store.watch("")?;
+        let Watch { initial, changes, guard } = shared.store.watch()?;
         self.guard = Some(guard);
         let (now, mut state) = (shared.now(), shared.lock());
         if state.received_at.replace(now).is_some() {

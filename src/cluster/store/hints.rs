@@ -31,8 +31,7 @@ pub fn explain_connection(kind: StoreKind, uses_tls: bool, cause: &str) -> Strin
     format!("{cause}; {advice}")
 }
 
-/// Returns the error for denied access. It names the account, so that the operator can recognize
-/// the credentials of another node.
+/// Returns the error for denied access. It names the account, but not the password.
 pub fn denied(credentials: Option<&Credentials>, cause: &str) -> ClusterStoreError {
     ClusterStoreError::Denied(match credentials {
         Some(Credentials { user, .. }) => format!("account {user}: {cause}"),

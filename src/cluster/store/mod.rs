@@ -13,9 +13,7 @@ use std::sync::Arc;
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded, select};
 
 pub use self::options::{ConnectError, Credentials, StoreOptions};
-use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::transaction::{Entry, Transaction, Value};
-use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
 use crate::util::store_url::check_prefix;
 pub use crate::util::store_url::{StoreKind, StoreUrl};
@@ -41,7 +39,8 @@ pub trait ClusterStore: Send + Sync {
     /// Returns the current value of `key`.
     fn get(&self, key: &str) -> StoreResult<Option<Value>>;
 
-    /// Returns the entries under `prefix`, sorted by key. `prefix` is empty or ends with `/`.
+    /// Returns the entries under `prefix` at one point in time, sorted by key. `prefix` is empty or
+    /// ends with `/`.
     fn list(&self, prefix: &str) -> StoreResult<Vec<Entry>>;
 
     /// Applies a transaction that [fits](Transaction::fits). Returns false, and writes nothing, if
@@ -49,22 +48,27 @@ pub trait ClusterStore: Send + Sync {
     fn commit(&self, transaction: &Transaction) -> StoreResult<bool>;
 
     /// Sets the key of `expected` to `value` until `ttl` has passed without a keep-alive. Returns
-    /// `None`, and writes nothing, if the store does not hold `expected`. A node's assignments
-    /// cannot be leased.
-    fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>>;
+    /// `None`, and writes nothing, unless the store holds `expected` and all `conditions`.
+    fn acquire_if(
+        &self,
+        conditions: &[Entry],
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Lease>>;
+
+    /// Calls [`Self::acquire_if`] without further conditions.
+    fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>> {
+        self.acquire_if(&[], expected, value, ttl)
+    }
 
     /// Restarts the TTL of a lease in one request. Returns false if it has expired. If its key was
     /// deleted or overwritten instead, either result is possible; a watch or a conditional
     /// transaction detects that.
     fn keep_alive(&self, lease: &Lease) -> StoreResult<bool>;
 
-    /// Lists the entries under `prefix` and follows their changes from there. `prefix` is empty or
-    /// a node's [assignments prefix](crate::domain::cluster::keys::assignments_prefix).
-    fn watch(&self, prefix: &str) -> StoreResult<Watch>;
-
-    /// Creates a user that can only read the assignments of `node` and read and write its reports,
-    /// or changes that user's password. Returns the user's name.
-    fn create_node_user(&self, node: &NodeName, password: &str) -> StoreResult<String>;
+    /// Lists all entries and follows their changes from there.
+    fn watch(&self) -> StoreResult<Watch>;
 }
 
 /// A key that expires unless it is kept alive.
@@ -81,24 +85,22 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Returns the transaction that writes the leased key if the store holds `expected`.
-    pub(crate) fn transaction(&self, expected: &Entry) -> StoreResult<Transaction> {
-        if self.key.starts_with("assign/") {
-            return Err(ClusterStoreError::Rejected(format!("key {} cannot be leased", self.key)));
-        }
+    /// Returns the transaction that writes the leased key if the store holds `expected` and all
+    /// `conditions`.
+    pub(crate) fn transaction(&self, conditions: &[Entry], expected: &Entry) -> Transaction {
+        let expected = conditions.iter().chain([expected]).cloned().collect();
         let write = Entry { key: self.key.clone(), value: Some(self.value.clone()) };
-        Ok(Transaction { expected: vec![expected.clone()], writes: vec![write] })
+        Transaction { expected, writes: vec![write] }
     }
 }
 
-/// The entries under a prefix and their later changes. Dropping it ends the watch.
+/// The entries of a store and their later changes. Dropping it ends the watch.
 pub struct Watch {
     /// The entries when the watch began, sorted by key.
     pub initial: Vec<Entry>,
     /// Batches of changes, in order. A batch never splits a transaction, but it may merge several
-    /// and leave out values that were overwritten. A node's reports may overtake other changes.
-    /// The channel disconnects when changes may have been missed, and the caller must then watch
-    /// again.
+    /// and leave out values that were overwritten. The channel disconnects when changes may have
+    /// been missed, and the caller must then watch again.
     pub changes: Receiver<Vec<Entry>>,
     /// Stops the watch's thread and closes its connection when it is dropped.
     pub guard: Box<dyn Send>,
@@ -164,14 +166,6 @@ pub(crate) fn check_transaction(transaction: &Transaction) -> StoreResult<()> {
         return Ok(());
     };
     Err(ClusterStoreError::Rejected(cause.to_owned()))
-}
-
-/// Rejects a prefix that at least one kind of store cannot watch.
-pub(crate) fn check_watch(prefix: &str) -> StoreResult<()> {
-    if prefix.is_empty() || matches!(Key::parse(&format!("{prefix}head")), Some(Key::Head(_))) {
-        return Ok(());
-    }
-    Err(ClusterStoreError::Rejected(format!("key prefix {prefix} cannot be watched")))
 }
 
 /// The result of a call to the cluster store.

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 
 use crate::cluster::store::{ClusterStore, ClusterStoreError, Lease, StoreResult, Watch};
 use crate::domain::cluster::transaction::{Entry, Transaction, Value};
-use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
 
 /// A call to a [`ClusterStore`], with its main argument.
@@ -19,14 +18,12 @@ pub enum Call<'a> {
     List(&'a str),
     /// [`ClusterStore::commit`] of this transaction.
     Commit(&'a Transaction),
-    /// [`ClusterStore::acquire`] with this expected entry.
+    /// [`ClusterStore::acquire_if`] with this expected entry.
     Acquire(&'a Entry),
     /// [`ClusterStore::keep_alive`] of this lease.
     KeepAlive(&'a Lease),
-    /// [`ClusterStore::watch`] of this prefix.
-    Watch(&'a str),
-    /// [`ClusterStore::create_node_user`] for this node.
-    CreateNodeUser(&'a NodeName),
+    /// [`ClusterStore::watch`].
+    Watch,
 }
 
 impl Call<'_> {
@@ -113,19 +110,23 @@ impl ClusterStore for HookedStore {
         self.run(Call::Commit(transaction), || self.inner.commit(transaction))
     }
 
-    fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>> {
-        self.run(Call::Acquire(expected), || self.inner.acquire(expected, value, ttl))
+    fn acquire_if(
+        &self,
+        conditions: &[Entry],
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Lease>> {
+        self.run(Call::Acquire(expected), || {
+            self.inner.acquire_if(conditions, expected, value, ttl)
+        })
     }
 
     fn keep_alive(&self, lease: &Lease) -> StoreResult<bool> {
         self.run(Call::KeepAlive(lease), || self.inner.keep_alive(lease))
     }
 
-    fn watch(&self, prefix: &str) -> StoreResult<Watch> {
-        self.run(Call::Watch(prefix), || self.inner.watch(prefix))
-    }
-
-    fn create_node_user(&self, node: &NodeName, password: &str) -> StoreResult<String> {
-        self.run(Call::CreateNodeUser(node), || self.inner.create_node_user(node, password))
+    fn watch(&self) -> StoreResult<Watch> {
+        self.run(Call::Watch, || self.inner.watch())
     }
 }

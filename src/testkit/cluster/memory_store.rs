@@ -1,4 +1,4 @@
-//! The in-memory cluster store. The contract suite checks it against etcd and Redis.
+//! The in-memory cluster store. The contract suite checks it against the real ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,12 +8,9 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use super::FakePlatform;
-use crate::cluster::store::{
-    ClusterStore, ClusterStoreError, Lease, StoreResult, Watch, check_transaction, check_watch,
-};
-use crate::domain::cluster::keys::{Key, assignments_prefix, reports_prefix};
+use crate::cluster::store::{ClusterStore, Lease, StoreResult, Watch, check_transaction};
+use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::transaction::{Entry, Transaction, Value};
-use crate::domain::ids::NodeName;
 use crate::domain::time::{BootInstant, Millis};
 
 /// A [`ClusterStore`] in memory. Clones share the data. Each change is delivered to all watches
@@ -21,8 +18,6 @@ use crate::domain::time::{BootInstant, Millis};
 #[derive(Clone)]
 pub struct MemoryStore {
     state: Arc<Mutex<State>>,
-    /// The node whose store permissions this handle has, or `None` for full access.
-    node: Option<NodeName>,
 }
 
 /// A copy of the contents of a [`MemoryStore`].
@@ -38,8 +33,8 @@ struct State {
     values: BTreeMap<String, Value>,
     /// The lease of each leased key, and when it expires.
     leases: BTreeMap<String, (Lease, BootInstant)>,
-    /// The prefix and the channel of each open watch, by ID.
-    watches: BTreeMap<i64, (String, Sender<Vec<Entry>>)>,
+    /// The channel of each open watch, by ID.
+    watches: BTreeMap<i64, Sender<Vec<Entry>>>,
     /// The last ID that was given to a lease or watch.
     last_id: i64,
 }
@@ -50,12 +45,7 @@ impl MemoryStore {
         let state = Arc::new(Mutex::new(State::default()));
         let observed = Arc::clone(&state);
         platform.observe(move |now| observed.lock().expire_leases(now));
-        Self { state, node: None }
-    }
-
-    /// Returns a handle with the permissions of the user that `create_node_user` creates.
-    pub fn node_user(&self, node: &NodeName) -> Self {
-        Self { state: Arc::clone(&self.state), node: Some(node.clone()) }
+        Self { state }
     }
 
     /// Deletes all keys and ends all watches.
@@ -87,7 +77,7 @@ impl MemoryStore {
         self.state.lock().watches.clear();
     }
 
-    /// Puts or deletes a key directly, without checking permissions or transaction conditions.
+    /// Puts or deletes a key directly, without any condition.
     pub fn put(&self, entry: Entry) {
         self.state.lock().write(&[entry]);
     }
@@ -102,55 +92,31 @@ impl MemoryStore {
     pub fn keys(&self, prefix: &str) -> Vec<String> {
         self.state.lock().list(prefix).into_iter().map(|entry| entry.key).collect()
     }
-
-    fn allow_read(&self, key: &str) -> StoreResult<()> {
-        match &self.node {
-            Some(node) if key.starts_with(&assignments_prefix(node)) => Ok(()),
-            _ => self.allow_write(key),
-        }
-    }
-
-    fn allow_write(&self, key: &str) -> StoreResult<()> {
-        match &self.node {
-            Some(node) if !key.starts_with(&reports_prefix(node)) => {
-                Err(ClusterStoreError::Denied(format!("node {node} has no permission for '{key}'")))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn apply(&self, state: &mut State, transaction: &Transaction) -> StoreResult<bool> {
-        check_transaction(transaction)?;
-        let Transaction { expected, writes } = transaction;
-        expected.iter().try_for_each(|entry| self.allow_read(&entry.key))?;
-        writes.iter().try_for_each(|entry| self.allow_write(&entry.key))?;
-        let holds = expected.iter().all(|it| state.values.get(&it.key) == it.value.as_ref());
-        if holds {
-            state.write(writes);
-        }
-        Ok(holds)
-    }
 }
 
 impl ClusterStore for MemoryStore {
     fn get(&self, key: &str) -> StoreResult<Option<Value>> {
-        self.allow_read(key)?;
         Ok(self.state.lock().values.get(key).cloned())
     }
 
     fn list(&self, prefix: &str) -> StoreResult<Vec<Entry>> {
-        self.allow_read(prefix)?;
         Ok(self.state.lock().list(prefix))
     }
 
     fn commit(&self, transaction: &Transaction) -> StoreResult<bool> {
-        self.apply(&mut self.state.lock(), transaction)
+        self.state.lock().apply(transaction)
     }
 
-    fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>> {
+    fn acquire_if(
+        &self,
+        conditions: &[Entry],
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Lease>> {
         let mut state = self.state.lock();
         let lease = Lease { key: expected.key.clone(), value, ttl, id: state.next_id() };
-        let is_acquired = self.apply(&mut state, &lease.transaction(expected)?)?;
+        let is_acquired = state.apply(&lease.transaction(conditions, expected))?;
         if is_acquired {
             state.start_ttl(&lease);
         }
@@ -166,19 +132,12 @@ impl ClusterStore for MemoryStore {
         Ok(is_held)
     }
 
-    fn watch(&self, prefix: &str) -> StoreResult<Watch> {
-        check_watch(prefix)?;
-        self.allow_read(prefix)?;
+    fn watch(&self) -> StoreResult<Watch> {
         let mut state = self.state.lock();
         let (id, (sender, changes)) = (state.next_id(), unbounded());
-        state.watches.insert(id, (prefix.to_owned(), sender));
+        state.watches.insert(id, sender);
         let guard = Box::new(WatchGuard { state: Arc::clone(&self.state), id });
-        Ok(Watch { initial: state.list(prefix), changes, guard })
-    }
-
-    fn create_node_user(&self, node: &NodeName, _password: &str) -> StoreResult<String> {
-        self.allow_write("")?;
-        Ok(node.to_string())
+        Ok(Watch { initial: state.list(""), changes, guard })
     }
 }
 
@@ -194,6 +153,16 @@ impl State {
         under.map(|(key, value)| Entry { key: key.clone(), value: Some(value.clone()) }).collect()
     }
 
+    fn apply(&mut self, transaction: &Transaction) -> StoreResult<bool> {
+        check_transaction(transaction)?;
+        let Transaction { expected, writes } = transaction;
+        let holds = expected.iter().all(|it| self.values.get(&it.key) == it.value.as_ref());
+        if holds {
+            self.write(writes);
+        }
+        Ok(holds)
+    }
+
     fn write(&mut self, writes: &[Entry]) {
         let mut changes = Vec::new();
         for entry in writes {
@@ -203,14 +172,12 @@ impl State {
                 None => self.values.remove(&entry.key),
             };
             if previous.is_some() || entry.value.is_some() {
-                changes.push(entry);
+                changes.push(entry.clone());
             }
         }
-        self.watches.retain(|_, (prefix, sender)| {
-            let watched = changes.iter().filter(|entry| entry.key.starts_with(prefix.as_str()));
-            let batch: Vec<Entry> = watched.map(|&entry| entry.clone()).collect();
-            batch.is_empty() || sender.send(batch).is_ok()
-        });
+        if !changes.is_empty() {
+            self.watches.retain(|_, sender| sender.send(changes.clone()).is_ok());
+        }
     }
 
     fn start_ttl(&mut self, lease: &Lease) {

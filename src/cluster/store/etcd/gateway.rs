@@ -131,11 +131,6 @@ impl Gateway {
         }
     }
 
-    /// Returns true if etcd enforces the permissions of users. etcd 3.4 has no method for this.
-    pub fn is_auth_enabled(&self) -> StoreResult<bool> {
-        self.send(Resend::Allowed, |member, _| Ok(!self.authenticate(member)?.is_empty()))
-    }
-
     /// Runs `attempt` with the URL of a member and a token, on one member after another.
     fn send<T>(
         &self,

@@ -5,18 +5,15 @@ mod wire;
 
 use std::io::{BufRead, BufReader, Read};
 
-use serde::de::IgnoredAny;
 use serde_json::{Value as Json, json};
 
 use self::gateway::{Gateway, RESPONSE_BYTES, Resend};
 use self::wire::{KeyValue, LeaseState, Range, Streamed, TransactionResult, WatchMessage, encode};
 use super::{
     ClusterStore, ClusterStoreError, ConnectError, Lease, StoreOptions, StoreResult, Watch,
-    check_transaction, check_watch,
+    check_transaction,
 };
-use crate::domain::cluster::keys::{assignments_prefix, reports_prefix};
 use crate::domain::cluster::transaction::{Entry, Transaction, Value, ValuePool};
-use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
 
 /// The number of keys in one page of a list.
@@ -53,7 +50,7 @@ impl EtcdStore {
     fn snapshot(&self, prefix: &str) -> StoreResult<(Vec<Entry>, i64)> {
         let (mut request, mut entries) = (self.range(prefix), Vec::new());
         let mut pool = ValuePool::default();
-        // A large page can time out on a slow link, or because a node wrote huge values. The first
+        // A large page can time out on a slow link, or because its values are large. The first
         // page is small, so that a failure of the store is not mistaken for that.
         let (mut limit, mut later_limit, mut revision) = (SMALL_PAGE_KEYS, PAGE_KEYS, 0);
         loop {
@@ -97,16 +94,6 @@ impl EtcdStore {
         let result: TransactionResult = self.gateway.call("kv/txn", &request, Resend::Forbidden)?;
         Ok(result.succeeded)
     }
-
-    /// Calls a method that manages users or roles. Returns false if the object already exists.
-    fn administer(&self, method: &str, request: &Json) -> StoreResult<bool> {
-        match self.gateway.call::<IgnoredAny>(method, request, Resend::Allowed) {
-            Err(ClusterStoreError::Rejected(cause)) if cause.contains("already exists") => {
-                Ok(false)
-            }
-            result => result.map(|_| true),
-        }
-    }
 }
 
 impl ClusterStore for EtcdStore {
@@ -124,12 +111,18 @@ impl ClusterStore for EtcdStore {
         self.apply(transaction, 0)
     }
 
-    fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>> {
+    fn acquire_if(
+        &self,
+        conditions: &[Entry],
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Lease>> {
         // A lease that ends up without a key is not revoked, because it expires anyway.
         let request = json!({"TTL": ttl.0.div_ceil(1_000)});
         let granted: LeaseState = self.gateway.call("lease/grant", &request, Resend::Allowed)?;
         let lease = Lease { key: expected.key.clone(), value, ttl, id: granted.id };
-        Ok(self.apply(&lease.transaction(expected)?, lease.id)?.then_some(lease))
+        Ok(self.apply(&lease.transaction(conditions, expected), lease.id)?.then_some(lease))
     }
 
     fn keep_alive(&self, lease: &Lease) -> StoreResult<bool> {
@@ -139,39 +132,16 @@ impl ClusterStore for EtcdStore {
         Ok(renewed.result.ttl > 0)
     }
 
-    fn watch(&self, prefix: &str) -> StoreResult<Watch> {
-        check_watch(prefix)?;
-        let (initial, revision) = self.snapshot(prefix)?;
+    fn watch(&self) -> StoreResult<Watch> {
+        let (initial, revision) = self.snapshot("")?;
         // The watch starts at the listed revision instead of the next one, because older versions
         // of etcd silently skip a deletion at a start revision that has just been compacted.
-        let mut request = self.range(prefix);
+        let mut request = self.range("");
         request["start_revision"] = json!(revision);
         let (agent, body) = self.gateway.stream("watch", &json!({"create_request": request}))?;
         let (mut lines, root) = (BufReader::new(body.into_reader()), self.root.clone());
         let next = move || next_batch(&mut lines, &root, revision);
         Watch::spawn(initial, next, move || ureq::Agent::clone(&agent).shutdown())
-    }
-
-    fn create_node_user(&self, node: &NodeName, password: &str) -> StoreResult<String> {
-        if !self.gateway.is_auth_enabled()? {
-            let cause = "authentication is disabled in etcd, so a user would not confine the node; \
-                         run 'etcdctl auth enable' first";
-            return Err(ClusterStoreError::Rejected(cause.to_owned()));
-        }
-        let name = format!("{node}@{}", self.root.trim_end_matches('/'));
-        self.administer("auth/role/add", &json!({"name": name}))?;
-        let grants = [(assignments_prefix(node), "READ"), (reports_prefix(node), "READWRITE")];
-        for (prefix, access) in grants {
-            let mut permission = self.range(&prefix);
-            permission["permType"] = json!(access);
-            self.administer("auth/role/grant", &json!({"name": name, "perm": permission}))?;
-        }
-        let user = json!({"name": name, "password": password});
-        if !self.administer("auth/user/add", &user)? {
-            self.administer("auth/user/changepw", &user)?;
-        }
-        self.administer("auth/user/grant", &json!({"user": name, "role": name}))?;
-        Ok(name)
     }
 }
 
@@ -197,7 +167,7 @@ fn next_batch(lines: &mut impl BufRead, root: &str, listed: i64) -> StoreResult<
     Ok(events.filter_map(|event| to_entry(root, event.kv, event.kind != "DELETE")).collect())
 }
 
-/// Returns `None` for a key that is not UTF-8, which a node can write under its own prefix.
+/// Returns `None` for a key that is not UTF-8, which bargee cannot have written.
 fn to_entry(root: &str, kv: KeyValue, exists: bool) -> Option<Entry> {
     let key = str::from_utf8(&kv.key).ok()?.strip_prefix(root)?.to_owned();
     Some(Entry { key, value: exists.then(|| kv.value.into()) })

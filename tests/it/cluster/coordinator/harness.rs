@@ -229,25 +229,27 @@ impl ClusterStore for HeldWatches {
         self.inner.commit(transaction)
     }
 
-    fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>> {
-        self.inner.acquire(expected, value, ttl)
+    fn acquire_if(
+        &self,
+        conditions: &[Entry],
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Lease>> {
+        self.inner.acquire_if(conditions, expected, value, ttl)
     }
 
     fn keep_alive(&self, lease: &Lease) -> StoreResult<bool> {
         self.inner.keep_alive(lease)
     }
 
-    fn watch(&self, prefix: &str) -> StoreResult<Watch> {
-        let mut watch = self.inner.watch(prefix)?;
+    fn watch(&self) -> StoreResult<Watch> {
+        let mut watch = self.inner.watch()?;
         if self.hold_next.swap(false, Ordering::Relaxed) {
             let (sender, receiver) = unbounded();
             *self.held.lock() = Some((std::mem::replace(&mut watch.changes, receiver), sender));
         }
         Ok(watch)
-    }
-
-    fn create_node_user(&self, node: &NodeName, password: &str) -> StoreResult<String> {
-        self.inner.create_node_user(node, password)
     }
 }
 
