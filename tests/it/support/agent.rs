@@ -30,6 +30,7 @@ use tempfile::TempDir;
 use super::docker_api::{Container, DockerApi};
 use super::engine::{Kind, TestEngine};
 use super::frozen::Frozen;
+use super::link::Link;
 use super::manifest::Manifest;
 use super::{DEADLINE, cri, timing, until};
 
@@ -51,6 +52,8 @@ pub struct Agent {
     variables: Vec<(&'static str, String)>,
     /// A file with the boot ID that the agent sees, or `None` to use the host's boot ID.
     boot_id_file: Option<PathBuf>,
+    /// A process in the network namespace that the agent runs in, or `None` for the host's.
+    network_of: Option<u32>,
     /// The intervals and timeouts that the agent runs with.
     timing: Timing,
     /// The bargee binary that runs the agent and the CLI.
@@ -107,6 +110,7 @@ impl Agent {
             url: url.to_owned(),
             http: unix::agent(&socket, DEADLINE),
             boot_id_file: None,
+            network_of: None,
             timing: Timing::DEFAULT,
             binary: env::var_os("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into()),
             process: None,
@@ -196,6 +200,11 @@ impl Agent {
         self.boot_id_file = Some(file);
     }
 
+    /// Puts the agent behind `link`, from its next start on.
+    pub fn set_link(&mut self, link: &Link) {
+        self.network_of = Some(link.pid());
+    }
+
     pub fn pid(&self) -> u32 {
         self.process.as_ref().unwrap().id()
     }
@@ -218,6 +227,12 @@ impl Agent {
     /// Sets an environment variable for the agent's next start.
     pub fn set_env(&mut self, variable: &'static str, value: impl Into<String>) {
         self.variables.push((variable, value.into()));
+    }
+
+    /// Returns the value that [`Self::set_env`] last gave to `variable`.
+    pub fn env(&self, variable: &str) -> Option<&str> {
+        let latest = self.variables.iter().rfind(|(name, _)| *name == variable);
+        latest.map(|(_, value)| value.as_str())
     }
 
     /// Sets the agent's intervals and timeouts, from its next start on.
@@ -280,6 +295,9 @@ impl Agent {
             let script = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
             let wrapper = ["unshare", "-m", "sh", "-c", script].map(OsString::from);
             args.splice(0..0, wrapper.into_iter().chain([boot.into()]));
+        }
+        if let Some(pid) = self.network_of {
+            args.splice(0..0, ["nsenter".into(), format!("--net=/proc/{pid}/ns/net").into()]);
         }
         let mut command = Command::new(&args[0]);
         command.args(&args[1..]);
