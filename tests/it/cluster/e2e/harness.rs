@@ -1,6 +1,8 @@
-//! Starts a cluster store and agents for one test, and reads the cluster's state.
+//! Sets up a cluster for one test with the commands that an operator uses, and reads its state.
 
 use std::env;
+use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bargee::api::wire::{ClusterInfo, ClusterNode, List, NodeState, Transition, Workload};
@@ -12,20 +14,31 @@ use bargee::util::store_url::StoreKind;
 
 use crate::support::agent::Agent;
 use crate::support::cluster_store::StoreServer;
+use crate::support::link::Link;
 use crate::support::manifest::Manifest;
-use crate::support::{engine, parse_response, timing, until};
+use crate::support::{self, DEADLINE, engine, free_port, parse_response, timing};
 
 pub const RUNNING: &str = "Running(Ok)";
 pub const DISCONNECTED: &str = "AgentDisconnected";
 
 /// Cluster timing with the production lease TTLs, so that no lease expires on a loaded machine, and
-/// short retry intervals, so that agents reconnect to the cluster store quickly.
-pub const STEADY: ClusterTiming =
-    ClusterTiming { resync: Millis::seconds(2), max_retry: Millis(300), ..ClusterTiming::DEFAULT };
+/// short retry intervals, so that agents reconnect quickly.
+pub const STEADY: ClusterTiming = ClusterTiming {
+    resync: Millis::seconds(2),
+    max_retry: Millis(300),
+    max_reconnect: Millis::seconds(1),
+    // A challenge lasts twice this time, and must outlast `challenge_wait`.
+    refused_retry: Millis::seconds(5),
+    ..ClusterTiming::DEFAULT
+};
 
-/// Cluster timing with a short heartbeat TTL, for a test that waits for a node to be marked down.
-pub const SHORT_HEARTBEAT: ClusterTiming =
-    ClusterTiming { heartbeat_ttl: Millis::seconds(4), ..STEADY };
+/// Cluster timing for a test that waits for a node to be marked down.
+pub const SHORT_HEARTBEAT: ClusterTiming = ClusterTiming {
+    heartbeat: Millis::seconds(1),
+    min_heartbeat_ttl: Millis::seconds(4),
+    reconnect_grace: Millis::seconds(1),
+    ..STEADY
+};
 
 /// Cluster timing with short coordinator lease TTLs, for a test that waits for a coordinator's
 /// leadership or registration to expire.
@@ -37,54 +50,110 @@ pub const SHORT_LEADERSHIP: ClusterTiming = ClusterTiming {
     ..STEADY
 };
 
-/// A cluster store, and the settings with which agents join it.
+/// The store and the settings of a cluster's agents.
 pub struct TestCluster {
-    pub store: StoreServer,
+    /// The etcd or Redis server, or `None` if the cluster has one coordinator with SQLite.
+    pub store: Option<StoreServer>,
     pub timing: ClusterTiming,
+    is_initialized: AtomicBool,
 }
 
 impl TestCluster {
-    /// Starts etcd or Redis, as selected by `BARGEE_TEST_STORE`.
+    /// Uses the store that `BARGEE_TEST_STORE` selects.
     pub fn start(timing: ClusterTiming) -> Self {
-        Self::on(StoreServer::start(store_kind()), timing)
+        Self::on(store_kind().map(StoreServer::start), timing)
     }
 
-    pub fn on(store: StoreServer, timing: ClusterTiming) -> Self {
-        Self { store, timing: if timing::is_real_time() { ClusterTiming::DEFAULT } else { timing } }
+    /// Like [`Self::start`], but uses etcd instead of SQLite. For a test that has several
+    /// coordinators or accesses the store directly.
+    pub fn start_external(timing: ClusterTiming) -> Self {
+        Self::on(Some(StoreServer::start(store_kind().unwrap_or(StoreKind::Etcd))), timing)
     }
 
-    /// Returns an agent with the cluster role `role` that is not started yet.
-    pub fn agent(&self, role: &str) -> Agent {
+    pub fn on(store: Option<StoreServer>, timing: ClusterTiming) -> Self {
+        let timing = if timing::is_real_time() { ClusterTiming::DEFAULT } else { timing };
+        Self { store, timing, is_initialized: AtomicBool::new(false) }
+    }
+
+    /// Returns the etcd or Redis server. Panics if the store is SQLite.
+    pub fn server(&mut self) -> &mut StoreServer {
+        self.store.as_mut().unwrap()
+    }
+
+    /// Returns an agent that is not started yet and has not joined. For the role `node`, it has no
+    /// cluster settings at all.
+    pub fn agent(&self, roles: &str) -> Agent {
         let engine = engine::shared();
         let mut agent = Agent::new(engine, &engine.url());
-        agent.set_env("BARGEE_CLUSTER_STORE", self.store.url());
-        agent.set_env("BARGEE_CLUSTER_ROLES", role);
         agent.set_env(CLUSTER_VARIABLE, encode_cluster(self.timing));
+        if roles != "node" {
+            agent.set_env("BARGEE_CLUSTER_ROLES", roles);
+            agent.set_cluster_address(&format!("127.0.0.1:{}", free_port()));
+            if let Some(store) = &self.store {
+                agent.set_env("BARGEE_CLUSTER_STORE", store.url());
+            }
+        }
         agent
     }
 
-    /// Starts a coordinator and waits until it serves the cluster API.
+    /// Starts a coordinator and waits until it serves the cluster API. Nodes connect to the first
+    /// coordinator, unless the test calls [`Agent::publish`].
     pub fn coordinator(&self) -> Agent {
-        let mut agent = self.agent("coordinator");
+        self.start_coordinator(self.agent("coordinator"))
+    }
+
+    /// Like [`Self::coordinator`], for an agent from [`Self::agent`].
+    pub fn start_coordinator(&self, mut agent: Agent) -> Agent {
         agent.start();
+        if !self.is_initialized.swap(true, Ordering::Relaxed) {
+            agent.ok(&["cluster", "init", "--address", agent.cluster_address()]);
+        }
+        until("the coordinator to serve", || agent.cluster_info());
         agent
     }
 
-    /// Starts a node and waits until `coordinator` shows it as up.
+    /// Runs `bargee node token create` with `options`, and returns the join token.
+    pub fn token(&self, coordinator: &Agent, options: &[&str]) -> String {
+        coordinator.ok(&[&["node", "token", "create"], options].concat()).trim().to_owned()
+    }
+
+    /// Starts a node, joins it, and waits until `coordinator` shows it as up.
     pub fn node(&self, coordinator: &Agent) -> Agent {
+        self.start_node(coordinator, self.agent("node"))
+    }
+
+    /// Like [`Self::node`], for a node that reaches the coordinators through `link`.
+    pub fn node_behind(&self, coordinator: &Agent, link: &Link) -> Agent {
         let mut agent = self.agent("node");
+        agent.set_link(link);
+        self.start_node(coordinator, agent)
+    }
+
+    /// Like [`Self::node`], for an agent from [`Self::agent`].
+    pub fn start_node(&self, coordinator: &Agent, mut agent: Agent) -> Agent {
         agent.start();
+        agent.ok(&["join", &self.token(coordinator, &["--name", agent.node()])]);
         coordinator.until_node(&agent, NodeState::Up);
         agent
     }
 }
 
-pub fn store_kind() -> StoreKind {
+/// Returns the store that `BARGEE_TEST_STORE` selects, or `None` for SQLite.
+fn store_kind() -> Option<StoreKind> {
     match env::var("BARGEE_TEST_STORE").as_deref() {
-        Ok("etcd") | Err(_) => StoreKind::Etcd,
-        Ok("redis") => StoreKind::Redis,
-        Ok(other) => panic!("BARGEE_TEST_STORE must be etcd or redis, not {other}"),
+        Ok("sqlite") | Err(_) => None,
+        Ok("etcd") => Some(StoreKind::Etcd),
+        Ok("redis") => Some(StoreKind::Redis),
+        Ok(other) => panic!("BARGEE_TEST_STORE must be sqlite, etcd or redis, not {other}"),
     }
+}
+
+/// Like [`support::until`], but in real time it also allows for the period after a coordinator's
+/// start in which no node is marked down.
+pub fn until<T>(description: impl Display, poll: impl FnMut() -> Option<T>) -> T {
+    let grace = Duration::from(ClusterTiming::DEFAULT.reconnect_grace);
+    let deadline = if timing::is_real_time() { DEADLINE + grace } else { DEADLINE };
+    support::within(deadline, description, poll)
 }
 
 /// Returns a long-running workload that is placed on `node`.
@@ -128,6 +197,22 @@ pub fn cut_power(node: &mut Agent) {
 /// The cluster API of an agent with the coordinator role. A read that returns an `Option` returns
 /// `None` while the coordinator is not serving.
 impl Agent {
+    /// Returns the address at which this coordinator accepts nodes and other coordinators.
+    pub fn cluster_address(&self) -> &str {
+        self.env("BARGEE_CLUSTER_ADVERTISE").unwrap()
+    }
+
+    pub fn set_cluster_address(&mut self, address: &str) {
+        self.set_env("BARGEE_CLUSTER_LISTEN", address);
+        self.set_env("BARGEE_CLUSTER_ADVERTISE", address);
+    }
+
+    /// Makes the addresses of `coordinators` the cluster's public addresses.
+    pub fn publish(&self, coordinators: &[&Agent]) {
+        let options = coordinators.iter().flat_map(|agent| ["--address", agent.cluster_address()]);
+        self.ok(&["cluster", "update"].into_iter().chain(options).collect::<Vec<_>>());
+    }
+
     /// Runs `bargee deploy --cluster` and returns once the manifests are accepted.
     pub fn deploy_to_cluster(&self, manifests: &[Manifest]) {
         self.deploy_with(&["--cluster"], manifests).expect(0, &["deploy"]);
