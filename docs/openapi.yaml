@@ -5324,7 +5324,7 @@ components:
           allOf:
             - $ref: "#/components/schemas/NodeResources"
         engineCheckError:
-          description: Why `engineCheck` is missing, for example because the node has no API address.
+          description: Why `engineCheck` is missing, for example because the node is down.
           type: string
         fixed:
           description: >-

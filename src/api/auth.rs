@@ -32,6 +32,11 @@ pub enum Listener {
     /// The loopback port of a `bargee ui` process, which any local user can connect to. Its
     /// connections arrive on the Unix socket, but serve only the dashboard.
     UiProxy(ProxyId),
+    /// A stream that this node has opened to a coordinator, which TLS has authenticated.
+    Coordinator {
+        /// The `cluster.remoteExec` setting.
+        remote_exec: bool,
+    },
 }
 
 /// The client that made an API request, as identified by authentication.
@@ -141,6 +146,10 @@ impl AccessControl {
         listener: Listener,
         route: Option<&Route>,
     ) -> ApiResult<Principal> {
+        if let Listener::Coordinator { remote_exec } = listener {
+            check_proxied(route, remote_exec)?;
+            return Ok(Principal::new(listener, Role::Proxy));
+        }
         self.check_host(head)?;
         let is_from_web_page = head.initiator != Initiator::NoWebPage;
         let is_dashboard = matches!(listener, Listener::UiProxy(_))
@@ -157,11 +166,6 @@ impl AccessControl {
         let principal = self.authenticate(head.authorization.as_deref(), listener)?;
         if principal.role >= route.map_or(Role::ReadOnly, |route| self.required_role(route)) {
             return Ok(principal);
-        }
-        if principal.role == Role::Proxy {
-            let text = "this token is only for the logs, output and exec of cluster workloads";
-            let is_allowed = route.is_some_and(is_proxied);
-            return is_allowed.then_some(principal).ok_or(ApiError::new(Code::Forbidden, text));
         }
         if principal.role == Role::Anonymous {
             let text = "authentication required: send `Authorization: Bearer TOKEN` with a token \
@@ -250,15 +254,21 @@ impl AccessControl {
     }
 }
 
-/// Returns true if coordinators use `route` on a node. The handlers of these routes show a client
-/// with [`Role::Proxy`] only cluster workloads.
-fn is_proxied(route: &Route) -> bool {
+/// Fails unless a coordinator may use `route` on this node. The handlers of these routes show a
+/// client with [`Role::Proxy`] only cluster workloads.
+fn check_proxied(route: Option<&Route>, remote_exec: bool) -> ApiResult<()> {
     use {Route::*, StreamingRoute::*, UnaryRoute::*};
-    matches!(
-        route,
-        Streaming(Logs(_) | Output { .. } | Exec(_))
-            | Unary(ListSessions(_) | EndSession { .. } | ShowNodeResources)
-    )
+    let text = match route {
+        Some(Streaming(Logs(_) | Output { .. }) | Unary(ShowNodeResources)) => return Ok(()),
+        Some(Streaming(Exec(_)) | Unary(ListSessions(_) | EndSession { .. })) => {
+            if remote_exec {
+                return Ok(());
+            }
+            "exec through a coordinator is disabled by cluster.remoteExec; run it on the device"
+        }
+        _ => "a coordinator may only request the logs, output and exec of cluster workloads",
+    };
+    Err(ApiError::new(Code::Forbidden, text))
 }
 
 impl State {

@@ -1,7 +1,9 @@
 //! The roles that the agent has in a cluster, which decide the routes that the API serves.
 
+use std::sync::Arc;
+
+use crate::cluster::NodeStreams;
 use crate::cluster::coordinator::Coordinator;
-use crate::os::tls::ClientOptions;
 
 /// The agent's cluster roles and cluster store settings, as the API server needs them.
 #[derive(Clone)]
@@ -15,8 +17,8 @@ pub struct ClusterOptions {
     pub is_node: bool,
     /// The agent's coordinator role, which serves the routes under `/v1/cluster`.
     pub coordinator: Option<Coordinator>,
-    /// The TLS settings with which the coordinator connects to nodes that have an `https` address.
-    pub proxy_tls: ClientOptions,
+    /// Opens streams to nodes, if the agent has the coordinator role.
+    pub streams: Option<Arc<dyn NodeStreams>>,
 }
 
 /// Returns true if an agent with these options runs workloads, as every agent outside a cluster

@@ -126,9 +126,11 @@ impl BodyWriter<'_> {
 
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
         // Writes to a client on the Unix socket have no timeout: its output may go to a pager,
-        // which can pause for any length of time.
-        let is_local = self.context.principal.listener == Listener::Unix;
-        let timeout_ms = if is_local { u64::MAX } else { limits::WRITE_TIMEOUT_MS };
+        // which can pause for any length of time. A coordinator applies the timeout of its client.
+        let timeout_ms = match self.context.principal.listener {
+            Listener::Unix | Listener::Coordinator { .. } => u64::MAX,
+            Listener::Tcp | Listener::UiProxy(_) => limits::WRITE_TIMEOUT_MS,
+        };
         let _writing = self.writing.lock();
         self.context.connection.send_with_timeout(bytes, timeout_ms)
     }

@@ -40,6 +40,7 @@ use self::backend::Backend;
 pub use self::cluster::ClusterOptions;
 pub use self::convert::cluster::details::cluster_details;
 pub use self::route::parse::parse_route;
+pub use self::server::coordinator_streams::CoordinatorStreams;
 use self::server::handoff::AcceptorHandle;
 use self::server::tiny_http::TinyHttpServer;
 use self::server::{acceptor, pool};
@@ -64,6 +65,8 @@ pub struct ServerOptions {
     pub debug: bool,
     /// The agent's cluster roles and cluster store settings. `None` for a standalone agent.
     pub cluster: Option<ClusterOptions>,
+    /// The handle through which the node role passes its streams to the server.
+    pub coordinator_streams: CoordinatorStreams,
 }
 
 /// A running API server.
@@ -78,7 +81,7 @@ pub struct Server {
 /// Starts the API server. Fails if a thread cannot be spawned or the internal socket cannot be
 /// created.
 pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Server> {
-    let ServerOptions { local, network, tls, private_dir, access, debug, cluster } = options;
+    let ServerOptions { local, network, tls, private_dir, access, debug, cluster, .. } = options;
     let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private_dir)?);
     let (quotas, sessions) = Default::default();
     let state = Arc::new(ApiState {
@@ -92,6 +95,7 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
         quotas,
         sessions,
     });
+    options.coordinator_streams.bind(&state);
     let new_guard = || {
         let (alive, exited) = crossbeam_channel::bounded(0);
         (ThreadGuard { state: Arc::clone(&state), _alive: alive }, exited)

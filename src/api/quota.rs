@@ -117,7 +117,7 @@ impl Quotas {
             }
             (Some(Route::Ui(_)), Role::Anonymous) => match client.listener {
                 Listener::UiProxy(_) => &[&self.ui_proxy_logins],
-                Listener::Unix | Listener::Tcp => &[&self.logins],
+                Listener::Unix | Listener::Tcp | Listener::Coordinator { .. } => &[&self.logins],
             },
             (Some(Route::Streaming(_)), Role::Admin | Role::Proxy) => &[&self.streams],
             (Some(Route::Streaming(_)), _) => &[&self.read_only_streams, &self.streams],

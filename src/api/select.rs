@@ -40,8 +40,8 @@ impl Selectable for Arc<WorkloadStatus> {
     }
 }
 
-/// Returns the agent's workloads that a client with `role` may see. A coordinator that uses the
-/// node's proxy token sees only cluster workloads.
+/// Returns the agent's workloads that a client with `role` may see. A coordinator sees only
+/// cluster workloads.
 pub fn visible_workloads(backend: &dyn StatusReader, role: Role) -> Vec<Arc<WorkloadStatus>> {
     let mut workloads = backend.workloads();
     workloads.retain(|workload| role != Role::Proxy || workload.source == Source::Cluster);

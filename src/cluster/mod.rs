@@ -12,6 +12,9 @@ pub mod coordinator;
 pub mod lease;
 pub mod node;
 pub mod store;
+mod streams;
+
+pub use streams::{NodeStream, NodeStreams, StreamError};
 
 /// The clock and the random numbers of a node or coordinator.
 pub trait Platform: Send + Sync {

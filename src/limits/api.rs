@@ -52,9 +52,9 @@ pub const KEEP_ALIVE_PROBE_S: u32 = 30;
 /// How long the API's HTTP front end, which accepts client connections, waits for the response to a
 /// request that it forwarded to tiny_http.
 pub const PROXY_TIMEOUT_MS: u64 = 45_000;
-/// How long a coordinator waits for a connection to a node's API, and then for a response that is
-/// not a stream.
-pub const NODE_CALL_TIMEOUT_MS: u64 = 5_000;
+/// How long a coordinator waits for a node to connect and to send a response that is not a stream.
+/// That takes four round trips, each of which can take seconds and need retransmissions.
+pub const NODE_CALL_TIMEOUT_MS: u64 = 30_000;
 /// How long a coordinator keeps asking the nodes of a pool to check their containers' limits. The
 /// remaining nodes are skipped.
 pub const POOL_CHECK_TIMEOUT_MS: u64 = 15_000;

@@ -42,6 +42,24 @@ pub const CLUSTER_REPORT_INTERVAL_MS: u64 = 50;
 pub const COORDINATOR_STOP_MS: u64 = 3_000;
 /// The delay before a node first tries to reconnect to the cluster store. It doubles each time.
 pub const CLUSTER_RECONNECT_MS: u64 = 200;
+/// Maximum number of streams for `logs`, `exec` and `run` that a coordinator requests or forwards.
+pub const CLUSTER_STREAMS: usize = 128;
+/// Maximum number of one node's streams on a coordinator. Also the maximum number that a node is
+/// opening, and that it keeps open without a request in progress.
+pub const CLUSTER_STREAMS_PER_NODE: usize = 32;
+/// Interval at which a coordinator repeats its request for a stream.
+pub const CLUSTER_STREAM_REPEAT_MS: u64 = 10_000;
+/// How long a node waits for the request on a stream that it has opened.
+pub const CLUSTER_STREAM_REQUEST_MS: u64 = 45_000;
+/// How long a node keeps a stream open after its response. Closing it earlier could lose the end of
+/// the response, which may be waiting for a slow link or a pager.
+pub const CLUSTER_STREAM_LINGER_MS: u64 = 3_600_000;
+/// Number of unanswered TCP keepalive probes that end a stream. A lossy link often drops a few.
+pub const CLUSTER_STREAM_PROBES: u32 = 6;
+/// Interval at which a stopping coordinator checks whether its streams have finished.
+pub const CLUSTER_STREAM_DRAIN_POLL_MS: u64 = 50;
+/// Number of other coordinators' tickets that a coordinator remembers, to forward each only once.
+pub const CLUSTER_FORWARDED_TICKETS_KEPT: usize = 1_024;
 /// Maximum number of instance reports that a coordinator keeps for one node.
 pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
 /// Number of instances that `ps --cluster` reads from a coordinator's memory at a time. A page is

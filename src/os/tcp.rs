@@ -8,7 +8,7 @@ use nix::sys::socket::{
     self, AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt,
 };
 
-use crate::limits::KEEP_ALIVE_PROBE_S;
+use crate::limits::{CLUSTER_STREAM_PROBES, KEEP_ALIVE_PROBE_S};
 
 /// Listens on `address`, even if no network interface has that address yet. The network may come up
 /// long after the agent, which must not wait for it.
@@ -35,4 +35,11 @@ pub fn set_options(socket: &impl AsFd) -> nix::Result<()> {
     setsockopt(socket, sockopt::TcpKeepIdle, &KEEP_ALIVE_PROBE_S)?;
     setsockopt(socket, sockopt::TcpKeepInterval, &KEEP_ALIVE_PROBE_S)?;
     setsockopt(socket, sockopt::TcpKeepCount, &3)
+}
+
+/// Like [`set_options`], for a stream between a cluster node and a coordinator. The probes also
+/// keep the NAT mapping of an idle stream alive.
+pub fn set_stream_options(socket: &impl AsFd) -> io::Result<()> {
+    set_options(socket)?;
+    Ok(setsockopt(socket, sockopt::TcpKeepCount, &CLUSTER_STREAM_PROBES)?)
 }

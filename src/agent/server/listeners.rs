@@ -35,7 +35,17 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
     }
     let local = bind_unix_socket(&config.api_socket.value, group)?;
     let (private_dir, debug) = (config.data_dir.value.clone(), config.telemetry.debug.value);
-    Ok((ServerOptions { local, network, tls, private_dir, access, debug, cluster: None }, tokens))
+    let options = ServerOptions {
+        local,
+        network,
+        tls,
+        private_dir,
+        access,
+        debug,
+        cluster: None,
+        coordinator_streams: Default::default(),
+    };
+    Ok((options, tokens))
 }
 
 /// Returns the ID of the group that `api.group` names, or `None` if it is not set.

@@ -60,7 +60,7 @@ impl AccessControl {
             }
             (Login::Token(token), _) => {
                 let token = Sha256::digest(token.trim()).into();
-                let role = state.role_of(&token).filter(|role| *role >= Role::ReadOnly);
+                let role = state.role_of(&token);
                 let text = "unknown token; use one from api.tokenFile or api.readTokenFile";
                 let role = role.ok_or(rejected(text))?;
                 Principal { token: Some(token), ..Principal::new(listener, role) }
@@ -126,7 +126,9 @@ impl AccessControl {
         found.filter(|session| session.listener == listener).ok_or_else(|| {
             let hint = match listener {
                 Listener::UiProxy(_) => NEW_URL_HINT,
-                Listener::Unix | Listener::Tcp => "log in with an API token",
+                Listener::Unix | Listener::Tcp | Listener::Coordinator { .. } => {
+                    "log in with an API token"
+                }
             };
             ApiError::new(Code::Unauthenticated, format!("not logged in; {hint}"))
         })

@@ -6,7 +6,7 @@
 pub enum Role {
     /// An API client without a token. May only use the routes that the configuration makes public.
     Anonymous,
-    /// A coordinator with this node's proxy token. May only read the output of cluster workloads,
+    /// A coordinator on a stream of this node. May only read the output of cluster workloads,
     /// run commands in them, and check their resource limits.
     Proxy,
     /// An API client that may read status, but not the manifests or the output of workloads.

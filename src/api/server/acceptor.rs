@@ -162,8 +162,7 @@ impl Acceptor {
         self.spare_fd = open_spare_fd();
     }
 
-    /// Registers a client connection with epoll under a new key, and sets its deadline: the
-    /// keep-alive timeout if it is idle, or else the header timeout.
+    /// Registers a client connection with epoll under a new key, and sets its deadline.
     fn add(&mut self, mut pending: PendingConnection) {
         self.evict_if_full(pending.listener);
         if matches!(pending.phase, Phase::Closing { .. }) {
@@ -176,8 +175,14 @@ impl Acceptor {
         if self.handle().epoll.add(pending.connection.as_fd(), event).is_err() {
             return;
         }
-        let timeout_ms =
-            if phase == Phase::Idle { limits::KEEP_ALIVE_MS } else { limits::HEADER_TIMEOUT_MS };
+        let timeout_ms = match (phase, pending.listener) {
+            (Phase::Idle, _) => limits::KEEP_ALIVE_MS,
+            (Phase::ReadingHead, Listener::Coordinator { .. }) => limits::CLUSTER_STREAM_REQUEST_MS,
+            (Phase::Closing { .. }, Listener::Coordinator { .. }) => {
+                limits::CLUSTER_STREAM_LINGER_MS
+            }
+            _ => limits::HEADER_TIMEOUT_MS,
+        };
         pending.deadline_ms = clock::boot_ms() + timeout_ms;
         self.connections.insert(number, pending);
         match phase {
@@ -197,6 +202,7 @@ impl Acceptor {
             Listener::Unix => limits::MAX_IDLE_UNIX_CONNECTIONS,
             Listener::Tcp => limits::MAX_IDLE_TCP_CONNECTIONS,
             Listener::UiProxy(_) => limits::MAX_IDLE_UI_CONNECTIONS,
+            Listener::Coordinator { .. } => limits::CLUSTER_STREAMS_PER_NODE,
         };
         let waiting = || self.connections.iter().filter(|(_, other)| other.listener == listener);
         if waiting().count() < limit {

@@ -6,6 +6,7 @@
 //! response or forwards the request to tiny_http. The connection then returns to the acceptor.
 
 pub mod acceptor;
+pub mod coordinator_streams;
 pub mod handoff;
 pub mod pool;
 mod request;

@@ -262,7 +262,7 @@ pub struct ResourceCheck {
     /// --fix` on the node fixes the differences that it finds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine_check: Option<NodeResources>,
-    /// Why `engineCheck` is missing, for example because the node has no API address.
+    /// Why `engineCheck` is missing, for example because the node is down.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub engine_check_error: String,
     /// Whether the leader was asked to recompute the node's allocation from its assignments.

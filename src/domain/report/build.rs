@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Details, InstanceReport, InstanceStatus, NodeApi, NodeReport, ReportedCondition};
+use super::{Details, InstanceReport, InstanceStatus, NodeReport, ReportedCondition};
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::ids::{InstanceId, Source, WorkloadKey};
 use crate::domain::record::Desired;
@@ -74,7 +74,6 @@ pub fn node_report(
     workloads: &[Arc<WorkloadStatus>],
     version: &str,
     architecture: &str,
-    api: Option<NodeApi>,
 ) -> NodeReport {
     // Omit conditions about the cluster store connection: if the report can be written, they no
     // longer apply.
@@ -99,7 +98,6 @@ pub fn node_report(
         cpus: node.cluster.cpus,
         memory_bytes: node.cluster.memory_bytes,
         other_sources: other_sources(workloads),
-        api,
         applied_change: node.cluster.applied.as_ref().map(|applied| applied.change.clone()),
         conditions: engine.into_iter().chain(conditions).collect(),
     }

@@ -48,21 +48,10 @@ pub struct NodeReport {
     pub memory_bytes: u64,
     /// The resources taken by the node's local and manifests-directory workloads.
     pub other_sources: Allocation,
-    /// How a coordinator reaches the node for `logs` and `exec`, if it can.
-    pub api: Option<NodeApi>,
     /// The ID of the last change to its assignments that the node has durably applied.
     pub applied_change: Option<Token>,
     /// The node's active conditions.
     pub conditions: Vec<ReportedCondition>,
-}
-
-/// The API of a node, for the coordinator's proxy.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct NodeApi {
-    /// The node's advertised address, as `host:port` or as an `http` or `https` URL.
-    pub address: String,
-    /// A bearer token that the node accepts only for the routes that coordinators proxy.
-    pub token: String,
 }
 
 /// A condition of a node or of the cluster.

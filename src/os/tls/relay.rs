@@ -2,6 +2,7 @@
 //! and one end of a socket pair, so the user of the other end can poll it, shut it down, and read
 //! and write from different threads.
 
+use std::any::Any;
 use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd;
@@ -49,15 +50,36 @@ impl RelayThread {
     /// socket for its plaintext. If the thread is too far behind, that socket is already closed.
     pub fn add(&self, tls: Connection, network: TcpStream) -> io::Result<UnixStream> {
         let (local, plain) = UnixStream::pair()?;
+        self.attach(tls, network, local, Box::new(()))?;
+        Ok(plain)
+    }
+
+    /// Relays between a TLS connection and `local`, and drops `guard` when either has ended. With
+    /// the result of [`Self::add`] as `local`, this joins two TLS connections.
+    pub fn attach(
+        &self,
+        tls: Connection,
+        network: TcpStream,
+        local: UnixStream,
+        guard: Box<dyn Any + Send>,
+    ) -> io::Result<()> {
         local.set_nonblocking(true)?;
         network.set_nonblocking(true)?;
         let (is_receiving, is_sending) = (true, true);
-        let relay = Relay { tls, network, local, is_receiving, is_sending, closing_until_ms: None };
+        let relay = Relay {
+            tls,
+            network,
+            local,
+            is_receiving,
+            is_sending,
+            closing_until_ms: None,
+            _guard: guard,
+        };
         if self.new_relays.try_send(relay).is_ok() {
             // A write that would block means that a wakeup is already pending.
             let _ = (&self.wakeup).write(&[0]);
         }
-        Ok(plain)
+        Ok(())
     }
 }
 
@@ -109,6 +131,7 @@ struct Relay {
     /// Set once the plain socket is closed: the time on the boot clock at which the data that the
     /// TLS peer has still not read is discarded.
     closing_until_ms: Option<u64>,
+    _guard: Box<dyn Any + Send>,
 }
 
 impl Relay {

@@ -164,13 +164,11 @@ fn cookie_is_named_after_the_port_and_is_secure_only_over_tls() {
 #[test]
 fn login_needs_an_admin_or_read_only_token_in_json_from_the_own_origin() {
     let server = server();
-    server.access.set_tokens(Role::Proxy, &["for-coordinators".to_owned()]);
     for (token, read_only) in [(ADMIN_TOKEN, false), (READ_ONLY_TOKEN, true)] {
         assert_eq!(log_in(server.address, &json!({"token": token})).json()["readOnly"], read_only);
     }
     for (login, status) in [
         (json!({"token": "wrong"}), 401),
-        (json!({"token": "for-coordinators"}), 401),
         (json!({"code": ADMIN_TOKEN}), 401),
         (json!({}), 400),
         (json!({"token": "x".repeat(limits::LOGIN_BODY_BYTES)}), 413),

@@ -636,6 +636,7 @@ pub struct TestServer {
     pub socket: PathBuf,
     pub address: SocketAddr,
     pub access: Arc<AccessControl>,
+    pub coordinator_streams: api::CoordinatorStreams,
     server: Option<Server>,
     /// The directory that holds the test API server's sockets, deleted on drop.
     _directory: tempfile::TempDir,
@@ -677,6 +678,7 @@ fn start(
     access.set_tokens(Role::Admin, &[ADMIN_TOKEN.to_owned()]);
     access.set_tokens(Role::ReadOnly, &[READ_ONLY_TOKEN.to_owned()]);
     let private = directory.path().to_owned();
+    let coordinator_streams = api::CoordinatorStreams::default();
     let setup = ServerOptions {
         local,
         network: Some(network),
@@ -685,9 +687,18 @@ fn start(
         access: access.clone(),
         debug: false,
         cluster,
+        coordinator_streams: coordinator_streams.clone(),
     };
     let server = api::serve(setup, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
-    TestServer { fake, socket, address, access, server: Some(server), _directory: directory }
+    TestServer {
+        fake,
+        socket,
+        address,
+        access,
+        coordinator_streams,
+        server: Some(server),
+        _directory: directory,
+    }
 }
 
 impl TestServer {

@@ -98,7 +98,8 @@ pub fn streaming(
     use ClusterStream::*;
     Feature::Cluster.require()?;
     let (options, coordinator) = require_coordinator(context.state.cluster.as_ref())?;
-    let client = node_client::NodeClient { context, coordinator, tls: &options.proxy_tls };
+    let streams = options.streams.as_deref();
+    let client = node_client::NodeClient { context, coordinator, streams };
     let reply = match route {
         ListAllInstances(filter, node) => {
             return workloads::list_all(context, coordinator, &filter, node.as_ref());

@@ -1,8 +1,9 @@
-//! Sends a request to the API that a node advertises, on behalf of a coordinator's client.
+//! Sends a request to a node's API over a stream, on behalf of a coordinator's client.
 //!
-//! Neither the node's address nor its response is trusted. None of the client's HTTP headers reach
-//! the node, and none of the node's reach the client.
+//! The node's response is not trusted. None of the client's HTTP headers reach the node, and none
+//! of the node's reach the client.
 
+use std::any::Any;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -18,14 +19,11 @@ use crate::api::http::connection::Connection;
 use crate::api::http::head::BodyLength;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
+use crate::cluster::{NodeStream, NodeStreams, StreamError};
 use crate::domain::coordinator::view::{ClusterView, NodeState};
 use crate::domain::ids::NodeName;
-use crate::domain::report::NodeApi;
 use crate::limits;
 use crate::os::clock;
-use crate::os::http::remote::{Remote, RemoteUrl};
-use crate::os::http::unix::Endpoint;
-use crate::os::tls::{self, ClientOptions};
 use crate::util::untrusted;
 
 /// An HTTP client with which a coordinator calls the APIs of nodes while it serves one request.
@@ -33,7 +31,7 @@ use crate::util::untrusted;
 pub struct NodeClient<'a> {
     pub context: &'a RequestContext<'a>,
     pub coordinator: &'a Coordinator,
-    pub tls: &'a ClientOptions,
+    pub streams: Option<&'a dyn NodeStreams>,
 }
 
 /// A request to a node.
@@ -51,12 +49,24 @@ impl<'a> NodeRequest<'a> {
     pub fn get(target: &'a str) -> Self {
         Self { method: "GET", target, ..Self::default() }
     }
+
+    fn to_bytes(self) -> Vec<u8> {
+        let Self { method, target, json, upgrade } = self;
+        let head = format!(
+            "{method} {target} HTTP/1.1\r\nHost: node\r\nConnection: {}\r\n\
+             Content-Length: {}\r\n\r\n",
+            if upgrade { "Upgrade\r\nUpgrade: tcp" } else { "close" },
+            json.len()
+        );
+        [head.as_bytes(), json].concat()
+    }
 }
 
 /// A node's response, whose body has yet to be read. Dropping it closes the connection.
 pub struct NodeResponse<'a> {
     pub connection: Arc<Connection>,
     body: BodyReader<BufReader<NodeReader<'a>>>,
+    _guard: Box<dyn Any + Send>,
 }
 
 /// Reads from a node until the client's request is canceled or the node goes down.
@@ -88,79 +98,62 @@ impl<'a> NodeClient<'a> {
         timeout_ms: u64,
         is_stream: bool,
     ) -> ApiResult<NodeResponse<'a>> {
-        let connection = self.connect_and_write(node, request)?;
+        let deadline_ms = clock::boot_ms() + timeout_ms;
+        let NodeStream { socket, guard } = self.connect(node, deadline_ms)?;
+        let connection = Arc::new(Connection::new(socket.into()));
+        let sent = connection.send_with_timeout(&request.to_bytes(), limits::NODE_CALL_TIMEOUT_MS);
+        sent.map_err(|error| failed(node, &error))?;
         let mut reader = BufReader::new(NodeReader {
             client: self,
             node: node.clone(),
             connection: Arc::clone(&connection),
-            deadline_ms: clock::boot_ms() + timeout_ms,
+            deadline_ms,
         });
         let (status, length) = read_head(&mut reader).map_err(|error| failed(node, &error))?;
         let is_success = status == if request.upgrade { 101 } else { 200 };
         if is_success && is_stream {
             reader.get_mut().deadline_ms = u64::MAX;
         }
-        let mut response = NodeResponse { connection, body: BodyReader::new(reader, length) };
+        let body = BodyReader::new(reader, length);
+        let mut response = NodeResponse { connection, body, _guard: guard };
         if is_success {
             return Ok(response);
         }
         let body = response.read_json::<wire::ErrorBody>();
         let message =
             body.map_or_else(|_| format!("HTTP status {status}"), |one| one.error.message);
-        // A rejection of the proxy token must not look like a rejection of the client's token.
-        let codes = [Code::InvalidArgument, Code::NotFound, Code::Conflict, Code::DeadlineExceeded];
+        // A node must not be able to make the client think that its token was rejected.
+        let codes = [
+            Code::InvalidArgument,
+            Code::Forbidden,
+            Code::NotFound,
+            Code::Conflict,
+            Code::DeadlineExceeded,
+        ];
         let code = codes.into_iter().find(|code| code.status() == status);
         Err(ApiError::new(code.unwrap_or(Code::Unavailable), format!("node {node}: {message}")))
     }
 
-    fn connect_and_write(
-        self,
-        node: &NodeName,
-        request: NodeRequest,
-    ) -> ApiResult<Arc<Connection>> {
-        let NodeApi { address, token } = self.coordinator.read(|view| node_api(view, node))??;
-        let url = RemoteUrl::parse(&address).map_err(|rule| {
-            ApiError::conflict(format!("node {node} advertises an invalid API address: {rule}"))
-        })?;
-        let remote = Remote::new(url, Some(&token), self.tls).map_err(|e| failed(node, &e))?;
-        let timeout = Duration::from_millis(limits::NODE_CALL_TIMEOUT_MS);
-        let stream = remote.open(timeout).map_err(|error| failed(node, &error))?;
-        let NodeRequest { method, target, json, upgrade } = request;
-        let head = format!(
-            "{method} {target} HTTP/1.1\r\n{}Connection: {}\r\nContent-Length: {}\r\n\r\n",
-            remote.header_lines(),
-            if upgrade { "Upgrade\r\nUpgrade: tcp" } else { "close" },
-            json.len()
-        );
-        let connection = Connection::new(stream.into());
-        let bytes = [head.as_bytes(), json].concat();
-        let sent = connection.send_with_timeout(&bytes, limits::NODE_CALL_TIMEOUT_MS);
-        sent.map(|()| Arc::new(connection)).map_err(|error| failed(node, &error))
+    fn connect(self, node: &NodeName, deadline_ms: u64) -> ApiResult<NodeStream> {
+        self.coordinator.read(|view| require_connected(view, node))??;
+        let streams = self.streams.ok_or_else(|| failed(node, &StreamError::NoAuthority))?;
+        let opened = streams.open(node, &self.context.connection.cancel, deadline_ms);
+        opened.map_err(|error| failed(node, &error))
     }
 }
 
-/// Returns the address and token of a node's API. Fails if the node is down or advertises none.
-fn node_api(view: &ClusterView, name: &NodeName) -> ApiResult<NodeApi> {
+fn require_connected(view: &ClusterView, name: &NodeName) -> ApiResult<()> {
     let node = view.nodes().get(name);
-    let Some(node) = node.filter(|node| node.is_connected()) else {
-        let is_down = node.is_none_or(|node| node.state() == NodeState::Down);
-        let problem = if is_down { "is down" } else { "has no connected agent" };
-        return Err(ApiError::unavailable(format!("node {name} {problem}")));
-    };
-    node.report.as_ref().and_then(|report| report.api.clone()).ok_or_else(|| {
-        ApiError::conflict(format!(
-            "node {name} has no API address; set api.listen and cluster.advertise on it, or run \
-             the command on the node"
-        ))
-    })
+    if node.is_some_and(|node| node.is_connected()) {
+        return Ok(());
+    }
+    let is_down = node.is_none_or(|node| node.state() == NodeState::Down);
+    let problem = if is_down { "is down" } else { "has no connected agent" };
+    Err(ApiError::unavailable(format!("node {name} {problem}")))
 }
 
 fn failed(node: &NodeName, cause: &dyn std::fmt::Display) -> ApiError {
-    let mut message = untrusted::text(&format!("failed to reach node {node}: {cause}"));
-    if tls::is_unknown_ca(&message) {
-        message += "; add the CA of the node's api.certFile to the coordinator's cluster.caFile";
-    }
-    ApiError::unavailable(message)
+    ApiError::unavailable(untrusted::text(&format!("failed to reach node {node}: {cause}")))
 }
 
 /// Reads an HTTP status line and headers, and returns the status and the length of the body.

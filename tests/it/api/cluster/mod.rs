@@ -18,7 +18,7 @@ use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::{EngineKind, InstanceId, NodeName, Token, WorkloadKey};
 use bargee::domain::record::Desired;
 use bargee::domain::report::{
-    Details, Heartbeat, InstanceReport, InstanceStatus, NodeApi, NodeReport, UpdateState,
+    Details, Heartbeat, InstanceReport, InstanceStatus, NodeReport, UpdateState,
 };
 use bargee::domain::status::{Reason, RolloutPhase};
 use bargee::domain::time::{Millis, Now};
@@ -59,6 +59,7 @@ pub struct Cluster {
     pub server: TestServer,
     pub store: MemoryStore,
     role: Arc<Mutex<CoordinatorLoop>>,
+    streams: Arc<proxy::FakeStreams>,
 }
 
 fn node_name(name: &str) -> NodeName {
@@ -71,7 +72,7 @@ fn options() -> ClusterOptions {
         identifier: "1d".into(),
         is_node: true,
         coordinator: None,
-        proxy_tls: Default::default(),
+        streams: None,
     }
 }
 
@@ -91,17 +92,22 @@ impl Cluster {
         let platform = Arc::new(TickingPlatform { inner, role: OnceLock::new() });
         let (client, timing) = (Arc::new(store.clone()), ClusterTiming::DEFAULT);
         let role = CoordinatorLoop::new(client, platform.clone(), "c1:7373".into(), timing);
-        let cluster =
-            ClusterOptions { is_node: false, coordinator: Some(role.handle()), ..options() };
+        let streams = Arc::new(proxy::FakeStreams::default());
+        let cluster = ClusterOptions {
+            is_node: false,
+            coordinator: Some(role.handle()),
+            streams: Some(streams.clone()),
+            ..options()
+        };
         let role = Arc::new(Mutex::new(role));
         platform.role.get_or_init(|| Arc::downgrade(&role));
         let fake = FakeBackend::new();
         fake.set(|state| state.status = Default::default());
-        Self { server: serve_in_cluster(fake, cluster), store, role }
+        Self { server: serve_in_cluster(fake, cluster), store, role, streams }
     }
 
     /// Returns a cluster whose coordinator is the leader, and whose `nodes` are up, have the label
-    /// `site=oslo`, and advertise no API address.
+    /// `site=oslo`, and open no streams.
     pub fn with_nodes(nodes: &[&str]) -> Self {
         let cluster = Self::starting();
         cluster.settle();
@@ -180,11 +186,6 @@ impl Cluster {
         edit(&mut report);
         self.store.put(Entry::json(&key, &report));
         self.settle();
-    }
-
-    fn advertise(&self, node: &str, address: &str, token: &str) {
-        let api = NodeApi { address: address.into(), token: token.into() };
-        self.edit_node_report(node, |report| report.api = Some(api));
     }
 
     pub fn expire_heartbeat(&self, node: &str) {

@@ -64,7 +64,10 @@ fn resource_check_finds_and_fixes_a_wrong_allocation() {
     let check = cluster.get("/nodes/n1/resources");
     assert_eq!(check["differences"], json!([]));
     assert_eq!(check["resources"]["allocatedMemory"], 64 << 20);
-    assert!(check["engineCheckError"].as_str().unwrap().contains("has no API address"), "{check}");
+    assert!(
+        check["engineCheckError"].as_str().unwrap().contains("failed to reach node"),
+        "{check}"
+    );
 }
 
 #[test]

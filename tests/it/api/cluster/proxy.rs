@@ -1,45 +1,69 @@
 //! Tests the logs, exec and output requests that a coordinator forwards to a node, and what the
-//! node allows the coordinator's proxy token to do.
+//! node allows a coordinator to do.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 
-use bargee::api::backend::role::Role;
-use bargee::domain::ids::Source;
+use bargee::cluster::{NodeStream, NodeStreams, StreamError};
+use bargee::domain::ids::{NodeName, Source};
 use bargee::domain::runtime::Output;
 use bargee::domain::status::State;
+use bargee::os::cancel::Cancel;
+use crossbeam_channel::Receiver;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::{Cluster, manifest, options};
 use crate::api::http::Connection;
 use crate::api::openapi::operations;
 use crate::support::fake_backend::{
-    DB, FakeBackend, TestServer, WEB, modified, serve_in_cluster, view,
+    ADMIN_TOKEN, DB, FakeBackend, TestServer, WEB, modified, serve_in_cluster, view,
 };
 
-const PROXY_TOKEN: &str = "only-for-the-proxy";
+type ServeStream = Box<dyn Fn(UnixStream) + Send>;
+
+/// Opens streams as socket pairs. Without a function that takes the node's end, no node answers.
+#[derive(Default)]
+pub(super) struct FakeStreams(Mutex<Option<ServeStream>>);
+
+impl NodeStreams for FakeStreams {
+    fn open(&self, _: &NodeName, _: &Cancel, _: u64) -> Result<NodeStream, StreamError> {
+        let (socket, node) = UnixStream::pair()?;
+        self.0.lock().as_ref().ok_or(StreamError::TimedOut)?(node);
+        Ok(NodeStream { socket, guard: Box::new(()) })
+    }
+}
 
 /// Returns the API of a node with the cluster workload `shop/web` and the local workload `shop/db`.
 fn node() -> TestServer {
     let web = modified(view("shop", "web", WEB), |status| status.source = Source::Cluster);
     let mut workloads = [web, view("shop", "db", DB)];
     workloads.iter_mut().for_each(|status| status.container.limits.pids = Some(9));
-    let node = serve_in_cluster(FakeBackend::new().with(workloads), options());
-    node.access.set_tokens(Role::Proxy, &[PROXY_TOKEN.to_owned()]);
-    node
+    serve_in_cluster(FakeBackend::new().with(workloads), options())
 }
 
-/// Returns a cluster in which `shop/web` runs on the node `n1`, which advertises `address`.
-fn cluster_with(address: impl ToString) -> Cluster {
+fn served_by(node: &TestServer, remote_exec: bool) -> ServeStream {
+    let api = node.coordinator_streams.clone();
+    Box::new(move |socket| api.serve(socket, remote_exec))
+}
+
+/// Like [`cluster_with`], for a test that plays the node on the streams from the channel.
+fn cluster_with_raw_node() -> (Cluster, Receiver<UnixStream>) {
+    let (sender, streams) = crossbeam_channel::unbounded();
+    (cluster_with(Box::new(move |socket| sender.send(socket).unwrap())), streams)
+}
+
+/// Returns a cluster in which `shop/web` runs on the node `n1`, whose streams go to `serve`.
+fn cluster_with(serve: ServeStream) -> Cluster {
     let cluster = Cluster::with_nodes(&["n1"]);
-    cluster.advertise("n1", &address.to_string(), PROXY_TOKEN);
+    *cluster.streams.0.lock() = Some(serve);
     cluster.deploy("web", "node=n1");
     cluster.report("n1", |_| {});
     cluster
 }
 
 /// Reads from `stream` until it has received `end`, and returns everything up to there.
-fn read_until(stream: &mut TcpStream, end: &str) -> String {
+fn read_until(stream: &mut UnixStream, end: &str) -> String {
     let (mut text, mut byte) = (String::new(), [0]);
     while !text.ends_with(end) {
         stream.read_exact(&mut byte).unwrap();
@@ -52,7 +76,7 @@ fn read_until(stream: &mut TcpStream, end: &str) -> String {
 fn followed_log_is_cut_off_when_the_node_goes_down() {
     let (node, (log, pieces)) = (node(), crossbeam_channel::unbounded());
     node.fake.set(|state| state.streams.log = Some(pieces));
-    let cluster = cluster_with(node.address);
+    let cluster = cluster_with(served_by(&node, true));
     let mut stream = cluster.send("GET", "/ms/web/logs?follow&tail=5", "", "");
     assert_eq!(stream.head().status, 200);
     log.send(b"one\n".to_vec()).unwrap();
@@ -70,7 +94,7 @@ fn followed_log_is_cut_off_when_the_node_goes_down() {
 fn exec_session_can_be_listed_and_ended() {
     let (node, (process, output)) = (node(), crossbeam_channel::unbounded());
     node.fake.set(|state| state.streams.command = Some(output));
-    let cluster = cluster_with(node.address);
+    let cluster = cluster_with(served_by(&node, true));
     assert_eq!(cluster.call("POST", "/ms/web/exec/sessions", "{}").status, 400);
     let mut stream = cluster.send("POST", "/ms/web/exec/sessions", "", r#"{"command":["top"]}"#);
     assert_eq!(stream.head().status, 200);
@@ -84,15 +108,27 @@ fn exec_session_can_be_listed_and_ended() {
 }
 
 #[test]
+fn node_without_remote_exec_refuses_exec_but_serves_logs() {
+    let node = node();
+    let cluster = cluster_with(served_by(&node, false));
+    for (method, path, body) in
+        [("POST", "", r#"{"command":["ls"]}"#), ("GET", "", ""), ("DELETE", "/1", "")]
+    {
+        let response = cluster.call(method, &format!("/ms/web/exec/sessions{path}"), body);
+        assert_eq!(response.status, 403, "{response:?}");
+    }
+    assert_eq!(cluster.send("GET", "/ms/web/logs", "", "").head().status, 200);
+}
+
+#[test]
 fn upgraded_exec_is_relayed_both_ways_without_the_headers_of_either_side() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let cluster = cluster_with(listener.local_addr().unwrap());
+    let (cluster, streams) = cluster_with_raw_node();
     let headers = "Connection: Upgrade\r\nUpgrade: tcp\r\nX-Client: 1\r\n";
     let mut client = cluster.send("POST", "/ms/web/exec/sessions", headers, "{body}");
-    let mut node = listener.accept().unwrap().0;
+    let mut node = streams.recv().unwrap();
     let request = read_until(&mut node, "{body}");
     assert!(request.starts_with("POST /v1/ms/shop%2Fweb/exec/sessions "), "{request}");
-    assert!(request.contains(PROXY_TOKEN) && request.contains("Upgrade: tcp"), "{request}");
+    assert!(request.contains("Upgrade: tcp"), "{request}");
     assert!(!request.contains("X-Client"), "{request}");
 
     node.write_all(b"HTTP/1.1 101 Switching Protocols\r\nX-Node: 1\r\n\r\noutput\n").unwrap();
@@ -106,22 +142,11 @@ fn upgraded_exec_is_relayed_both_ways_without_the_headers_of_either_side() {
 }
 
 #[test]
-fn bad_addresses_tokens_and_responses_are_errors_of_the_node() {
-    let node = node();
-    let (cluster, address) = (cluster_with(node.address), node.address.to_string());
-    let logs = |address: &str, token: &str| {
-        cluster.advertise("n1", address, token);
-        cluster.call("GET", "/ms/web/logs", "")
-    };
-    assert_eq!(logs(&format!("{address}\r\nX: 1"), PROXY_TOKEN).status, 409);
-    assert_eq!(logs(&address, &format!("{PROXY_TOKEN}\r\nX: 1")).status, 503);
-    assert_eq!(logs(&address, "wrong").status, 503, "a 401 would blame the client's token");
-
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    cluster.advertise("n1", &listener.local_addr().unwrap().to_string(), PROXY_TOKEN);
+fn bad_responses_are_errors_of_the_node() {
+    let (cluster, streams) = cluster_with_raw_node();
     let respond = |response: &str| {
         let mut client = cluster.send("GET", "/ms/web/logs", "", "");
-        let mut node = listener.accept().unwrap().0;
+        let mut node = streams.recv().unwrap();
         read_until(&mut node, "\r\n\r\n");
         node.write_all(response.as_bytes()).unwrap();
         drop(node);
@@ -131,9 +156,8 @@ fn bad_addresses_tokens_and_responses_are_errors_of_the_node() {
     let body = r#"{"error":{"code":"CONFLICT","message":"\u001b[2J"}}"#;
     let error = respond(&format!("HTTP/1.1 409 X\r\nContent-Length: {}\r\n\r\n{body}", body.len()));
     assert_eq!((error.status, error.message()), (409, "node n1: ?[2J".to_owned()));
-
-    cluster.edit_node_report("n1", |report| report.api = None);
-    assert!(cluster.call("GET", "/ms/web/logs", "").message().contains("has no API address"));
+    let unauthorized = respond("HTTP/1.1 401 X\r\nContent-Length: 0\r\n\r\n");
+    assert_eq!(unauthorized.status, 503, "a 401 would blame the client's token");
 }
 
 #[test]
@@ -146,7 +170,7 @@ fn output_of_a_job_waits_for_its_node() {
     });
     node.fake.set(|state| state.views = vec![finished.into()]);
     let cluster = Cluster::with_nodes(&["n1"]);
-    cluster.advertise("n1", &node.address.to_string(), PROXY_TOKEN);
+    *cluster.streams.0.lock() = Some(served_by(&node, true));
     let job = manifest("web", "restart: {policy: never}");
     let run = || cluster.change("POST", "/deploy/microservices:run?id=a1", &job)["items"][0].take();
     assert_eq!(run()["uid"], run()["uid"]);
@@ -166,17 +190,20 @@ fn output_of_a_job_waits_for_its_node() {
 #[test]
 fn resource_check_includes_the_cluster_workloads_of_the_nodes_own_check() {
     let node = node();
-    let check = cluster_with(node.address).get("/nodes/n1/resources");
+    let check = cluster_with(served_by(&node, true)).get("/nodes/n1/resources");
     assert_eq!(check["engineCheck"]["workloads"], json!([{"name": "shop/web", "bound": false}]));
 }
 
 #[test]
-fn proxy_token_reaches_only_the_proxied_routes_of_cluster_workloads() {
+fn coordinator_reaches_only_the_proxied_routes_of_cluster_workloads() {
     let node = node();
     let status = |method: &str, target: &str| {
-        let mut client = Connection::tcp(node.address);
+        let (socket, served) = UnixStream::pair().unwrap();
+        node.coordinator_streams.serve(served, true);
+        let mut client = Connection::from_stream(socket);
         let body: &[u8] = if method == "POST" { br#"{"command":["ls"]}"# } else { b"" };
-        client.request(method, target, &format!("Authorization: Bearer {PROXY_TOKEN}\r\n"), body);
+        // Not even the admin token widens a coordinator's access.
+        client.request(method, target, &format!("Authorization: Bearer {ADMIN_TOKEN}\r\n"), body);
         client.head().status
     };
     let mut allowed = Vec::new();

@@ -205,13 +205,12 @@ fn unassigned_instance_never_stands_in_for_the_workload_of_its_name() {
 }
 
 #[test]
-fn read_only_token_sees_no_manifest_output_or_proxy_token() {
+fn read_only_token_sees_no_manifest_or_output() {
     let cluster = Cluster::with_nodes(&["n1"]);
     let text = manifest("web", "env: {PASSWORD: secret}");
     let text = text.replace("name: web", "name: web, labels: {auth: secret}");
     cluster.change("POST", "/deploy/microservices:apply?node=n1", &text);
     cluster.change("POST", "/nodes/n1/set", r#"{"pool":"edge"}"#);
-    cluster.advertise("n1", "127.0.0.1:1", "secret");
     let probe = ["exitCode=1", " output=secret"];
     cluster.report("n1", |report| {
         let details = json!({

@@ -170,7 +170,7 @@ impl World {
 
     fn node_report(&self) -> NodeReport {
         let workloads: Vec<_> = self.workload_statuses.values().cloned().collect();
-        node_report(&self.status, &workloads, "1.0", "arm64", None)
+        node_report(&self.status, &workloads, "1.0", "arm64")
     }
 
     /// Returns the IDs of the instances whose assignments the node rejects.
