@@ -24,6 +24,8 @@ pub const CLUSTER_SHUTDOWN_WAIT_MS: u64 = 2_000;
 pub const CLUSTER_REPLAY_TIMEOUT_MS: u64 = 32_000;
 /// Number of events that a coordinator keeps for `bargee events --cluster`.
 pub const CLUSTER_EVENTS_KEPT: usize = 4_096;
+/// Number of kept events beyond which a node's new events replace only its own.
+pub const CLUSTER_EVENTS_PER_NODE: usize = CLUSTER_EVENTS_KEPT / 4;
 /// Maximum size of one value that a node writes. Coordinators ignore larger ones.
 pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
 /// How long a starting agent waits for the cluster store before it restarts workloads without
@@ -71,6 +73,18 @@ pub const CLUSTER_WATCH_QUEUE: usize = 256;
 /// more changes than this still finds its last applied one, because IDs are dropped from the
 /// middle.
 pub const CLUSTER_HEAD_CHANGES: usize = 64;
+/// Minimum value of the heartbeat interval that an operator sets.
+pub const HEARTBEAT_MIN_MS: u64 = 1_000;
+/// Maximum value of the heartbeat interval that an operator sets.
+pub const HEARTBEAT_MAX_MS: u64 = 3_600_000;
+/// How long a connected node may take to apply a change before it is shown as `OutOfSync`.
+pub const NODE_SYNC_MS: u64 = 10_000;
+/// The offset of a node's clock from which `node ls` shows it. A slow link adds a few seconds.
+pub const NODE_CLOCK_OFFSET_SHOWN_MS: u64 = 30_000;
+/// Maximum number of a node's reported conditions that the API shows.
+pub const NODE_CONDITIONS_SHOWN: usize = 32;
+/// Maximum length that the API shows of a name that a node reports, such as its version.
+pub const NODE_REPORTED_NAME_BYTES: usize = 64;
 /// Maximum value of `spec.placement.replicas`.
 pub const MAX_REPLICAS: u32 = 10_000;
 /// Minimum value of `spec.placement.stopAfterDisconnect`. It spans two heartbeat renewals, so that

@@ -9,10 +9,12 @@ use super::workload::decode::label;
 use super::workload::render::{self, Object};
 use super::{enums, placement, schema};
 use crate::domain::cluster::desired::{
-    ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, WorkloadDocument, check_label,
+    ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, WorkloadDocument, check_heartbeat,
+    check_label,
 };
 use crate::domain::ids::NodeName;
 use crate::domain::spec::{CaCertificate, Login, Password, Registry};
+use crate::domain::time::Millis;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
 
@@ -42,7 +44,18 @@ fn node_spec(field: &Field) -> Option<NodeSettings> {
         pool: members.optional("pool", label),
         bypass: members.or("bypass", false, enums::flag),
         test: members.or("test", false, enums::flag),
+        heartbeat: members.optional("heartbeat", heartbeat),
         ..NodeSettings::default()
+    })
+}
+
+fn heartbeat(field: &Field) -> Option<Millis> {
+    let expected = "a duration such as 30s or 2m";
+    field.parse(expected, |text| {
+        let interval = Millis::parse(text);
+        check_heartbeat(
+            interval.ok_or_else(|| format!("must be {expected}, found {}", quoted(text)))?,
+        )
     })
 }
 
@@ -79,9 +92,10 @@ pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> C
 /// [`parse_for_cluster`]: super::parse_for_cluster
 pub fn export(documents: &ClusterDocuments) -> String {
     let nodes = documents.nodes.iter().map(|(name, settings)| {
-        let NodeSettings { labels, pool, bypass, test, .. } = settings;
+        let NodeSettings { labels, pool, bypass, test, heartbeat, .. } = settings;
         let metadata = Object::default().with("name", name).with("labels", labels);
         let spec = Object::default().with("pool", pool).with("bypass", bypass).with("test", test);
+        let spec = spec.with("heartbeat", heartbeat.map(Millis::to_compact_string));
         render::document("Node", metadata, spec)
     });
     let registries = documents.registries.iter().map(|registry| {

@@ -214,7 +214,7 @@ pub const ROLLOUT: Schema =
 pub const NODE_METADATA: Schema = Schema { path: "metadata", keys: &["name", "labels"] };
 
 /// The keys allowed under `spec` in a `Node` manifest.
-pub const NODE: Schema = Schema { path: "spec", keys: &["pool", "bypass", "test"] };
+pub const NODE: Schema = Schema { path: "spec", keys: &["pool", "bypass", "test", "heartbeat"] };
 
 /// The keys allowed under `metadata` in a `Registry` manifest.
 pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"] };

@@ -61,8 +61,8 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
             break;
         }
         let (head, previous, proposal) = validate(shared, request, inputs)?;
-        let Proposal { objects, repairs, intent, response } = proposal;
-        if objects.is_empty() && repairs.is_empty() {
+        let Proposal { objects, writes, repairs, intent, response } = proposal;
+        if objects.is_empty() && writes.is_empty() && repairs.is_empty() {
             return Ok(response);
         }
         // Ask the leader to recompute these nodes' allocations. The commit below changes no object,
@@ -80,7 +80,7 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
             None => Prepared::new(shared, objects, intent, &response)?,
         };
         let next = ApplyHead::after(previous.as_ref(), prepared.apply.clone(), prepared.is_staged);
-        if !prepared.commit(shared, &head, &next)? {
+        if !prepared.commit(shared, &head, &next, writes)? {
             failed = Some((prepared, head));
             continue;
         }
@@ -176,11 +176,13 @@ impl<'a> Prepared<'a> {
         shared: &Shared,
         head: &Entry,
         next: &ApplyHead,
+        other_writes: Vec<Entry>,
     ) -> Result<bool, ClusterError> {
         let mut writes = vec![Entry::json(&Key::ApplyHead, next)];
         if !self.is_staged {
             writes.extend(object_writes(&self.objects));
         }
+        writes.extend(other_writes);
         let expected = self.operation.entries().iter().chain([head]).chain(&self.last_staged);
         let expected = expected.cloned().collect();
         shared.store.commit(&Transaction { expected, writes }).map_err(|error| match error {

@@ -14,6 +14,7 @@ use crate::domain::coordinator::admission::{self, ClusterRequest, ClusterRespons
 use crate::domain::coordinator::events::ClusterEvent;
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, Token};
+use crate::domain::time::Now;
 
 /// A handle to a running coordinator. Clones refer to the same one.
 #[derive(Clone)]
@@ -79,6 +80,11 @@ impl Coordinator {
     pub fn execute(&self, request: ClusterRequest) -> Result<ClusterResponse, ClusterError> {
         let _in_flight = self.begin_request()?;
         commit::execute(&self.shared, &request)
+    }
+
+    /// Returns the time on the clocks that the coordinator's copy of the cluster store refers to.
+    pub fn now(&self) -> Now {
+        self.shared.platform.now()
     }
 
     /// Returns the coordinator's state, from memory.

@@ -40,9 +40,10 @@ impl Mirror {
         let Watch { initial, changes, guard } = shared.store.watch()?;
         self.guard = Some(guard);
         let (now, mut state) = (shared.now(), shared.lock());
-        if state.received_at.replace(now).is_some() {
-            // The nodes may have lost their connection to the store too, and need time to renew
-            // their heartbeats.
+        let is_report = |entry: &Entry| matches!(Key::parse(&entry.key), Some(Key::NodeReport(_)));
+        if state.received_at.replace(now).is_some() || initial.iter().any(is_report) {
+            // The nodes could not renew their heartbeats while this coordinator was stopped or cut
+            // off from the store.
             state.view.begin_grace(now + shared.timing.reconnect_grace);
         }
         state.changes = Some(changes);

@@ -131,6 +131,7 @@ impl Shared {
         state: &mut State,
         edit: impl FnOnce(&mut ClusterView) -> BTreeSet<Key>,
     ) {
+        state.view.set_time(self.now());
         let changed = edit(&mut state.view);
         if changed.is_empty() {
             return;

@@ -125,7 +125,7 @@ impl Term {
         shared: &Shared,
         leases: &mut Leases,
     ) -> Result<Option<BootInstant>, WriteError> {
-        let (Plan { rollouts, nodes, mut objects, deadline }, head, previous) = {
+        let (Plan { rollouts, nodes, last_seen, mut objects, deadline }, head, previous) = {
             let state = &mut *shared.lock();
             let (Some(leader), view) = (&mut state.leader, &state.view) else { return Ok(None) };
             let plan = leader.plan(view, shared.platform.now(), &mut || shared.platform.random());
@@ -136,6 +136,9 @@ impl Term {
         }
         for nodes in nodes.chunks(NODES_PER_JOURNAL_ENTRY) {
             self.write_nodes(shared, leases, nodes)?;
+        }
+        for writes in batches(last_seen) {
+            self.write(shared, leases, Transaction { expected: Vec::new(), writes })?;
         }
         if !objects.is_empty() {
             let next = ApplyHead::after(previous.as_ref(), shared.platform.token(), false);

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::revision::Failure;
-use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, Uid};
+use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, Uid, WorkloadKey};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
-use crate::limits::MANIFEST_NAME_BYTES;
+use crate::limits::{HEARTBEAT_MAX_MS, HEARTBEAT_MIN_MS, MANIFEST_NAME_BYTES};
 
 /// The objects in a set of manifest files for a cluster. No two of one kind have the same name.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -19,7 +19,7 @@ pub struct ClusterDocuments {
     pub workloads: Vec<WorkloadDocument>,
     /// The image registries.
     pub registries: Vec<ClusterRegistry>,
-    /// The nodes. A manifest sets only their `labels`, `pool`, `bypass` and `test`.
+    /// The nodes. A manifest sets only their `labels`, `pool`, `bypass`, `test` and `heartbeat`.
     pub nodes: Vec<(NodeName, NodeSettings)>,
 }
 
@@ -336,8 +336,21 @@ pub struct NodeSettings {
     /// leader adds it to the change IDs in `assign/{node}/head`, so that the node follows its
     /// assignments again.
     pub confirmed_change: Option<Token>,
+    /// The workloads that the node ran without an assignment when an operator ran `bargee cluster
+    /// confirm`. The leader prefers the node for each of them once, and then deletes the entry.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub confirmed_claims: BTreeSet<WorkloadKey>,
     /// Instances that the node runs without an assignment, and that an operator asked to remove.
     pub remove_unassigned: BTreeSet<InstanceId>,
+}
+
+/// Validates the heartbeat interval of a node or of the cluster. The error states the violated rule.
+pub fn check_heartbeat(interval: Millis) -> Result<Millis, String> {
+    if (HEARTBEAT_MIN_MS..=HEARTBEAT_MAX_MS).contains(&interval.0) {
+        return Ok(interval);
+    }
+    let [min, max] = [HEARTBEAT_MIN_MS, HEARTBEAT_MAX_MS].map(|ms| Millis(ms).to_compact_string());
+    Err(format!("the heartbeat interval must be from {min} to {max}"))
 }
 
 /// Validates a label of a node or in a selector. The error states the violated rule.

@@ -34,6 +34,8 @@ pub enum ClusterEventKind {
     NodeUp,
     /// The node's heartbeat has expired.
     NodeDown,
+    /// The node waits for `bargee node approve`.
+    NodePending,
     /// An instance has changed its state.
     Instance {
         /// The workload's `application/name`.
@@ -67,6 +69,8 @@ pub enum ClusterEventKind {
 #[derive(Debug, Default)]
 pub struct EventLog {
     events: VecDeque<ClusterEvent>,
+    /// The number of `events` of each node.
+    counts: BTreeMap<Option<NodeName>, usize>,
     /// The state of each node, and whether it waits for `bargee cluster confirm`.
     nodes: BTreeMap<NodeName, (NodeState, bool)>,
     instances: BTreeMap<(NodeName, InstanceId), (WorkloadKey, String)>,
@@ -92,6 +96,8 @@ impl EventLog {
                 }
                 Key::Heartbeat(name)
                 | Key::NodeReport(name)
+                | Key::Member(name)
+                | Key::LastSeen(name)
                 | Key::Head(name)
                 | Key::Object(ObjectKey::Node(name)) => {
                     let node = view.nodes().get(name);
@@ -118,6 +124,9 @@ impl EventLog {
                 NodeState::Up => self.push(Some(name.clone()), ClusterEventKind::NodeUp, now_ms),
                 NodeState::Down => {
                     self.push(Some(name.clone()), ClusterEventKind::NodeDown, now_ms)
+                }
+                NodeState::PendingApproval => {
+                    self.push(Some(name.clone()), ClusterEventKind::NodePending, now_ms);
                 }
                 NodeState::NeverConnected => {}
             }
@@ -169,9 +178,19 @@ impl EventLog {
     }
 
     fn push(&mut self, node: Option<NodeName>, kind: ClusterEventKind, at_ms: u64) {
-        self.events.push_back(ClusterEvent { seq: self.last_seq() + 1, at_ms, node, kind });
-        if self.events.len() > limits::CLUSTER_EVENTS_KEPT {
-            self.events.pop_front();
+        let count = self.counts.entry(node.clone()).or_default();
+        *count += 1;
+        let is_noisy = *count > limits::CLUSTER_EVENTS_PER_NODE;
+        let seq = self.last_seq() + 1;
+        self.events.push_back(ClusterEvent { seq, at_ms, node: node.clone(), kind });
+        if self.events.len() <= limits::CLUSTER_EVENTS_KEPT {
+            return;
+        }
+        // A node that floods the log must not erase the history of the others.
+        let oldest = self.events.iter().position(|event| !is_noisy || event.node == node);
+        if let Some(ClusterEvent { node, .. }) = oldest.and_then(|at| self.events.remove(at)) {
+            let count = self.counts.remove(&node).filter(|count| *count > 1);
+            self.counts.extend(count.map(|count| (node, count - 1)));
         }
     }
 

@@ -3,6 +3,7 @@
 //! `cluster::coordinator` module does the I/O.
 
 pub mod admission;
+pub mod claims;
 mod dependencies;
 pub mod drain;
 pub mod events;

@@ -7,7 +7,7 @@ use std::fmt;
 use super::view::{ClusterView, NodeView};
 use crate::domain::cluster::assignment::{Allocation, Instance, Tombstone, placement_digest};
 use crate::domain::cluster::desired::{ParsedWorkload, Placement};
-use crate::domain::ids::{NodeName, WorkloadKey};
+use crate::domain::ids::NodeName;
 use crate::domain::report::NodeReport;
 use crate::domain::spec::{WorkloadManifest, engine_support};
 use crate::util::text::count_of;
@@ -17,6 +17,8 @@ use crate::util::text::count_of;
 pub enum Mismatch {
     /// The node's labels or pool do not match the selector.
     Selector,
+    /// The node waits for `bargee node approve`.
+    PendingApproval,
     /// The node's architecture is not that of `spec.platform`.
     Architecture,
     /// The node's engine does not support a field of the manifest.
@@ -41,6 +43,7 @@ impl Mismatch {
     fn describe(self, nodes: usize) -> String {
         let (singular, plural, object) = match self {
             Self::Selector => ("does not match", "do not match", "the selector"),
+            Self::PendingApproval => ("is", "are", "waiting for `bargee node approve`"),
             Self::Architecture => ("has", "have", "another architecture"),
             Self::Engine => ("has", "have", "an engine that does not support the manifest"),
             Self::HostPort => ("has", "have", "a host port in use"),
@@ -61,6 +64,8 @@ impl Mismatch {
 pub enum NotScheduled {
     /// The workload's manifest has no placement.
     NoPlacement,
+    /// The workload has replicas, and the cluster waits for `bargee cluster confirm`.
+    Unconfirmed,
     /// No node fits. Counts the nodes by the first filter that each of them fails.
     NoNodeFits(BTreeMap<Mismatch, usize>),
 }
@@ -69,6 +74,10 @@ impl fmt::Display for NotScheduled {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoPlacement => f.write_str("the manifest has no spec.placement"),
+            Self::Unconfirmed => f.write_str(
+                "replicas wait for `bargee cluster confirm`, because the cluster store was wiped \
+                 or restored",
+            ),
             Self::NoNodeFits(counts) if counts.is_empty() => {
                 f.write_str("the cluster has no nodes")
             }
@@ -113,6 +122,11 @@ pub(super) fn has_selector(workload: &ParsedWorkload) -> bool {
     matches!(workload.stored.placement, Some(Placement::Selector { .. }))
 }
 
+/// Returns true if no new instance of the workload is placed until `bargee cluster confirm`.
+pub(super) fn awaits_confirm(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    workload.stored.replicas().is_some() && view.is_unconfirmed()
+}
+
 /// A node together with the resources that are taken on it.
 pub(super) struct NodeLoad<'a> {
     name: &'a NodeName,
@@ -121,7 +135,6 @@ pub(super) struct NodeLoad<'a> {
     used: Allocation,
     assignments: u64,
     tombstones: Vec<Tombstone>,
-    unassigned: BTreeSet<&'a WorkloadKey>,
 }
 
 impl<'a> NodeLoad<'a> {
@@ -132,10 +145,7 @@ impl<'a> NodeLoad<'a> {
         instances: impl IntoIterator<Item = &'b Instance>,
     ) -> Self {
         let used = Allocation::sum(node.report.as_ref().map(|report| &report.other_sources));
-        let unassigned = node.unassigned().filter(|_| node.is_trusted());
-        let unassigned = unassigned.map(|(_, report)| &report.workload).collect();
-        let mut load =
-            Self { name, node, used, assignments: 0, tombstones: Vec::new(), unassigned };
+        let mut load = Self { name, node, used, assignments: 0, tombstones: Vec::new() };
         for instance in instances {
             match instance {
                 Instance::Assignment(assignment) => load.add(&assignment.allocation),
@@ -155,9 +165,10 @@ impl<'a> NodeLoad<'a> {
     pub fn check(&self, workload: &ParsedWorkload) -> Result<(), Mismatch> {
         let (node, manifest) = (self.node, &*workload.manifest);
         require(selects(workload, self.name, node), Mismatch::Selector)?;
+        require(!node.is_pending(), Mismatch::PendingApproval)?;
         // After the store has lost data, a node may already run the workload without an assignment.
         // Assigning it there takes no new resources, so skip the filters.
-        if self.unassigned.contains(&manifest.key) {
+        if node.has_confirmed_claim(&manifest.key) {
             return Ok(());
         }
         // The node starts a new instance only after the workload's old instance is gone, so that
@@ -234,6 +245,7 @@ pub(super) fn explain(
     let unknown = NodeView::default();
     let nodes: Vec<_> = match &workload.stored.placement {
         None => return Some(NotScheduled::NoPlacement),
+        _ if awaits_confirm(view, workload) => return Some(NotScheduled::Unconfirmed),
         Some(Placement::Node(name)) => vec![(name, view.nodes().get(name).unwrap_or(&unknown))],
         Some(Placement::Selector { .. }) => view.nodes().iter().collect(),
     };

@@ -11,6 +11,7 @@ use super::view::{ClusterView, NodeState, NodeView, PlacedInstance};
 use crate::domain::cluster::assignment::AGENT_DISCONNECTED;
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::{Key, ObjectKey};
+use crate::domain::cluster::membership::Challenge;
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey, format_names};
 use crate::domain::report::{AssignmentRejection, InstanceStatus};
 use crate::domain::status::State;
@@ -48,7 +49,7 @@ pub enum InstanceReason {
     WaitingForOldInstance(NodeName),
     /// The node has not reported the instance yet.
     WaitingForNode,
-    /// The node has never connected to the cluster store.
+    /// The node has never connected.
     NodeNeverConnected,
     /// The node is down.
     AgentDisconnected,
@@ -273,14 +274,14 @@ fn reason(
     if placed.assignment().is_some() && record.is_none() {
         return Some(InstanceReason::Unassigned);
     }
-    if node.state() == NodeState::Down {
+    if node.is_disconnected() {
         return Some(InstanceReason::AgentDisconnected);
     }
     if node.needs_confirm() {
         return Some(InstanceReason::NeedsConfirm);
     }
     let Some(assignment) = placed.assignment() else { return Some(InstanceReason::Removing) };
-    if node.state() == NodeState::NeverConnected {
+    if !node.is_up() {
         return Some(InstanceReason::NodeNeverConnected);
     }
     let waiting = holds.get(&assignment.workload).and_then(|hold| {
@@ -331,6 +332,17 @@ pub fn node<'a>(view: &'a ClusterView, name: &NodeName) -> Option<NodeSummary<'a
     Some(NodeSummary { name, node, state: node.state(), assignments, tombstones, unassigned })
 }
 
+/// Describes the condition `DuplicateNode` if two running machines have the identity of a node.
+pub fn duplicate(view: &ClusterView, name: &NodeName) -> Option<String> {
+    let challenge =
+        view.get::<Challenge>(&Key::Challenge(name.clone())).filter(|it| it.answered)?;
+    Some(format!(
+        "two machines have this node's identity: {} is connected, and {} is refused; run `bargee \
+         cluster leave` on the copy, and join it with a new token",
+        challenge.holder_address, challenge.newcomer_address
+    ))
+}
+
 /// A problem of the whole cluster that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClusterCondition {
@@ -341,6 +353,8 @@ pub enum ClusterCondition {
         /// The number of nodes that are up or down.
         total: usize,
     },
+    /// The store was wiped or restored, so no replicas are placed until `bargee cluster confirm`.
+    Unconfirmed,
     /// These nodes have applied changes that the store has lost.
     NodesNeedConfirm(Vec<NodeName>),
     /// The stored values of these objects cannot be decoded.
@@ -352,6 +366,7 @@ impl ClusterCondition {
     pub fn kind(&self) -> &'static str {
         match self {
             Self::MostNodesDown { .. } => "MostNodesDown",
+            Self::Unconfirmed => "Unconfirmed",
             Self::NodesNeedConfirm(_) => "NodesNeedConfirm",
             Self::UnreadableObjects(_) => "UnreadableObjects",
         }
@@ -363,7 +378,12 @@ impl fmt::Display for ClusterCondition {
         match self {
             Self::MostNodesDown { down, total } => write!(
                 f,
-                "{down} of {total} nodes are down; check their connection to the cluster store"
+                "{down} of {total} nodes are down; check their connection to the coordinators"
+            ),
+            Self::Unconfirmed => f.write_str(
+                "the cluster store was wiped or restored, so no replicas are placed; once the \
+                 nodes are back, check `bargee cluster confirm --dry-run`, then run it without \
+                 that option",
             ),
             Self::NodesNeedConfirm(nodes) => write!(
                 f,
@@ -388,6 +408,7 @@ pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
     let unreadable = unreadable_objects(view);
     let conditions = [
         view.most_nodes_down().map(|(down, total)| ClusterCondition::MostNodesDown { down, total }),
+        view.is_unconfirmed().then_some(ClusterCondition::Unconfirmed),
         (!unconfirmed.is_empty()).then_some(ClusterCondition::NodesNeedConfirm(unconfirmed)),
         (!unreadable.is_empty()).then_some(ClusterCondition::UnreadableObjects(unreadable)),
     ];

@@ -19,6 +19,10 @@ pub fn transition(event: ClusterEvent) -> Transition {
     match kind {
         ClusterEventKind::NodeUp => heartbeat(base, "Up"),
         ClusterEventKind::NodeDown => heartbeat(base, "Down"),
+        ClusterEventKind::NodePending => Transition {
+            message: format!("node {node} is waiting for approval"),
+            ..heartbeat(base, "PendingApproval")
+        },
         ClusterEventKind::Rollout { workload, generation, phase, message, .. } => Transition {
             reason: TransitionReason::Rollout,
             key: workload.to_string(),

@@ -65,7 +65,7 @@ pub fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
         Some("") => Some(None),
         Some(name) => Some(Some(pool_name(name)?)),
     };
-    Ok(NodeEdit { labels, pool, bypass: None, drain: false, test })
+    Ok(NodeEdit { labels, pool, bypass: None, drain: false, test, heartbeat: None })
 }
 
 pub fn create_credentials(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {

@@ -74,10 +74,10 @@ pub(super) fn apply(
     check_workloads(view, all, &updated)?;
     merge_registries(view, &request.documents.registries, &mut proposal)?;
     for (name, settings) in &request.documents.nodes {
-        let NodeSettings { labels, pool, bypass, test, .. } = settings.clone();
+        let NodeSettings { labels, pool, bypass, test, heartbeat, .. } = settings.clone();
         let stored = nodes::settings(view, name);
         let drain = stored.drain && bypass;
-        let merged = NodeSettings { labels, pool, bypass, drain, test, ..stored };
+        let merged = NodeSettings { labels, pool, bypass, drain, test, heartbeat, ..stored };
         proposal.set_node(view, name, &merged)?;
     }
     if request.dry_run {
@@ -372,8 +372,9 @@ pub fn export(view: &ClusterView) -> ClusterDocuments {
     let workloads =
         workloads.filter(|it| it.stored.deletion.is_none() && it.stored.one_off.is_none());
     let nodes = view.nodes().iter().filter_map(|(name, node)| {
-        let NodeSettings { labels, pool, bypass, test, .. } = node.settings.clone()?;
-        Some((name.clone(), NodeSettings { labels, pool, bypass, test, ..Default::default() }))
+        let NodeSettings { labels, pool, bypass, test, heartbeat, .. } = node.settings.clone()?;
+        let settings = NodeSettings { labels, pool, bypass, test, heartbeat, ..Default::default() };
+        Some((name.clone(), settings))
     });
     ClusterDocuments {
         workloads: workloads

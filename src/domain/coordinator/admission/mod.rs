@@ -9,7 +9,7 @@ use super::view::ClusterView;
 use crate::domain::cluster::coordination::JournalEvent;
 use crate::domain::cluster::desired::{ClusterWorkload, NodeSettings};
 use crate::domain::cluster::keys::ObjectKey;
-use crate::domain::cluster::transaction::{Value, encode};
+use crate::domain::cluster::transaction::{Entry, Value, encode};
 use crate::domain::ids::{NodeName, WorkloadKey};
 use crate::domain::protocol::{Applied, Change, Rejection};
 use crate::limits;
@@ -45,6 +45,8 @@ pub struct RequestInputs {
 pub struct Proposal {
     /// The changes to the desired state, which take effect together or not at all.
     pub objects: ObjectChanges,
+    /// A few writes to other keys, which are made in the transaction that commits `objects`.
+    pub writes: Vec<Entry>,
     /// The nodes whose allocated resources the leader must recompute from their assignments.
     pub repairs: Vec<NodeName>,
     /// The entry to add to the coordinator's journal before committing `objects`, so that a crash

@@ -2,10 +2,11 @@
 
 use super::{NodeEdit, Proposal};
 use crate::domain::cluster::assignment::Instance;
-use crate::domain::cluster::desired::{NodeSettings, Placement, check_label};
-use crate::domain::cluster::keys::ObjectKey;
-use crate::domain::coordinator::scheduler;
+use crate::domain::cluster::desired::{NodeSettings, Placement, check_heartbeat, check_label};
+use crate::domain::cluster::keys::{Key, ObjectKey};
+use crate::domain::cluster::transaction::Entry;
 use crate::domain::coordinator::view::{ClusterView, NodeView};
+use crate::domain::coordinator::{claims, scheduler};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
 use crate::domain::protocol::Rejection;
 use crate::util::text::quoted;
@@ -34,7 +35,7 @@ fn find<'a>(view: &'a ClusterView, name: &NodeName) -> Result<&'a NodeView, Reje
     view.nodes().get(name).ok_or_else(|| Rejection::NotFound(format!("node {name} not found")))
 }
 
-/// Plans a change of a node's labels, pool, or cordon and test flags.
+/// Plans a change of a node's labels, pool, heartbeat interval, or cordon and test flags.
 pub(super) fn edit(
     view: &ClusterView,
     name: &NodeName,
@@ -61,6 +62,10 @@ pub(super) fn edit(
     settings.pool = edit.pool.clone().unwrap_or(settings.pool);
     settings.bypass = cordon.unwrap_or(settings.bypass);
     settings.drain = settings.bypass && (settings.drain || drain);
+    if let Some(heartbeat) = edit.heartbeat {
+        let checked = heartbeat.map(check_heartbeat).transpose();
+        settings.heartbeat = checked.map_err(Rejection::Manifest)?;
+    }
     settings.test = edit.test.unwrap_or(settings.test);
     let mut proposal = Proposal::with_message(match cordon.filter(|_| is_only_cordon) {
         Some(true) if drain => format!("draining node {name}"),
@@ -148,25 +153,36 @@ pub(super) fn repair_pool(view: &ClusterView, pool: &DnsLabel) -> Result<Proposa
     Ok(proposal)
 }
 
-/// Plans `bargee cluster confirm`, which makes nodes follow their assignments again after the
-/// cluster store has lost a change that they had applied.
+/// Plans `bargee cluster confirm`, which ends the wait after the cluster store has lost data: nodes
+/// follow their assignments again, and replicas are placed, first on the nodes that claim them.
 pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
     let (mut proposal, mut names) = (Proposal::default(), Vec::new());
     for (name, node) in view.nodes() {
+        let (own, old) = (claims::claims_of(view, name, node), settings(view, name));
+        let mut new = old.clone();
+        if view.is_unconfirmed() {
+            let honored = own.iter().filter(|claim| claim.ignored.is_none());
+            new.confirmed_claims = honored.map(|claim| claim.workload.clone()).collect();
+        }
         if node.needs_confirm() {
-            let confirmed_change = node.applied_change().cloned();
-            proposal.set_node(
-                view,
-                name,
-                &NodeSettings { confirmed_change, ..settings(view, name) },
-            )?;
+            new.confirmed_change = node.applied_change().cloned();
             names.push(name.to_string());
         }
+        if node.needs_confirm() || new != old {
+            proposal.set_node(view, name, &new)?;
+        }
+        proposal.response.claims.extend(own);
     }
-    proposal.response.message = if names.is_empty() {
-        "no node is waiting for confirmation".to_owned()
-    } else {
+    if view.is_unconfirmed() {
+        proposal.writes.push(Entry::absent(&Key::Unconfirmed));
+    }
+    proposal.response.warnings.extend(claims::missing_nodes_warning(view));
+    proposal.response.message = if !names.is_empty() {
         format!("confirmed the cluster store's current contents for {}", format_names(&names))
+    } else if view.is_unconfirmed() {
+        "confirmed the cluster store's current contents".to_owned()
+    } else {
+        "no node is waiting for confirmation".to_owned()
     };
     Ok(proposal)
 }

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::domain::cluster::desired::{ClusterDocuments, Deletion, OneOff, Placement};
+use crate::domain::coordinator::claims::Claim;
 use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey};
 use crate::domain::protocol::{Applied, AppliedRegistry, Change};
 use crate::domain::spec::WorkloadManifest;
+use crate::domain::time::Millis;
 
 /// A request from the API to a coordinator.
 #[derive(Clone, PartialEq, Debug)]
@@ -125,6 +127,8 @@ pub struct NodeEdit {
     pub drain: bool,
     /// Whether the node is a test node, which counts as up without a heartbeat.
     pub test: Option<bool>,
+    /// The node's new heartbeat interval. `Some(None)` returns it to the cluster's.
+    pub heartbeat: Option<Option<Millis>>,
 }
 
 /// A coordinator's response to a request that it accepted.
@@ -137,9 +141,11 @@ pub struct ClusterResponse {
     pub registries: Vec<AppliedRegistry>,
     /// The effect of an apply or an edit on each node's settings.
     pub nodes: Vec<AppliedNode>,
+    /// The claims that a confirmation has honored or ignored.
+    pub claims: Vec<Claim>,
     /// A one-sentence summary, or empty if `workloads`, `registries` and `nodes` need none.
     pub message: String,
-    /// Warnings about the placements of an apply that are valid but may be unintended.
+    /// Warnings about effects of the request that are valid but may be unintended.
     pub warnings: Vec<String>,
 }
 

@@ -6,21 +6,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::view::{ClusterView, NodeState, PlacedInstance};
+use super::view::{ClusterView, PlacedInstance};
 use super::{rollout, scheduler};
 use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, Assignment, RemoteDependency};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::domain::spec::Condition;
 use crate::domain::status::State;
-use crate::util::text::truncate;
 
 mod update;
 
 /// The state of a workload that has no instance.
 pub(super) const NOT_SCHEDULED: &str = "NotScheduled";
-/// Maximum length of a reported state that is copied to other nodes.
-const STATE_BYTES: usize = 64;
 
 /// Returns the state of a workload for dependents on other nodes, given the distinct
 /// [`instance_states`] of all its nodes.
@@ -62,7 +59,7 @@ fn instance_state(
 ) -> RemoteDependency {
     let stored = &workload.stored;
     let unmet = |state: String| RemoteDependency { met: BTreeSet::new(), state };
-    if placed.node.state() == NodeState::Down {
+    if placed.node.is_disconnected() {
         return unmet(AGENT_DISCONNECTED.to_owned());
     }
     if stored.deletion.is_some() {
@@ -81,7 +78,9 @@ fn instance_state(
     if kept.is_some() && rollout::is_progressing(view, workload) {
         met.retain(|condition| !condition.is_outcome());
     }
-    RemoteDependency { met, state: truncate(&status.state, STATE_BYTES).to_owned() }
+    // A node can report any text, which must not reach other nodes.
+    let state = State::parse(&status.state).map_or_else(|| "Unknown".to_owned(), State::text);
+    RemoteDependency { met, state }
 }
 
 /// The nodes on which the leader delays a removal, stop or update, each with the workloads that the

@@ -19,6 +19,7 @@ use crate::domain::time::{BootInstant, Now};
 
 mod down_timers;
 mod instances;
+mod last_seen;
 mod objects;
 mod placer;
 mod rollouts;
@@ -37,6 +38,8 @@ pub struct Plan {
     pub rollouts: Vec<Entry>,
     /// The writes to each node's assignments. Different nodes can be written in any order.
     pub nodes: Vec<NodePlan>,
+    /// The writes of [`Key::LastSeen`], in any order.
+    pub last_seen: Vec<Entry>,
     /// Changes to the desired state. They fit in one transaction, and must be committed like an
     /// apply that was validated against the [`ClusterView`] that was used for planning.
     pub objects: Vec<Entry>,
@@ -47,7 +50,10 @@ pub struct Plan {
 impl Plan {
     /// Returns true if there is nothing to write.
     pub fn is_empty(&self) -> bool {
-        self.rollouts.is_empty() && self.nodes.is_empty() && self.objects.is_empty()
+        self.rollouts.is_empty()
+            && self.nodes.is_empty()
+            && self.last_seen.is_empty()
+            && self.objects.is_empty()
     }
 }
 
@@ -79,6 +85,7 @@ pub struct Leader {
     holds: Holds,
     rollouts: rollouts::Rollouts,
     placer: placer::Placer,
+    last_seen: last_seen::LastSeen,
     remote: BTreeMap<WorkloadKey, Subscription>,
     /// When each finished one-off job is removed. Not stored, so a new leader restarts the
     /// countdowns.
@@ -109,6 +116,12 @@ impl Leader {
             self.placer.observe(key);
             match key {
                 Key::Meta | Key::Object(ObjectKey::Registry(_)) => affects_all = true,
+                Key::Unconfirmed => {
+                    for key in view.workloads().keys() {
+                        self.rollouts.observe_workload(key);
+                        self.placer.observe(&Key::Object(ObjectKey::Workload(key.clone())));
+                    }
+                }
                 Key::Batch(key) => {
                     self.changed_workloads.insert(key.clone());
                     let batch = Rollout::of(view, key).into_iter().flat_map(Rollout::members);
@@ -126,6 +139,8 @@ impl Leader {
                     }
                 }
                 Key::Object(ObjectKey::Node(node))
+                | Key::Member(node)
+                | Key::LastSeen(node)
                 | Key::Head(node)
                 | Key::Instance(node, _)
                 | Key::Heartbeat(node)
@@ -188,7 +203,7 @@ impl Leader {
         if rollouts.releases {
             return plan;
         }
-        let now = now.instant;
+        let Now { instant: now, wall_ms } = now;
         self.refresh_dependencies(view);
         self.placer.plan(view, &self.holds, now, &mut self.due_nodes);
         let mut objects = rollouts.objects;
@@ -197,10 +212,12 @@ impl Leader {
             let mut node = self.plan_node(view, &meta.cluster, &name, random);
             node.iter_mut().flat_map(|node| &mut node.writes).for_each(|entry| pool.share(entry));
             let settings = objects::clean_settings(view, &name);
-            if node.is_some() || settings.is_some() {
+            let last_seen = self.last_seen.plan(view, &name, wall_ms);
+            if node.is_some() || settings.is_some() || last_seen.is_some() {
                 self.due_nodes.insert(name);
             }
             plan.nodes.extend(node);
+            plan.last_seen.extend(last_seen);
             objects.extend(settings);
         }
         objects.extend(self.plan_workloads(view, now, &plan.nodes));

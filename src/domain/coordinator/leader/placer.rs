@@ -61,7 +61,7 @@ enum Fit {
     LastResort,
 }
 
-/// The order in which nodes are chosen, lowest first: those that already run the workload, the good
+/// The order in which nodes are chosen, lowest first: those with a confirmed claim, the good
 /// fits, and the least allocated.
 type Rank = (bool, Fit, (u64, u64));
 
@@ -251,6 +251,7 @@ impl Placer {
         let (key, unknown) = (&workload.manifest.key, NodeView::default());
         let node = view.nodes().get(name).unwrap_or(&unknown);
         if !scheduler::selects(workload, name, node)
+            || scheduler::awaits_confirm(view, workload)
             || node.instances.values().any(|instance| instance.workload() == key)
             || !holds.held_dependencies(workload, name).is_empty()
         {
@@ -263,7 +264,7 @@ impl Placer {
             load.add(&Allocation::of(&view.for_new_instance(other).unwrap_or(other).manifest));
         }
         load.check(workload).ok()?;
-        let is_new = !node.unassigned().any(|(_, report)| report.workload == *key);
+        let is_new = !node.has_confirmed_claim(key);
         let is_good =
             node.is_reachable() && !node.is_cordoned() && !progress.rejected_by.contains(name);
         Some((is_new, if is_good { Fit::Good } else { Fit::LastResort }, load.rank(workload)))

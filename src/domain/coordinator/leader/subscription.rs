@@ -83,6 +83,8 @@ impl Leader {
                 }
             }
             Key::Object(ObjectKey::Node(name))
+            | Key::Member(name)
+            | Key::LastSeen(name)
             | Key::Head(name)
             | Key::Instance(name, _)
             | Key::Heartbeat(name)

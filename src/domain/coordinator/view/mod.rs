@@ -56,6 +56,10 @@ pub struct ClusterView {
     /// The workloads that are placed on each node by name. Those with a selector are under `None`.
     placements: Index<Option<NodeName>, WorkloadKey>,
     grace_until: Option<BootInstant>,
+    /// The time at which the current changes have arrived.
+    now: BootInstant,
+    /// True from seeing the store lose data until seeing [`Key::Unconfirmed`] in it.
+    has_unrecorded_loss: bool,
     nodes_up: usize,
     nodes_down: usize,
 }
@@ -79,6 +83,8 @@ impl ClusterView {
             dependents,
             placements,
             grace_until,
+            now: BootInstant::default(),
+            has_unrecorded_loss: false,
             nodes_up: 0,
             nodes_down: 0,
         }
@@ -101,9 +107,14 @@ impl ClusterView {
         self.update(missing.into_iter().map(|key| Entry { key, value: None }).chain(entries))
     }
 
-    /// Begins a grace period in which no node is marked down. Call this after an outage of the
-    /// cluster store, because the nodes may have been disconnected too and need time to renew their
-    /// heartbeats. A node that is down stays down.
+    /// Sets the time at which the changes that follow have arrived.
+    pub fn set_time(&mut self, now: BootInstant) {
+        self.now = now;
+    }
+
+    /// Begins a grace period in which no node is marked down. Call this before listing the cluster
+    /// store at startup or after an outage, because the nodes need time to reconnect. A node that
+    /// is down, or has [`Key::LastSeen`], stays down.
     pub fn begin_grace(&mut self, until: BootInstant) {
         self.grace_until = Some(until);
     }
@@ -149,11 +160,15 @@ impl ClusterView {
                 changed.insert(key);
                 continue;
             }
+            self.has_unrecorded_loss |= self.is_loss(&key, value.as_ref());
             self.update_node(&key, value.as_ref());
             if !matches!(key, Key::Heartbeat(_) | Key::NodeReport(_) | Key::InstanceReport(..)) {
                 set(&mut self.raw, text, value);
             }
             changed.insert(key);
+        }
+        if self.has_unrecorded_loss && self.contains(&Key::Unconfirmed) {
+            self.has_unrecorded_loss = false;
         }
         if changed.contains(&Key::ApplyHead) {
             objects.extend(self.entries("staged/").filter_map(|(key, _)| match Key::parse(key)? {
@@ -169,6 +184,19 @@ impl ClusterView {
         let rollouts: BTreeSet<_> = changed.iter().filter_map(Key::rollout_of).collect();
         rollouts.into_iter().for_each(|key| self.update_rollout(key));
         changed
+    }
+
+    /// Returns true if the new `value` of `key` shows that the store was wiped or restored. Nodes
+    /// report such a loss too, but a node must not be able to stop the placement of replicas.
+    fn is_loss(&self, key: &Key, value: Option<&Value>) -> bool {
+        match key {
+            Key::Meta => value.is_none() && self.contains(key),
+            Key::ApplyHead => self.apply_head().is_some_and(|old| {
+                decode::<ApplyHead>(value)
+                    .is_none_or(|new| new.apply != old.apply && new.revision <= old.revision)
+            }),
+            _ => false,
+        }
     }
 
     fn update_object(&mut self, object: &ObjectKey, staged: Option<&Token>) {
@@ -237,6 +265,10 @@ impl ClusterView {
     fn update_node(&mut self, key: &Key, value: Option<&Value>) {
         let report = value.filter(|value| value.len() <= limits::CLUSTER_REPORT_BYTES);
         match key {
+            Key::Member(name) => self.edit_node(name, |node| node.member = decode(value)),
+            Key::LastSeen(name) if value.is_some() => {
+                self.edit_node(name, |node| node.is_presumed_up = false);
+            }
             Key::Head(name) => self.edit_node(name, |node| node.head = decode(value)),
             Key::Allocation(name) => self.edit_node(name, |node| node.allocation = decode(value)),
             // An invalid heartbeat or node report still shows that the node has connected.
@@ -252,9 +284,15 @@ impl ClusterView {
                     node.heartbeat = value.map(|_| decode(report).unwrap_or_else(empty));
                 });
             }
-            Key::NodeReport(name) => self.edit_node(name, |node| {
-                node.report = value.map(|_| decode(report).unwrap_or_default());
-            }),
+            Key::NodeReport(name) => {
+                let may_be_up =
+                    self.grace_until.is_some() && !self.contains(&Key::LastSeen(name.clone()));
+                self.edit_node(name, |node| {
+                    // A node that this coordinator learns of may have been up until just now.
+                    node.is_presumed_up |= may_be_up && !node.has_connected();
+                    node.report = value.map(|_| decode(report).unwrap_or_default());
+                });
+            }
             Key::InstanceReport(name, id) => self.edit_node(name, |node| {
                 let reports = &mut node.instance_reports;
                 if reports.len() < limits::CLUSTER_REPORTS_PER_NODE || reports.contains_key(id) {
@@ -269,9 +307,12 @@ impl ClusterView {
         let node = self.nodes.0.entry(name.clone()).or_default();
         self.nodes_up -= usize::from(node.is_up());
         self.nodes_down -= usize::from(node.state() == NodeState::Down);
+        let applied = node.applied_change().cloned();
         edit(node);
         // Reports do not expire, so a node that has lost its report was removed, not disconnected.
         node.is_presumed_up &= node.report.is_some();
+        let since = node.behind_since.filter(|_| applied.as_ref() == node.applied_change());
+        node.behind_since = node.is_behind().then_some(since.unwrap_or(self.now));
         self.nodes_up += usize::from(node.is_up());
         self.nodes_down += usize::from(node.state() == NodeState::Down);
         if *node == NodeView::default() {
@@ -289,7 +330,7 @@ impl ClusterView {
         &self.registries
     }
 
-    /// Returns every node that has settings, assignments or reports.
+    /// Returns every node that has joined, or has settings, assignments or reports.
     pub fn nodes(&self) -> &Nodes {
         &self.nodes
     }
@@ -299,6 +340,17 @@ impl ClusterView {
     pub fn most_nodes_down(&self) -> Option<(usize, usize)> {
         let (down, total) = (self.nodes_down, self.nodes_down + self.nodes_up);
         (total >= 3 && down > total / 2).then_some((down, total))
+    }
+
+    /// Returns true from a wipe or restore of the store until `bargee cluster confirm`. Replicas
+    /// may then be running on nodes that the store does not know of, so none are placed.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.has_unrecorded_loss || self.contains(&Key::Unconfirmed)
+    }
+
+    /// Returns true if the store has lost data, and [`Key::Unconfirmed`] must be written to it.
+    pub fn has_unrecorded_loss(&self) -> bool {
+        self.has_unrecorded_loss
     }
 
     /// Returns true if the node's keys match the digest in its `head`, so that it acts on them.
@@ -374,6 +426,10 @@ impl ClusterView {
     /// Decodes the value of a key that coordinators write.
     pub fn get<T: DeserializeOwned>(&self, key: &Key) -> Option<T> {
         decode(self.raw.get(&key.to_string()))
+    }
+
+    fn contains(&self, key: &Key) -> bool {
+        self.raw.contains_key(&key.to_string())
     }
 
     /// Returns the stored entry of a key that coordinators write, as a transaction's condition.

@@ -1,16 +1,21 @@
 //! One node as a coordinator sees it: whether it is up, and whether its reports can be trusted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::cluster::assignment::{Allocation, Assignment, Head, Instance};
 use crate::domain::cluster::desired::NodeSettings;
-use crate::domain::ids::{InstanceId, NodeName, Token};
+use crate::domain::cluster::membership::Member;
+use crate::domain::ids::{InstanceId, NodeName, Token, WorkloadKey};
 use crate::domain::report::{Heartbeat, InstanceReport, InstanceStatus, NodeReport};
 use crate::domain::status::ConditionType;
+use crate::domain::time::BootInstant;
+use crate::limits;
 
 /// Everything that the cluster store holds about one node.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct NodeView {
+    /// The node's key and approval, if it has joined.
+    pub member: Option<Member>,
     /// The labels, pool and other settings that an operator has made for the node, if any.
     pub settings: Option<NodeSettings>,
     /// The commit point of the node's assignments.
@@ -25,9 +30,12 @@ pub struct NodeView {
     pub report: Option<NodeReport>,
     /// The node's reports about its instances.
     pub instance_reports: BTreeMap<InstanceId, InstanceReport>,
-    /// True if the heartbeat expired during the grace period after a cluster store outage, so that
-    /// the node still counts as up. Only a node with a report is presumed up.
+    /// True if the node has no heartbeat, but counts as up until the coordinator's grace period
+    /// ends. Only a node with a report is presumed up.
     pub is_presumed_up: bool,
+    /// Since when this coordinator has seen the node connected and behind its assignments, without
+    /// applying any change.
+    pub behind_since: Option<BootInstant>,
 }
 
 /// The health of a node. Whether the node is cordoned is a separate setting.
@@ -37,8 +45,10 @@ pub enum NodeState {
     Up,
     /// The node's heartbeat has expired.
     Down,
-    /// The node has settings or assignments, but has written nothing to the store.
+    /// The node has settings or assignments, or has joined, but has never reported.
     NeverConnected,
+    /// The node receives nothing until an operator runs `bargee node approve`.
+    PendingApproval,
 }
 
 impl NodeState {
@@ -48,6 +58,7 @@ impl NodeState {
             Self::Up => "Up",
             Self::Down => "Down",
             Self::NeverConnected => "NeverConnected",
+            Self::PendingApproval => "PendingApproval",
         }
     }
 }
@@ -56,7 +67,9 @@ impl NodeView {
     /// Returns the node's health.
     pub fn state(&self) -> NodeState {
         let is_test = self.settings.as_ref().is_some_and(|node| node.test && !node.bypass);
-        if is_test || self.is_connected() {
+        if self.is_pending() {
+            NodeState::PendingApproval
+        } else if is_test || self.is_connected() {
             NodeState::Up
         } else if self.has_connected() {
             NodeState::Down
@@ -68,6 +81,16 @@ impl NodeView {
     /// Returns true if the node's state is [`NodeState::Up`].
     pub fn is_up(&self) -> bool {
         self.state() == NodeState::Up
+    }
+
+    /// Returns true if the node waits for `bargee node approve`.
+    pub fn is_pending(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| !member.approved)
+    }
+
+    /// Returns true if the node has connected before but is not up, so its reports are out of date.
+    pub fn is_disconnected(&self) -> bool {
+        !self.is_up() && self.has_connected()
     }
 
     /// Returns true if the node is down and not cordoned. Operators cordon a node for maintenance.
@@ -85,8 +108,8 @@ impl NodeView {
         self.settings.as_ref().is_some_and(|settings| settings.drain)
     }
 
-    /// Returns true if the node has a heartbeat, or lost it during the grace period after a cluster
-    /// store outage. A test node can be up without being connected.
+    /// Returns true if the node has a heartbeat, or is presumed up. A test node can be up without
+    /// being connected.
     pub fn is_connected(&self) -> bool {
         self.heartbeat.is_some() || self.is_presumed_up
     }
@@ -129,6 +152,16 @@ impl NodeView {
         self.applied_change().is_some() && self.applied_change() == self.changes().last()
     }
 
+    /// Returns true if the node is connected, but has been behind its assignments for longer than
+    /// a change normally takes. This is only for display.
+    pub fn is_out_of_sync(&self, now: BootInstant) -> bool {
+        self.behind_since.is_some_and(|since| now.since(since).0 >= limits::NODE_SYNC_MS)
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        self.is_connected() && self.applied_change() != self.changes().last()
+    }
+
     /// Returns true if the node's reports refer to assignments that the cluster store knows. After
     /// the store has lost data, a reported generation or request counter may refer to a different
     /// manifest or request.
@@ -149,6 +182,22 @@ impl NodeView {
     pub fn unassigned(&self) -> impl Iterator<Item = (&InstanceId, &InstanceReport)> {
         let reports = self.instance_reports.iter();
         reports.filter(|(id, report)| report.status.is_some() && !self.instances.contains_key(id))
+    }
+
+    /// Returns the workloads that the node claims to run although it is not assigned them. A node
+    /// can claim anything, so only [`Self::has_confirmed_claim`] may affect a placement.
+    pub fn claims(&self) -> BTreeSet<&WorkloadKey> {
+        let mut claims: BTreeSet<_> = self.unassigned().map(|(_, it)| &it.workload).collect();
+        for instance in self.instances.values() {
+            claims.remove(instance.workload());
+        }
+        claims
+    }
+
+    /// Returns true if `bargee cluster confirm` has honored the node's claim to run a workload, and
+    /// the node has not been cordoned since.
+    pub fn has_confirmed_claim(&self, key: &WorkloadKey) -> bool {
+        self.settings.as_ref().is_some_and(|it| !it.bypass && it.confirmed_claims.contains(key))
     }
 
     fn changes(&self) -> &[Token] {

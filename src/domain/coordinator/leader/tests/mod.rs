@@ -91,7 +91,9 @@ impl Cluster {
 
     fn write_plan(&mut self, plan: Plan) {
         let nodes = plan.nodes.into_iter().flat_map(|node| node.writes);
-        self.write(plan.rollouts.into_iter().chain(nodes).chain(plan.objects));
+        self.write(
+            plan.rollouts.into_iter().chain(nodes).chain(plan.last_seen).chain(plan.objects),
+        );
     }
 
     /// Applies the leader's writes until none are left, and checks that a new leader would have
