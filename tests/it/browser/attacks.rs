@@ -26,7 +26,7 @@ const MARKUP: &str = r#"" data-injected '><img data-injected src=x onerror=windo
 fn assert_nothing_injected(browser: &Browser) {
     assert_eq!(browser.count("[data-injected]"), 0);
     assert_eq!(browser.run("return window.ran", &[]), Value::Null);
-    // A node without an API address has no logs, and Chromium logs that error response.
+    // A dead node has no logs, and Chromium logs that error response.
     let mut errors = browser.take_console_errors();
     errors.retain(|error| !error.contains("/logs?node="));
     assert_eq!(errors, [""; 0]);
@@ -58,7 +58,7 @@ fn markup_in_a_log_line_or_label_is_shown_as_text() {
 #[test]
 #[ignore = "test.sh --full browser"]
 fn markup_in_the_report_of_a_node_is_shown_as_text() {
-    let cluster = TestCluster::start(STEADY);
+    let cluster = TestCluster::start_external(STEADY);
     let coordinator = cluster.coordinator();
     let mut node = cluster.node(&coordinator);
     coordinator.deploy_to_cluster(&[service("web", &node)]);
@@ -81,7 +81,7 @@ fn markup_in_the_report_of_a_node_is_shown_as_text() {
 
 /// Replaces the free text in the stored reports of `node` with markup.
 fn forge_reports(cluster: &TestCluster, node: &str) {
-    let store = cluster.store.client();
+    let store = cluster.store.as_ref().unwrap().client();
     let forge = |entry: Entry| {
         let key = Key::parse(&entry.key)?;
         let mut report: Value = serde_json::from_slice(&entry.value?).unwrap();

@@ -1,8 +1,6 @@
 //! Tests of a device whose wall clock starts in 1970. libfaketime shifts the agent's clock.
 
-use std::env::consts::ARCH;
 use std::fs;
-use std::path::Path;
 
 use bargee::os::clock;
 use serde_json::{Value, json};
@@ -12,14 +10,13 @@ use super::fake::Version;
 use crate::support::agent::write_file;
 use crate::support::certificates::Certificates;
 use crate::support::device::Device;
+use crate::support::timing::faketime_library;
 
 /// Returns a started device whose wall clock shows the second day of 1970.
 fn device_in_1970() -> Device {
-    let library = format!("/usr/lib/{ARCH}-linux-gnu/faketime/libfaketimeMT.so.1");
-    assert!(Path::new(&library).exists(), "install the package faketime");
     let mut device = Device::new();
     device.set_timing(TIMING);
-    device.set_env("LD_PRELOAD", library);
+    device.set_env("LD_PRELOAD", faketime_library());
     device.set_env("FAKETIME_TIMESTAMP_FILE", device.path("clock").to_str().unwrap());
     device.set_env("FAKETIME_NO_CACHE", "1");
     device.set_env("FAKETIME_DONT_FAKE_MONOTONIC", "1");

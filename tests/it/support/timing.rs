@@ -6,6 +6,8 @@
 //! which keeps the production values and also checks the promised upper bounds on wall time.
 
 use std::env;
+use std::env::consts::ARCH;
+use std::path::Path;
 use std::time::Duration;
 
 use bargee::domain::time::Millis;
@@ -26,6 +28,13 @@ pub fn is_real_time() -> bool {
 /// Returns the intervals and timeouts that an agent runs with when its test asks for `requested`.
 pub fn effective(requested: Timing) -> Timing {
     if is_real_time() { without_shortened_periods(requested) } else { requested }
+}
+
+/// Returns the path of libfaketime, which shifts the wall clock of a process that preloads it.
+pub fn faketime_library() -> String {
+    let library = format!("/usr/lib/{ARCH}-linux-gnu/faketime/libfaketimeMT.so.1");
+    assert!(Path::new(&library).exists(), "install the package faketime");
+    library
 }
 
 /// Asserts an upper bound on wall time, but only if `BARGEE_TEST_REAL_TIME` is set: a loaded

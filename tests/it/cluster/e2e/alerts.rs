@@ -2,10 +2,9 @@
 
 use bargee::api::wire::NodeState;
 use bargee::domain::cluster::timing::ClusterTiming;
-use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 
-use super::harness::{SHORT_LEADERSHIP, TestCluster};
+use super::harness::{SHORT_HEARTBEAT, SHORT_LEADERSHIP, TestCluster};
 use crate::support::free_port;
 use crate::support::timing::SHORT;
 use crate::support::webhook::WebhookReceiver;
@@ -13,8 +12,11 @@ use crate::support::webhook::WebhookReceiver;
 #[test]
 #[ignore = "test.sh --full cluster-full"]
 fn only_the_leader_reports_a_dead_node_and_the_next_leader_takes_over() {
-    let cluster =
-        TestCluster::start(ClusterTiming { heartbeat_ttl: Millis::seconds(4), ..SHORT_LEADERSHIP });
+    let ClusterTiming { service_ttl, leader_ttl, .. } = SHORT_LEADERSHIP;
+    let timing = ClusterTiming { service_ttl, leader_ttl, ..SHORT_HEARTBEAT };
+    let mut cluster = TestCluster::start_external(timing);
+    // In real time, each of the three alerts would take two minutes.
+    cluster.timing = timing;
     let port = free_port();
     let receiver = WebhookReceiver::listen(port);
     let coordinator = || {
@@ -22,12 +24,12 @@ fn only_the_leader_reports_a_dead_node_and_the_next_leader_takes_over() {
         agent.set_env("BARGEE_ALERTS_URL", format!("http://127.0.0.1:{port}/"));
         let (alert_pending, alert_resolve, alert_group) = (SHORT, SHORT, SHORT);
         agent.force_timing(Timing { alert_pending, alert_resolve, alert_group, ..Timing::DEFAULT });
-        agent.start();
-        agent
+        cluster.start_coordinator(agent)
     };
     let mut first = coordinator();
-    let mut node = cluster.node(&first);
     let second = coordinator();
+    first.publish(&[&first, &second]);
+    let mut node = cluster.node(&first);
     let name = node.node().to_owned();
     let expect = |sender: &str, status: &str| {
         let body = receiver.answer(200);

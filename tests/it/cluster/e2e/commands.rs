@@ -2,34 +2,31 @@
 
 use std::fs;
 
-use bargee::api::wire::{ClusterRollout, List, NodeState, Workload};
+use bargee::api::wire::{ClusterRollout, List, Workload};
 use bargee::domain::timing::Timing;
 
 use super::harness::{RUNNING, STEADY, TestCluster};
-use crate::support::agent::Agent;
 use crate::support::engine::IMAGE;
 use crate::support::manifest::Manifest;
 use crate::support::timing::SHORT;
 use crate::support::{free_port, until};
 
-/// Starts an agent that listens on TCP, and returns it with its URL.
-fn listening(cluster: &TestCluster, role: &str) -> (Agent, String) {
-    let (mut agent, address) = (cluster.agent(role), format!("127.0.0.1:{}", free_port()));
-    agent.set_env("BARGEE_API_LISTEN", address.clone());
-    // A rollout waits for each batch to be stable.
-    agent.set_timing(Timing { stable: SHORT, ..Timing::DEFAULT });
-    agent.start();
-    (agent, format!("http://{address}"))
-}
-
 #[test]
 #[ignore = "test.sh cluster-e2e"]
 fn workload_with_a_selector_is_managed_through_a_remote_coordinator() {
     let cluster = TestCluster::start(STEADY);
-    let (coordinator, url) = listening(&cluster, "coordinator");
-    let [a, b] = [(); 2].map(|()| listening(&cluster, "node").0);
+    let (mut coordinator, address) =
+        (cluster.agent("coordinator"), format!("127.0.0.1:{}", free_port()));
+    coordinator.set_env("BARGEE_API_LISTEN", &address);
+    let coordinator = cluster.start_coordinator(coordinator);
+    let [a, b] = [(); 2].map(|()| {
+        let mut node = cluster.agent("node");
+        // A rollout waits for each batch to be stable.
+        node.set_timing(Timing { stable: SHORT, ..Timing::DEFAULT });
+        cluster.start_node(&coordinator, node)
+    });
     let mut client = cluster.agent("node");
-    client.set_env("BARGEE_HOST", url);
+    client.set_env("BARGEE_HOST", format!("http://{address}"));
     let token = fs::read_to_string(coordinator.data_dir().join("token")).unwrap();
     client.set_env("BARGEE_TOKEN", token.trim());
 
@@ -37,7 +34,6 @@ fn workload_with_a_selector_is_managed_through_a_remote_coordinator() {
     client.deploy_with(&["--cluster", "--selector", "site=oslo"], &[web]).expect(0, &["deploy"]);
     coordinator.until_instance("web", "NotScheduled");
     for node in [&a, &b] {
-        coordinator.until_node(node, NodeState::Up);
         client.ok(&["node", "label", node.node(), "site=oslo"]);
     }
     let instances = until("both instances to run", || {

@@ -4,7 +4,7 @@ use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::cluster::transaction::Entry;
 
 use super::harness::{
-    RUNNING, SHORT_LEADERSHIP, STEADY, TestCluster, fingerprint, service, within,
+    RUNNING, SHORT_LEADERSHIP, STEADY, TestCluster, fingerprint, service, until_addresses, within,
 };
 use crate::support::agent::Agent;
 use crate::support::frozen::Frozen;
@@ -15,11 +15,13 @@ fn is_leader(coordinator: &Agent) -> bool {
     coordinator.status().cluster.unwrap().leader
 }
 
-/// Starts two coordinators, and returns the leader and the follower.
+/// Starts two coordinators, and returns the leader and the follower. Nodes know both addresses.
 pub fn two_coordinators(cluster: &TestCluster) -> (Agent, Agent) {
     let leader = cluster.coordinator();
     until("the first coordinator to lead", || is_leader(&leader).then_some(()));
-    (leader, cluster.coordinator())
+    let follower = cluster.coordinator();
+    follower.publish(&[&leader, &follower]);
+    (leader, follower)
 }
 
 pub fn until_elected(coordinator: &Agent) {
@@ -29,9 +31,13 @@ pub fn until_elected(coordinator: &Agent) {
 #[test]
 #[ignore = "test.sh cluster-e2e"]
 fn follower_takes_over_from_a_killed_leader() {
-    let cluster = TestCluster::start(SHORT_LEADERSHIP);
-    let (mut leader, follower) = two_coordinators(&cluster);
-    let node = cluster.node(&follower);
+    let cluster = TestCluster::start_external(SHORT_LEADERSHIP);
+    let mut leader = cluster.coordinator();
+    let node = cluster.node(&leader);
+    // The node is connected to the leader, and learns the follower's address from it.
+    let follower = cluster.coordinator();
+    leader.publish(&[&leader, &follower]);
+    until_addresses(&node, &[&leader, &follower]);
     leader.deploy_to_cluster(&[service("web", &node)]);
     follower.until_instance("web", RUNNING);
     let before = node.container("web");
@@ -46,8 +52,9 @@ fn follower_takes_over_from_a_killed_leader() {
 #[test]
 #[ignore = "test.sh cluster-e2e"]
 fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
-    let cluster = TestCluster::start(SHORT_LEADERSHIP);
+    let cluster = TestCluster::start_external(SHORT_LEADERSHIP);
     let (leader, follower) = two_coordinators(&cluster);
+    follower.publish(&[&follower]);
     let node = cluster.node(&follower);
 
     // While the leader is paused, its cluster store watch queues every change, so it sees outdated
@@ -59,7 +66,7 @@ fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
     follower.ok(&["rm", "--cluster", "gone"]);
     follower.deploy_to_cluster(&[service("web", &node)]);
     follower.until_instance("web", RUNNING);
-    let assignments = || cluster.store.client().list("assign/").unwrap();
+    let assignments = || cluster.store.as_ref().unwrap().client().list("assign/").unwrap();
     let before = (assignments(), fingerprint(&node));
 
     drop(frozen);
@@ -83,11 +90,11 @@ fn leader_that_was_paused_past_its_ttl_undoes_nothing() {
 #[ignore = "test.sh cluster-e2e"]
 fn leader_resigns_and_unregisters_on_sigterm() {
     let timing = ClusterTiming { leader_ttl: NEVER, service_ttl: NEVER, ..STEADY };
-    let cluster = TestCluster::start(timing);
+    let cluster = TestCluster::start_external(timing);
     let (mut leader, follower) = two_coordinators(&cluster);
     leader.sigterm();
     until_elected(&follower);
     until("the old leader to be unregistered", || {
-        (follower.cluster_info()?.coordinators == [follower.node()]).then_some(())
+        (follower.cluster_info()?.coordinators == [follower.cluster_address()]).then_some(())
     });
 }

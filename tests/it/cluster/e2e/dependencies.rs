@@ -14,7 +14,7 @@ const SUCCEEDED: &str = "Succeeded(Ok)";
 fn workloads_start_in_dependency_order_across_nodes() {
     let cluster = TestCluster::start(STEADY);
     let coordinator = cluster.coordinator();
-    let (a, mut b) = (cluster.node(&coordinator), cluster.agent("node"));
+    let (a, b) = (cluster.node(&coordinator), cluster.agent("node"));
     let storage = Manifest::shell("storage", "trap 'exit 1' USR1; sleep 100000 & wait");
     coordinator.deploy_to_cluster(&[
         on(&b, Manifest::job("init")),
@@ -25,7 +25,7 @@ fn workloads_start_in_dependency_order_across_nodes() {
     coordinator.until_instance("storage", "Pending(Initial)");
     coordinator.until_instance("logger", WAITING);
 
-    b.start();
+    let b = cluster.start_node(&coordinator, b);
     coordinator.until_instance("logger", SUCCEEDED);
     assert!(b.container("init").finished_at < b.container("storage").started_at);
     assert!(b.container("storage").started_at < a.container("logger").started_at);

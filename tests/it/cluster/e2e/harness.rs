@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bargee::api::wire::{ClusterInfo, ClusterNode, List, NodeState, Transition, Workload};
+use bargee::cluster::identity::IdentityFile;
+use bargee::domain::cluster::membership::Enrollment;
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::time::Millis;
 use bargee::os::clock;
@@ -182,6 +184,26 @@ pub fn fingerprint(node: &Agent) -> Vec<(String, String, bool)> {
     containers.map(|item| (item.id.clone(), item.started_at.clone(), item.is_running())).collect()
 }
 
+/// Asserts that the containers of an earlier [`fingerprint`] were not restarted or replaced.
+#[track_caller]
+pub fn assert_untouched(node: &Agent, before: &[(String, String, bool)]) {
+    let now = fingerprint(node);
+    assert!(!before.is_empty() && before.iter().all(|it| now.contains(it)), "{before:?}\n{now:?}");
+}
+
+/// Returns what `node` has stored in order to connect.
+pub fn enrollment(node: &Agent) -> Enrollment {
+    IdentityFile::open(&node.data_dir()).unwrap().enrollment().unwrap()
+}
+
+/// Waits until `node` has stored the addresses of `coordinators`.
+pub fn until_addresses(node: &Agent, coordinators: &[&Agent]) {
+    let addresses: Vec<_> = coordinators.iter().map(|agent| agent.cluster_address()).collect();
+    until("the node to learn the addresses", || {
+        (enrollment(node).addresses == addresses).then_some(())
+    });
+}
+
 /// Simulates a power cut: kills the node's agent and containers. The next start has a new boot ID.
 pub fn cut_power(node: &mut Agent) {
     node.kill9();
@@ -267,14 +289,29 @@ impl Agent {
 
     /// Asserts that this coordinator has never shown a workload as disconnected.
     pub fn assert_no_node_was_down(&self) {
-        self.assert_no_node_was_down_after(0);
-    }
-
-    /// Like [`Self::assert_no_node_was_down`], but ignores the first `count` state transitions.
-    pub fn assert_no_node_was_down_after(&self, count: usize) {
         let all = self.cluster_transitions();
         assert!(all.iter().any(|(_, state)| state == RUNNING), "{all:?}");
-        assert!(all[count..].iter().all(|(_, state)| state != DISCONNECTED), "{all:?}");
+        assert!(all.iter().all(|(_, state)| state != DISCONNECTED), "{all:?}");
+    }
+
+    /// Waits until this agent shows that it is connected, or that it is not.
+    pub fn until_connected(&self, is_connected: bool) {
+        until(format_args!("{} to show connected={is_connected}", self.node()), || {
+            (self.status().cluster?.connected == is_connected).then_some(())
+        });
+    }
+
+    /// Returns the message of the condition `kind` of the cluster or of any of its nodes.
+    pub fn cluster_condition(&self, kind: &str) -> Option<String> {
+        let mut conditions = self.cluster_info()?.conditions.into_iter();
+        conditions.find(|condition| condition.kind == kind).map(|condition| condition.message)
+    }
+
+    /// Deploys a new workload to `node` and waits until it runs, which shows that the node's
+    /// connection works in both directions.
+    pub fn assert_reaches(&self, node: &Agent, workload: &str) {
+        self.deploy_to_cluster(&[service(workload, node)]);
+        self.until_instance(workload, RUNNING);
     }
 
     /// Waits until this node's status condition `kind` is set, or cleared if `is_set` is false.

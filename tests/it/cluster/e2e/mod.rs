@@ -1,15 +1,20 @@
 //! End-to-end tests of cluster mode, with real agents, a real cluster store and a real engine.
 //!
-//! `BARGEE_TEST_STORE` selects `etcd` (the default) or `redis`. The tests shorten the cluster's
-//! lease TTLs and retry intervals unless `BARGEE_TEST_REAL_TIME` is set.
+//! `BARGEE_TEST_STORE` selects `sqlite` (the default), `etcd` or `redis`. The tests shorten the
+//! cluster's lease TTLs and retry intervals unless `BARGEE_TEST_REAL_TIME` is set.
 
 mod alerts;
+mod backups;
 mod commands;
 mod coordinators;
 mod dependencies;
 pub mod harness;
+mod identity;
+mod links;
+mod networks;
 mod nodes;
 mod partition;
+mod relay;
 mod replicas;
 mod rollouts;
 mod store_faults;

@@ -1,8 +1,7 @@
 //! Tests of replicas that move because their node is drained or down.
 
-use super::harness::{RUNNING, SHORT_HEARTBEAT, TestCluster};
+use super::harness::{RUNNING, SHORT_HEARTBEAT, TestCluster, until};
 use crate::support::manifest::Manifest;
-use crate::support::until;
 
 #[test]
 #[ignore = "test.sh --full cluster-full"]

@@ -7,7 +7,7 @@ use bargee::domain::timing::Timing;
 use serde_json::json;
 
 use super::coordinators::{two_coordinators, until_elected};
-use super::harness::{STEADY, TestCluster, fingerprint};
+use super::harness::{SHORT_HEARTBEAT, TestCluster, fingerprint};
 use crate::support::agent::{Agent, Output, write_file};
 use crate::support::docker_api::EventRecorder;
 use crate::support::manifest::Manifest;
@@ -20,14 +20,18 @@ const BATCH: usize = 4;
 const NODE_TIMING: Timing = Timing { stable: Millis::seconds(4), ..Timing::DEFAULT };
 
 /// Short enough to wait for, and long enough that no lease expires on a loaded machine.
-const CLUSTER_TIMING: ClusterTiming =
-    ClusterTiming { heartbeat_ttl: Millis::seconds(12), leader_ttl: Millis::seconds(6), ..STEADY };
+const CLUSTER_TIMING: ClusterTiming = ClusterTiming {
+    heartbeat: Millis::seconds(4),
+    leader_ttl: Millis::seconds(6),
+    ..SHORT_HEARTBEAT
+};
 
 const DEPLOY_AND_WAIT: [&str; 4] = ["--cluster", "--selector", "fleet=test", "--wait"];
 
 struct Fleet {
     leader: Agent,
-    follower: Agent,
+    /// `None` on SQLite, which serves one coordinator.
+    follower: Option<Agent>,
     nodes: Vec<Agent>,
 }
 
@@ -64,12 +68,17 @@ fn creations(events: &EventRecorder, node: &Agent) -> Vec<u64> {
 
 impl Fleet {
     fn start(cluster: &TestCluster) -> Self {
-        let (leader, follower) = two_coordinators(cluster);
+        let (leader, follower) = match cluster.store {
+            Some(_) => {
+                let (leader, follower) = two_coordinators(cluster);
+                (leader, Some(follower))
+            }
+            None => (cluster.coordinator(), None),
+        };
         let start_node = |_| {
             let mut node = cluster.agent("node");
             node.set_timing(NODE_TIMING);
-            node.start();
-            leader.until_node(&node, NodeState::Up);
+            let node = cluster.start_node(&leader, node);
             leader.ok(&["node", "label", node.node(), "fleet=test"]);
             node
         };
@@ -77,12 +86,17 @@ impl Fleet {
         Self { leader, follower, nodes }
     }
 
+    /// Returns the coordinator that receives the commands.
+    fn api(&self) -> &Agent {
+        self.follower.as_ref().unwrap_or(&self.leader)
+    }
+
     fn deploy(&self, manifest: Manifest) -> Output {
-        self.follower.deploy_with(&DEPLOY_AND_WAIT, &[manifest])
+        self.api().deploy_with(&DEPLOY_AND_WAIT, &[manifest])
     }
 
     fn rollout(&self, name: &str) -> ClusterRollout {
-        self.follower.json(&["rollout", "status", name])
+        self.api().json(&["rollout", "status", name])
     }
 
     /// Runs `scenario` with version 1 of the workload `name` on every node, and no other workload.
@@ -90,14 +104,14 @@ impl Fleet {
         self.deploy(version(name, "1")).expect(0, &["deploy", name]);
         self.nodes.iter().for_each(|node| until_version(node, "1"));
         scenario(self, name);
-        self.follower.ok(&["rm", "--cluster", name]);
+        self.api().ok(&["rm", "--cluster", name]);
     }
 
     /// Runs `deploy_and_restore`, and asserts that it leaves version 1 on every node and touches no
     /// node outside the first batch.
     fn assert_only_first_batch_is_touched(&self, deploy_and_restore: impl FnOnce()) {
         let before: Vec<_> = self.nodes.iter().map(fingerprint).collect();
-        let events = self.follower.docker().record_events();
+        let events = self.api().docker().record_events();
         deploy_and_restore();
         let mut touched = Vec::new();
         for (node, before) in self.nodes.iter().zip(before) {
@@ -139,7 +153,7 @@ fn crashing_version_pauses_until_undo(fleet: &mut Fleet, name: &str) {
         let paused = fleet.rollout(name);
         assert_eq!((paused.phase, paused.waiting), (Phase::Paused, NODES - BATCH), "{paused:?}");
 
-        fleet.follower.ok(&["rollout", "undo", name, "--wait"]);
+        fleet.api().ok(&["rollout", "undo", name, "--wait"]);
         let done = fleet.rollout(name);
         assert_eq!((done.phase, done.updated), (Phase::Complete, NODES), "{done:?}");
     });
@@ -147,7 +161,7 @@ fn crashing_version_pauses_until_undo(fleet: &mut Fleet, name: &str) {
 
 fn offline_node_catches_up(fleet: &mut Fleet, name: &str) {
     fleet.nodes[0].kill9();
-    fleet.follower.until_node(&fleet.nodes[0], NodeState::Down);
+    fleet.api().until_node(&fleet.nodes[0], NodeState::Down);
     let output = fleet.deploy(version(name, "2").with("rollout.batch", "100%"));
     let skipped = format!("will be updated later: {}\n", fleet.nodes[0].node());
     assert!(output.err.contains(&skipped), "{output:?}");
@@ -160,7 +174,7 @@ fn offline_node_catches_up(fleet: &mut Fleet, name: &str) {
 }
 
 fn rollout_survives_a_killed_leader(fleet: &mut Fleet, name: &str) {
-    let events = fleet.follower.docker().record_events();
+    let events = fleet.nodes[0].docker().record_events();
     let file = fleet.leader.data_dir().join("update.yaml");
     write_file(&file, Manifest::to_yaml(&[version(name, "2")]).as_bytes());
     let command = [&["deploy", "-f", file.to_str().unwrap()], &DEPLOY_AND_WAIT[..]].concat();
@@ -171,7 +185,7 @@ fn rollout_survives_a_killed_leader(fleet: &mut Fleet, name: &str) {
     });
 
     fleet.leader.kill9();
-    until_elected(&fleet.follower);
+    fleet.follower.iter().for_each(until_elected);
     fleet.leader.start();
     assert_eq!(deploy.wait_for_exit_code(), 0);
 
