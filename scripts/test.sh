@@ -13,16 +13,17 @@
 #   crash         the main cases of the crash matrix, power cuts, and a hanging disk
 #   conformance   the engine contract on Docker, Podman and containerd
 #   smoke         the main end-to-end tests on each of these engines
-#   cluster       the cluster store contract on etcd and Redis
-#   cluster-e2e   coordinators and nodes on Docker, with each of these stores
+#   cluster       the cluster store contract on SQLite, etcd and Redis
+#   cluster-e2e   coordinators and nodes on Docker, with SQLite, or etcd for several coordinators
 #
 # Parts of the full tier, which uses the real delays and checks upper bounds on wall time:
 #   soak          an agent that is idle for ten minutes
 #   docker, podman, containerd
 #                 all end-to-end tests on that engine, including repeated kill -9 of the agent
 #   real-time     the agent on the fake engine, and its API under connection floods
-#   cluster-full  cluster-e2e with the production lease TTLs, a coordinator killed at each store
-#                 write, the loss of an etcd member, rollouts on ten nodes, and a partition
+#   cluster-full  cluster-e2e on all three stores with the production lease TTLs, a coordinator
+#                 killed at each store write, rollouts on ten nodes, and a partition
+#   links         nodes on slow and lossy links, and their traffic
 #   browser       the dashboard in a headless Chromium
 #   crash-full    the rest of the crash matrix: more scenarios, and failed calls and commits
 #   crash-pairs   the crash matrix with a second crash, request or fault in each run
@@ -48,13 +49,14 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm minimal scripts
-    cluster-full browser crash-full crash-pairs scale init systemd sid package vm)
+    cluster-full links browser crash-full crash-pairs scale init systemd sid package vm)
 ENGINES=(docker podman containerd)
-STORES=(etcd redis)
+STORES=(sqlite etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
-    minimal cluster cluster-e2e cluster-full browser crash-full crash-pairs scale systemd sid vm)
+    minimal cluster cluster-e2e cluster-full links browser crash-full crash-pairs scale systemd sid
+    vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -244,10 +246,11 @@ set_up() {
             need_packages postgresql
             ;;
         soak | minimal) need_engines docker ;;
-        cluster | cluster-e2e | cluster-full)
+        cluster | cluster-e2e | cluster-full | links)
             need_engines docker
             need_commands etcd=etcd-server etcdctl=etcd-client redis-server=redis-server \
-                iptables=iptables
+                faketime=faketime ip=iproute2
+            need_packages python3
             ;;
         browser)
             need_engines docker
@@ -303,19 +306,23 @@ run_part() {
             done
             ;;
         cluster) run_marked cluster 4 cluster ;;
-        cluster-e2e)
-            for kind in "${STORES[@]}"; do
-                BARGEE_TEST_STORE=$kind run_marked "cluster-e2e $kind" 5 cluster-e2e
-            done
-            ;;
+        cluster-e2e) BARGEE_TEST_STORE=sqlite run_marked cluster-e2e 5 cluster-e2e ;;
         cluster-full)
-            # Run etcd and Redis in parallel: each run mostly waits out a ten-minute store outage.
+            # Run the stores in parallel: each run mostly waits out ten-minute outages.
             for kind in "${STORES[@]}"; do
                 BARGEE_TEST_STORE=$kind start_marked "cluster real-time $kind" 4 cluster-e2e
             done
             for kind in "${STORES[@]}"; do finish_step "cluster real-time $kind"; done
-            run_marked cluster-full 3 cluster-full
+            BARGEE_TEST_STORE=sqlite run_marked cluster-full 3 cluster-full
+            # Only the end-to-end tests depend on BARGEE_TEST_STORE.
+            TESTS_IN[cluster-full]=$(tr ' ' '\n' <<<"${TESTS_IN[cluster-full]}" \
+                | grep '^cluster::e2e::' | tr '\n' ' ')
+            for kind in etcd redis; do
+                BARGEE_TEST_STORE=$kind run_marked "cluster-full $kind" 3 cluster-full
+            done
             ;;
+        # Without capturing, the log has the measurements.
+        links) RUST_TEST_NOCAPTURE=1 run_marked links 8 links ;;
         docker | podman | containerd)
             BARGEE_TEST_ENGINE=$1 BARGEE_STORM_SEED=$SEED run_marked "$1" 6 smoke "$1"
             ;;
