@@ -2,6 +2,18 @@
 
 /// Maximum length of a node name.
 pub const NODE_BYTES: usize = 128;
+/// The port on which a coordinator accepts nodes, unless another one is configured.
+pub const CLUSTER_DEFAULT_PORT: u16 = 7443;
+/// Maximum number of public addresses of a cluster.
+pub const CLUSTER_ADDRESSES: usize = 8;
+/// How long a join token is valid by default.
+pub const JOIN_TOKEN_TTL_MS: u64 = 24 * 3_600_000;
+/// How long an expired join token is kept at least, so that a device is told why it cannot join.
+pub const JOIN_TOKEN_RETENTION_MS: u64 = 7 * 24 * 3_600_000;
+/// Maximum number of labels of a join token.
+pub const JOIN_TOKEN_LABELS: usize = 64;
+/// Number of members, join tokens or revoked keys that one transaction changes.
+pub const CLUSTER_MEMBERSHIP_BATCH: usize = CLUSTER_TRANSACTION_OPERATIONS / 4;
 /// How long one request to the cluster store may take.
 pub const CLUSTER_STORE_TIMEOUT_MS: u64 = 3_000;
 /// Maximum number of conditions plus writes in one transaction. etcd's default limit is 128.

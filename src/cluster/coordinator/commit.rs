@@ -5,6 +5,7 @@
 use super::error::{ClusterError, WriteError};
 use super::journal::{self, Operation};
 use super::shared::Shared;
+use super::trust;
 use crate::cluster::store::ClusterStoreError;
 use crate::domain::cluster::coordination::{ApplyHead, JournalEvent, Processing};
 use crate::domain::cluster::keys::{Key, REPAIRS_PREFIX, reports_prefix};
@@ -12,6 +13,7 @@ use crate::domain::cluster::transaction::{Entry, Transaction, batches, encode};
 use crate::domain::coordinator::admission::{
     self, ClusterApply, ClusterRequest, ClusterResponse, ObjectChanges, Proposal, RequestInputs,
 };
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, Token};
 use crate::domain::protocol::{Applied, Change, Rejection};
 use crate::domain::time::Millis;
@@ -22,7 +24,12 @@ pub(super) fn execute(
     shared: &Shared,
     request: &ClusterRequest,
 ) -> Result<ClusterResponse, ClusterError> {
-    let response = commit(shared, request)?;
+    let plan =
+        &mut |view: &ClusterView, inputs: RequestInputs| admission::admit(view, request, inputs);
+    let response = match request {
+        ClusterRequest::ApproveNodes(_) => commit_in_batches(shared, plan)?,
+        _ => commit(shared, plan)?,
+    };
     // The request is committed, and the leader does the rest asynchronously. It therefore succeeds
     // even if the waits for the leader below time out.
     match request {
@@ -36,7 +43,9 @@ pub(super) fn execute(
         ClusterRequest::RepairNode(_) | ClusterRequest::RepairPool(_) => {
             shared.wait_for(|view| view.entries(REPAIRS_PREFIX).next().is_none());
         }
+        ClusterRequest::RotateCa(_) | ClusterRequest::RetireCa => trust::save(shared),
         ClusterRequest::RemoveNode { node, .. } => {
+            trust::save(shared);
             delete_reports(shared, node).map_err(|error| {
                 let text = format!("failed to delete the reports of node {node}: {error}");
                 ClusterError::OutcomeUnknown(text)
@@ -48,8 +57,29 @@ pub(super) fn execute(
     Ok(response)
 }
 
-/// Validates and commits `request`, and repeats both if another change was committed in between.
-fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, ClusterError> {
+/// Validates a request against the view, and returns its writes. The coordinator is locked during
+/// the call.
+type Planner<'a> = dyn FnMut(&ClusterView, RequestInputs) -> Result<Proposal, Rejection> + 'a;
+
+/// Validates and commits a request whose writes are independent and have one condition each.
+fn commit_in_batches(shared: &Shared, plan: &mut Planner) -> Result<ClusterResponse, ClusterError> {
+    let inputs = RequestInputs { now_ms: shared.platform.now().wall_ms, seed: [0; 16] };
+    let (_, _, Proposal { expected, writes, response, .. }) = validate(shared, plan, inputs)?;
+    let size = limits::CLUSTER_MEMBERSHIP_BATCH;
+    for (expected, writes) in expected.chunks(size).zip(writes.chunks(size)) {
+        let transaction = Transaction { expected: expected.to_vec(), writes: writes.to_vec() };
+        shared.commit(&transaction).map_err(|error| {
+            ClusterError::OutcomeUnknown(format!("{error}; repeat the request"))
+        })?;
+    }
+    if !shared.wait_for(|view| !expected.iter().any(|entry| view.holds(entry))) {
+        shared.distrust_view();
+    }
+    Ok(response)
+}
+
+/// Validates and commits a request, and repeats both if another change was committed in between.
+pub(super) fn commit(shared: &Shared, plan: &mut Planner) -> Result<ClusterResponse, ClusterError> {
     let (now, seed) = (shared.platform.now(), shared.platform.random());
     let inputs = RequestInputs { now_ms: now.wall_ms, seed };
     let deadline = now.instant + Millis(limits::CLUSTER_COMMIT_RETRY_MS);
@@ -60,8 +90,8 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
         if attempt > 1 && shared.now() >= deadline {
             break;
         }
-        let (head, previous, proposal) = validate(shared, request, inputs)?;
-        let Proposal { objects, writes, repairs, intent, response } = proposal;
+        let (head, previous, proposal) = validate(shared, plan, inputs)?;
+        let Proposal { objects, writes, expected, repairs, intent, response } = proposal;
         if objects.is_empty() && writes.is_empty() && repairs.is_empty() {
             return Ok(response);
         }
@@ -80,7 +110,14 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
             None => Prepared::new(shared, objects, intent, &response)?,
         };
         let next = ApplyHead::after(previous.as_ref(), prepared.apply.clone(), prepared.is_staged);
-        if !prepared.commit(shared, &head, &next, writes)? {
+        let other = Transaction { expected, writes };
+        if !prepared.commit(shared, &head, &next, &other)? {
+            // `validate` waits only for `apply/head`, so the view may lag behind the other keys.
+            if !other.expected.is_empty() {
+                let mut conditions = other.expected;
+                conditions.push(head.clone());
+                shared.wait_for(|view| !conditions.iter().all(|entry| view.holds(entry)));
+            }
             failed = Some((prepared, head));
             continue;
         }
@@ -102,7 +139,7 @@ fn commit(shared: &Shared, request: &ClusterRequest) -> Result<ClusterResponse, 
 /// `apply/head` that the request was validated against.
 fn validate(
     shared: &Shared,
-    request: &ClusterRequest,
+    plan: &mut Planner,
     inputs: RequestInputs,
 ) -> Result<(Entry, Option<ApplyHead>, Proposal), ClusterError> {
     let mut is_current = false;
@@ -115,7 +152,7 @@ fn validate(
         let matches = view.entry(&Key::ApplyHead) == head;
         is_current |= matches;
         if matches && !decoded.as_ref().is_some_and(|head| head.staged) {
-            let proposal = admission::admit(view, request, inputs);
+            let proposal = plan(view, inputs);
             return Ok((head, decoded, proposal.map_err(ClusterError::Rejected)?));
         }
     }
@@ -170,21 +207,21 @@ impl<'a> Prepared<'a> {
 
     /// Commits the change by setting the key `apply/head` to `next`. Returns false if that key no
     /// longer equals `head`, if another coordinator took over the change's journal entries, or if
-    /// the store has lost staged objects.
+    /// the store has lost staged objects. The commit includes the transaction `other`.
     fn commit(
         &self,
         shared: &Shared,
         head: &Entry,
         next: &ApplyHead,
-        other_writes: Vec<Entry>,
+        other: &Transaction,
     ) -> Result<bool, ClusterError> {
         let mut writes = vec![Entry::json(&Key::ApplyHead, next)];
+        writes.extend_from_slice(&other.writes);
         if !self.is_staged {
             writes.extend(object_writes(&self.objects));
         }
-        writes.extend(other_writes);
         let expected = self.operation.entries().iter().chain([head]).chain(&self.last_staged);
-        let expected = expected.cloned().collect();
+        let expected = expected.chain(&other.expected).cloned().collect();
         shared.store.commit(&Transaction { expected, writes }).map_err(|error| match error {
             ClusterStoreError::Unreachable(_) => ClusterError::OutcomeUnknown(error.to_string()),
             _ => error.into(),

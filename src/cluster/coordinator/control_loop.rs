@@ -2,7 +2,9 @@
 //! in memory, register the coordinator's address, replay its journal of unfinished operations,
 //! serve API requests, and lead if elected.
 
+use std::io;
 use std::mem::discriminant;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Select, TryRecvError, bounded, never};
@@ -14,6 +16,7 @@ use super::leases::Leases;
 use super::mirror::Mirror;
 use super::shared::Shared;
 use super::term::Term;
+use super::trust;
 use crate::cluster::Platform;
 use crate::cluster::store::ClusterStore;
 use crate::domain::cluster::coordination::{Meta, SCHEMA_VERSION};
@@ -67,6 +70,13 @@ impl CoordinatorLoop {
         }
     }
 
+    /// Makes the coordinator keep a copy of the cluster's CAs, addresses and revoked keys in
+    /// `directory`, and loads the copy that is there. Call this before the first tick.
+    pub fn with_trust_cache(self, directory: PathBuf) -> io::Result<Self> {
+        trust::load(&self.shared, directory)?;
+        Ok(self)
+    }
+
     /// Returns the handle through which other threads read and change the cluster.
     pub fn handle(&self) -> Coordinator {
         Coordinator::new(Arc::clone(&self.shared))
@@ -89,6 +99,7 @@ impl CoordinatorLoop {
             self.term = None;
             shared.lock().leader = None;
         }
+        trust::save(shared);
         let mut state = shared.lock();
         let role = (state.leader.is_some(), state.not_serving.is_none());
         if std::mem::replace(&mut self.announced_role, role) != role {
@@ -133,6 +144,7 @@ impl CoordinatorLoop {
         }
         shared.edit_view(&mut shared.lock(), |view| view.end_grace(shared.now()));
         check_meta(shared)?;
+        trust::maintain(shared)?;
         record_loss(shared)?;
         self.leases.verify(shared)?;
         self.leases.register(shared)?;
@@ -184,7 +196,10 @@ impl CoordinatorLoop {
         let previous = shared.lock().not_serving.replace(reason.clone());
         let is_permanent = matches!(
             reason,
-            NotServing::AddressInUse(_) | NotServing::NewerSchema | NotServing::UnreadableMeta
+            NotServing::AddressInUse(_)
+                | NotServing::OtherCluster
+                | NotServing::NewerSchema
+                | NotServing::UnreadableMeta
         );
         if previous.is_none_or(|previous| discriminant(&previous) != discriminant(&reason)) {
             let level = if is_permanent { log::Level::Error } else { log::Level::Warn };

@@ -24,6 +24,13 @@ pub enum NotServing {
          a coordinator writes it again"
     )]
     UnreadableMeta,
+    /// The cluster store has another CA than the coordinator's data directory.
+    #[error(
+        "cluster store has the CA of another cluster; check cluster.store and cluster.prefix, or, \
+         to serve that cluster, stop the agent and delete cluster/coordinator/trust.json in its \
+         data directory"
+    )]
+    OtherCluster,
     /// The coordinator's address is registered, possibly by its own previous process.
     #[error(
         "address {0} is already registered; waiting for the registration to expire, in case it \

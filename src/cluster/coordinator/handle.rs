@@ -19,7 +19,7 @@ use crate::domain::time::Now;
 /// A handle to a running coordinator. Clones refer to the same one.
 #[derive(Clone)]
 pub struct Coordinator {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 /// The state of a coordinator. While it is not serving, the fields that describe the cluster have
@@ -55,7 +55,7 @@ pub struct NodeCredentials {
 }
 
 /// A guard for a request in progress. The coordinator's shutdown waits for it to be dropped.
-struct InFlight<'a>(&'a Shared);
+pub(super) struct InFlight<'a>(&'a Shared);
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
@@ -148,7 +148,7 @@ impl Coordinator {
         self.read(admission::export)
     }
 
-    fn begin_request(&self) -> Result<InFlight<'_>, NotServing> {
+    pub(super) fn begin_request(&self) -> Result<InFlight<'_>, NotServing> {
         let mut state = self.shared.lock();
         if let Some(reason) = &state.not_serving {
             return Err(reason.clone());

@@ -1,5 +1,6 @@
 //! The coordinator role: it serves the cluster API and, while it is the leader, writes the nodes'
-//! assignments. A coordinator keeps no state outside the cluster store.
+//! assignments. Outside the cluster store, a coordinator keeps only a copy of the cluster's CAs,
+//! addresses and revoked keys.
 //!
 //! One thread drives the [`CoordinatorLoop`], which caches the cluster store in memory, holds the
 //! leases, does the leader's work and replays journals of unfinished operations. API threads use a
@@ -12,13 +13,16 @@ mod error;
 mod handle;
 mod journal;
 mod leases;
+mod membership;
 mod mirror;
 mod shared;
 mod term;
+mod trust;
 
 pub use control_loop::CoordinatorLoop;
 pub use error::{ClusterError, NotServing};
 pub use handle::{Coordinator, CoordinatorStatus, NodeCredentials};
+pub use membership::{Admission, InitError, initialize};
 pub use shared::Counters;
 
 pub use crate::domain::coordinator::events::{ClusterEvent, ClusterEventKind};

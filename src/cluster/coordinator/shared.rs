@@ -7,6 +7,7 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::error::{NotServing, WriteError};
+use super::trust::TrustFile;
 use crate::cluster::Platform;
 use crate::cluster::store::{ClusterStore, StoreResult};
 use crate::domain::cluster::keys::Key;
@@ -14,6 +15,7 @@ use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::{Entry, Transaction};
 use crate::domain::coordinator::events::EventLog;
 use crate::domain::coordinator::leader::Leader;
+use crate::domain::coordinator::trust::Trust;
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::time::{BootInstant, Millis};
 use crate::{limits, manifest};
@@ -26,6 +28,10 @@ pub(super) struct Shared {
     pub timing: ClusterTiming,
     /// Notified when the cached copy of the cluster store, and so possibly the event log, changes.
     pub view_changed: Condvar,
+    /// The copy of [`State::trust`] in the data directory, if the coordinator has one.
+    pub trust_file: Mutex<Option<TrustFile>>,
+    /// Held during a join. Joins would otherwise conflict with each other at `apply/head`.
+    pub joining: Mutex<()>,
     state: Mutex<State>,
     wake: Sender<()>,
 }
@@ -38,6 +44,10 @@ pub(super) struct State {
     pub changes: Option<Receiver<Vec<Entry>>>,
     /// When a watch on the cluster store last delivered anything. `None` before the first watch.
     pub received_at: Option<BootInstant>,
+    /// What the coordinator remembers even if the cluster store loses it.
+    pub trust: Arc<Trust>,
+    /// True if the coordinator's loop must compare `trust` with `view`.
+    pub is_trust_due: bool,
     pub events: EventLog,
     /// The leader's planner, while this coordinator is the leader.
     pub leader: Option<Leader>,
@@ -85,6 +95,8 @@ impl Shared {
             view: ClusterView::new(manifest::parse_stored),
             changes: None,
             received_at: None,
+            trust: Arc::default(),
+            is_trust_due: true,
             events: EventLog::default(),
             leader: None,
             not_serving: Some(NotServing::Starting),
@@ -95,7 +107,8 @@ impl Shared {
             counters: Counters::default(),
             subscribers: Vec::new(),
         });
-        Self { store, platform, address, timing, view_changed: Condvar::new(), state, wake }
+        let (view_changed, trust_file, joining) = Default::default();
+        Self { store, platform, address, timing, view_changed, trust_file, joining, state, wake }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
@@ -135,6 +148,10 @@ impl Shared {
         let changed = edit(&mut state.view);
         if changed.is_empty() {
             return;
+        }
+        if changed.iter().any(Trust::depends_on) {
+            Arc::make_mut(&mut state.trust).learn(&state.view);
+            state.is_trust_due = true;
         }
         state.events.observe(&state.view, &changed, self.platform.now().wall_ms);
         if let Some(leader) = &mut state.leader {

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::Ipv6Addr;
+use std::str::FromStr;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::domain::ids::{DnsLabel, NodeName, Token};
 use crate::domain::time::Millis;
+use crate::limits;
+use crate::util::text::{digits, hex, quoted};
 
 /// A certificate, a public key (SubjectPublicKeyInfo) or a private key (PKCS #8) in DER. It is
 /// serialized in Base64, and the `Debug` output has only its fingerprint.
@@ -20,7 +24,7 @@ pub struct Der(pub Vec<u8>);
 impl Der {
     /// Returns the SHA-256 of the bytes, in hex.
     pub fn fingerprint(&self) -> String {
-        Sha256::digest(&self.0).iter().map(|byte| format!("{byte:02x}")).collect()
+        hex(&Sha256::digest(&self.0))
     }
 }
 
@@ -74,6 +78,16 @@ impl Authority {
     pub fn trusted(&self) -> impl Iterator<Item = &Ca> {
         std::iter::once(&self.current).chain(&self.next)
     }
+
+    /// Returns the CA that signs new node certificates.
+    pub fn newest(&self) -> &Ca {
+        self.next.as_ref().unwrap_or(&self.current)
+    }
+
+    /// Returns the fingerprints of the trusted CAs' certificates.
+    pub fn fingerprints(&self) -> Vec<String> {
+        self.trusted().map(|ca| ca.certificate.fingerprint()).collect()
+    }
 }
 
 /// The operator's settings for the whole cluster.
@@ -84,6 +98,37 @@ pub struct ClusterSettings {
     pub addresses: Vec<String>,
     /// The interval between heartbeats of a node that has no setting of its own.
     pub heartbeat: Option<Millis>,
+}
+
+/// Validates an address to which nodes connect, and returns it as `host:port`. The port is
+/// optional. The error states the violated rule.
+pub fn parse_address(text: &str) -> Result<String, &'static str> {
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        Some((host, port)) => (host, digits::<u16>(port).filter(|port| *port > 0)),
+        None => (text, Some(limits::CLUSTER_DEFAULT_PORT)),
+    };
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let is_valid = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
+        None => (1..=253).contains(&host.len()) && host.bytes().all(is_plain),
+    };
+    if matches!(host, "0.0.0.0" | "[::]") {
+        return Err("must be an address at which nodes can reach a coordinator, not a wildcard");
+    }
+    let port = port.filter(|_| is_valid);
+    port.map(|port| format!("{host}:{port}"))
+        .ok_or("must be HOST or HOST:PORT, such as fleet.example.com:7443 or [2001:db8::1]:7443")
+}
+
+/// Validates a cluster's public addresses, and returns each as `host:port`.
+pub fn check_addresses(addresses: &[String]) -> Result<Vec<String>, String> {
+    if !(1..=limits::CLUSTER_ADDRESSES).contains(&addresses.len()) {
+        return Err(format!("a cluster must have 1 to {} addresses", limits::CLUSTER_ADDRESSES));
+    }
+    let parse = |text: &String| {
+        parse_address(text).map_err(|rule| format!("address {} {rule}", quoted(text)))
+    };
+    addresses.iter().map(parse).collect()
 }
 
 /// A node that has joined. Its lease and reports are written only while this value is unchanged.
@@ -116,6 +161,47 @@ pub struct StoredJoinToken {
     pub pool: Option<DnsLabel>,
     /// If true, a joining node receives nothing until an operator approves it.
     pub needs_approval: bool,
+    /// The fingerprint of the newest CA when the token was created. A device that has the token
+    /// trusts no later one.
+    pub authority: String,
+}
+
+/// Whether a join token can be used.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TokenState {
+    /// A node can join with the token.
+    Usable,
+    /// The token has no uses left.
+    Used,
+    /// The token's TTL has passed.
+    Expired,
+    /// The token was created before a rotation of the CA that has since ended.
+    CaRetired,
+}
+
+impl StoredJoinToken {
+    /// Returns the token's state at `now_ms`, in a cluster that has the CAs of `authority`.
+    pub fn state(&self, authority: &Authority, now_ms: u64) -> TokenState {
+        if self.uses_left == 0 {
+            TokenState::Used
+        } else if now_ms >= self.expires_ms {
+            TokenState::Expired
+        } else if !authority.fingerprints().contains(&self.authority) {
+            TokenState::CaRetired
+        } else {
+            TokenState::Usable
+        }
+    }
+}
+
+/// Returns the [`StoredJoinToken::secret_hash`] of a secret.
+pub fn secret_hash(secret: &str) -> String {
+    hex(&Sha256::digest(secret))
+}
+
+/// Returns the ID of the join token that has this secret. The ID does not reveal the secret.
+pub fn token_id(secret: &str) -> Token {
+    Token::new(&secret_hash(secret)[..12])
 }
 
 /// The contents of the string that `bargee node token create` prints.
@@ -127,6 +213,55 @@ pub struct JoinToken {
     pub authorities: Vec<String>,
     /// The secret that proves the right to join.
     pub secret: String,
+}
+
+/// The start of every join token, which names the version of its format.
+const TOKEN_PREFIX: &str = "bargee1-";
+
+/// Returns the bytes that follow a token's text, so that a token that was copied wrongly is noticed
+/// before it is used.
+fn checksum(text: &[u8]) -> [u8; 4] {
+    let digest = Sha256::digest(text);
+    std::array::from_fn(|index| digest[index])
+}
+
+impl fmt::Display for JoinToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (addresses, authorities) = (self.addresses.join(","), self.authorities.join(","));
+        let text = format!("{addresses} {authorities} {}", self.secret).into_bytes();
+        let bytes = [&text[..], &checksum(&text)[..]].concat();
+        write!(f, "{TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
+    }
+}
+
+impl fmt::Debug for JoinToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "JoinToken({})", token_id(&self.secret))
+    }
+}
+
+impl FromStr for JoinToken {
+    type Err = &'static str;
+
+    /// Parses a token, and ignores whitespace in it, which a copy from a terminal may have added.
+    /// The error never contains the token.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text: String = text.split_whitespace().collect();
+        let encoded = text.strip_prefix(TOKEN_PREFIX).ok_or(
+            "not a join token; `bargee node token create` prints one that starts with bargee1-",
+        )?;
+        let decode = || {
+            let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
+            let (text, sum) = bytes.split_last_chunk::<4>()?;
+            let text = std::str::from_utf8(text).ok().filter(|_| checksum(text) == *sum)?;
+            let (addresses, rest) = text.split_once(' ')?;
+            let (authorities, secret) = rest.split_once(' ')?;
+            let list = |text: &str| text.split(',').map(str::to_owned).collect::<Vec<_>>();
+            let addresses = check_addresses(&list(addresses)).ok()?;
+            Some(Self { addresses, authorities: list(authorities), secret: secret.to_owned() })
+        };
+        decode().ok_or("the join token is incomplete or damaged; copy all of it again")
+    }
 }
 
 /// A device's request to join. Its public key is that of its TLS client certificate.
@@ -176,6 +311,14 @@ pub struct EnrollmentVersion {
     pub authority: u64,
     /// A short hash of the addresses.
     pub addresses: String,
+}
+
+impl EnrollmentVersion {
+    /// Returns the version of an enrollment that has these CAs and addresses.
+    pub fn of(authority: &Authority, addresses: &[String]) -> Self {
+        let addresses = hex(&checksum(addresses.join(",").as_bytes()));
+        Self { authority: authority.revision, addresses }
+    }
 }
 
 /// The other end of a connection, as its certificate identifies it.
@@ -236,4 +379,39 @@ pub struct Challenge {
     pub newcomer_address: String,
     /// True if the holder has renewed its lease since, which shows that both machines run.
     pub answered: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn join_token_survives_line_breaks_but_no_other_change() {
+        let token = JoinToken {
+            addresses: vec!["fleet.example.com:7443".into(), "[::1]:1".into()],
+            authorities: vec!["ab".repeat(32), "cd".repeat(32)],
+            secret: "top-secret".into(),
+        };
+        let text = token.to_string();
+        assert_eq!(format!(" {}\n{}\n", &text[..80], &text[80..]).parse(), Ok(token.clone()));
+        assert!(!format!("{token:?}").contains("top-secret"));
+        for at in 0..text.len() {
+            let other = if &text[at..=at] == "A" { "B" } else { "A" };
+            let changed = format!("{}{other}{}", &text[..at], &text[at + 1..]);
+            assert!(changed.parse::<JoinToken>().is_err(), "changed at {at}");
+            assert!(text[..at].parse::<JoinToken>().is_err(), "cut at {at}");
+        }
+    }
+
+    #[test]
+    fn address_is_a_host_with_an_optional_port() {
+        for (text, address) in
+            [("a.b", "a.b:7443"), ("[::1]", "[::1]:7443"), ("10.0.0.1:1", "10.0.0.1:1")]
+        {
+            assert_eq!(parse_address(text).as_deref(), Ok(address));
+        }
+        for text in ["", ":1", "a:", "a:0", "a:65536", "::1", "https://a:1", "a,b", "0.0.0.0:1"] {
+            assert!(parse_address(text).is_err(), "{text}");
+        }
+    }
 }

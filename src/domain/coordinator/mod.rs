@@ -12,4 +12,5 @@ pub mod resources;
 pub mod rollout;
 pub mod scheduler;
 pub mod status;
+pub mod trust;
 pub mod view;

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::view::ClusterView;
 use crate::domain::cluster::coordination::JournalEvent;
 use crate::domain::cluster::desired::{ClusterWorkload, NodeSettings};
-use crate::domain::cluster::keys::ObjectKey;
+use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::transaction::{Entry, Value, encode};
 use crate::domain::ids::{NodeName, WorkloadKey};
 use crate::domain::protocol::{Applied, Change, Rejection};
@@ -16,15 +16,18 @@ use crate::limits;
 
 mod actions;
 mod apply;
+pub mod authority;
+pub mod join;
 mod nodes;
 mod request;
 mod rollout;
+pub mod tokens;
 
 pub use apply::export;
 pub use nodes::is_node_removed;
 pub use request::{
     ActionRequest, AppliedNode, ClusterAction, ClusterApply, ClusterRequest, ClusterResponse,
-    NodeEdit, RolloutAction, RunRequest,
+    NodeEdit, RolloutAction, RunRequest, SettingsEdit,
 };
 
 /// New values of objects of the desired state. `None` deletes the object.
@@ -45,8 +48,10 @@ pub struct RequestInputs {
 pub struct Proposal {
     /// The changes to the desired state, which take effect together or not at all.
     pub objects: ObjectChanges,
-    /// A few writes to other keys, which are made in the transaction that commits `objects`.
+    /// The writes to other keys, which take effect together with `objects`.
     pub writes: Vec<Entry>,
+    /// The entries that the store must still hold, for keys that change without `apply/head`.
+    pub expected: Vec<Entry>,
     /// The nodes whose allocated resources the leader must recompute from their assignments.
     pub repairs: Vec<NodeName>,
     /// The entry to add to the coordinator's journal before committing `objects`, so that a crash
@@ -59,6 +64,12 @@ pub struct Proposal {
 impl Proposal {
     fn with_message(message: String) -> Self {
         Self { response: ClusterResponse { message, ..Default::default() }, ..Self::default() }
+    }
+
+    /// Adds a write that takes effect only if its key still has the value that `view` shows.
+    fn replace(&mut self, view: &ClusterView, key: &Key, value: Option<Value>) {
+        self.expected.push(view.entry(key));
+        self.writes.push(Entry { key: key.to_string(), value });
     }
 
     /// Adds a write of `object` to the proposal. Fails if `value` exceeds the object size limit.
@@ -131,7 +142,12 @@ pub fn admit(
         ClusterRequest::Run(request) => apply::run(view, request, inputs),
         ClusterRequest::RemoveRegistry(name) => apply::remove_registry(view, name),
         ClusterRequest::EditNode(node, edit) => nodes::edit(view, node, edit),
-        ClusterRequest::RemoveNode { node, force } => nodes::remove(view, node, *force),
+        ClusterRequest::RemoveNode { node, force } => nodes::remove(view, node, *force, inputs),
+        ClusterRequest::ApproveNodes(names) => nodes::approve(view, names),
+        ClusterRequest::RemoveJoinToken(id) => tokens::remove(view, id),
+        ClusterRequest::UpdateSettings(edit) => authority::update_settings(view, edit),
+        ClusterRequest::RotateCa(next) => authority::rotate(view, next, inputs),
+        ClusterRequest::RetireCa => authority::force_retirement(view, inputs),
         ClusterRequest::RepairNode(node) => nodes::repair_node(view, node),
         ClusterRequest::RepairPool(pool) => nodes::repair_pool(view, pool),
         ClusterRequest::Confirm => nodes::confirm(view),

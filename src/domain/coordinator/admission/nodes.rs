@@ -1,10 +1,13 @@
 //! Validates requests that concern nodes and pools.
 
-use super::{NodeEdit, Proposal};
+use std::collections::BTreeMap;
+
+use super::{NodeEdit, Proposal, RequestInputs, tokens};
 use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{NodeSettings, Placement, check_heartbeat, check_label};
 use crate::domain::cluster::keys::{Key, ObjectKey};
-use crate::domain::cluster::transaction::Entry;
+use crate::domain::cluster::membership::Member;
+use crate::domain::cluster::transaction::{Entry, encode};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::coordinator::{claims, scheduler};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
@@ -78,11 +81,13 @@ pub(super) fn edit(
     Ok(proposal)
 }
 
-/// Plans the removal of a node from the desired state. The coordinator then deletes its reports.
+/// Plans the revocation of a node and its removal from the desired state. The coordinator then
+/// deletes its reports.
 pub(super) fn remove(
     view: &ClusterView,
     name: &NodeName,
     force: bool,
+    inputs: RequestInputs,
 ) -> Result<Proposal, Rejection> {
     let node = find(view, name)?;
     let instances: Vec<_> = node.instances.values().map(|one| one.workload().to_string()).collect();
@@ -93,20 +98,56 @@ pub(super) fn remove(
             format_names(&instances)
         )));
     }
-    if !force && node.is_connected() {
-        let text = format!("node {name} is up and would join again; stop its agent first");
-        return Err(Rejection::Conflict(text));
+    let (mut proposal, mut message) = (Proposal::default(), format!("removed node {name}"));
+    let member = view.member(name);
+    if let Some(member) = &member {
+        proposal.writes.push(Entry::json(&Key::Revoked(member.key.clone()), name));
+        message += " and revoked its key";
     }
-    let mut proposal = Proposal::with_message(format!("removed node {name}"));
     let placed: Vec<_> = placed_by_name(view, name).map(ToString::to_string).collect();
     if !placed.is_empty() {
         let placed = format_names(&placed);
-        proposal.response.message +=
-            &format!("; it stays listed because the placement of {placed} names it");
+        message += &format!("; it stays listed because the placement of {placed} names it");
     }
-    proposal.response.message +=
-        "; its agent joins again whenever it runs, unless you revoke its cluster store account";
+    let used = member.and_then(|member| member.token);
+    for (id, token) in tokens::usable(view, inputs.now_ms) {
+        if used.as_ref() == Some(&id) || token.name.as_ref() == Some(name) {
+            message += &format!(
+                "; warning: the device can join again with its join token, which is still usable, \
+                 unless you run `bargee node token rm {id}`"
+            );
+        }
+    }
+    proposal.replace(view, &Key::Member(name.clone()), None);
+    proposal.writes.push(Entry::absent(&Key::Enrolled(name.clone())));
     proposal.objects.insert(ObjectKey::Node(name.clone()), None);
+    proposal.response.message = message;
+    Ok(proposal)
+}
+
+/// Plans the approval of the nodes in `names`, or of all pending nodes if it is empty. The proposal
+/// has one condition for each write, and may exceed one transaction.
+pub(super) fn approve(view: &ClusterView, names: &[NodeName]) -> Result<Proposal, Rejection> {
+    let mut members = BTreeMap::new();
+    for name in names {
+        let text = || format!("node {name} not found among the nodes that have joined");
+        members.insert(name.clone(), view.member(name).ok_or_else(|| Rejection::NotFound(text()))?);
+    }
+    if names.is_empty() {
+        members.extend(view.members());
+    }
+    let (mut proposal, mut approved) = (Proposal::default(), Vec::new());
+    for (name, member) in members.into_iter().filter(|(_, member)| !member.approved) {
+        approved.push(name.to_string());
+        let member = Member { approved: true, ..member };
+        proposal.replace(view, &Key::Member(name), Some(encode(&member)));
+    }
+    proposal.response.message = match (names, approved.as_slice()) {
+        ([name], []) => format!("node {name} is already approved"),
+        (_, []) => "no node is waiting for approval".to_owned(),
+        (_, [name]) => format!("approved node {name}"),
+        (_, all) => format!("approved {} nodes: {}", all.len(), format_names(all)),
+    };
     Ok(proposal)
 }
 
@@ -119,7 +160,7 @@ pub fn is_node_removed(view: &ClusterView, name: &NodeName) -> bool {
     node.report.is_none() && (may_run || placed_by_name(view, name).next().is_some())
 }
 
-fn placed_by_name<'a>(
+pub(super) fn placed_by_name<'a>(
     view: &'a ClusterView,
     name: &NodeName,
 ) -> impl Iterator<Item = &'a WorkloadKey> {

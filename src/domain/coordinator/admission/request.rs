@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::domain::cluster::desired::{ClusterDocuments, Deletion, OneOff, Placement};
+use crate::domain::cluster::membership::Ca;
 use crate::domain::coordinator::claims::Claim;
-use crate::domain::ids::{DnsLabel, NodeName, Uid, WorkloadKey};
+use crate::domain::ids::{DnsLabel, NodeName, Token, Uid, WorkloadKey};
 use crate::domain::protocol::{Applied, AppliedRegistry, Change};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::time::Millis;
@@ -33,13 +34,24 @@ pub enum ClusterRequest {
     /// Change the settings of a node, which need not have connected yet. Fails if it only cordons
     /// or uncordons a node that the cluster does not know.
     EditNode(NodeName, NodeEdit),
-    /// Delete everything that the cluster store holds about a node. Its containers keep running.
+    /// Revoke a node's key, and delete everything else that the cluster store holds about the node.
+    /// Its containers keep running.
     RemoveNode {
         /// The node to remove.
         node: NodeName,
-        /// If true, the node is removed even if it is up or has instances.
+        /// If true, the node is removed even if it has instances.
         force: bool,
     },
+    /// Let these nodes receive assignments. An empty list stands for all nodes that are pending.
+    ApproveNodes(Vec<NodeName>),
+    /// Delete the join token with this ID.
+    RemoveJoinToken(Token),
+    /// Change the settings of the whole cluster.
+    UpdateSettings(SettingsEdit),
+    /// Introduce this CA, unless a rotation is in progress already.
+    RotateCa(Ca),
+    /// End a rotation at once, which cuts off the nodes that do not have the new CA.
+    RetireCa,
     /// Have the leader recompute a node's allocated resources from its assignments.
     RepairNode(NodeName),
     /// Have the leader recompute the allocated resources of every node in a pool.
@@ -129,6 +141,15 @@ pub struct NodeEdit {
     pub test: Option<bool>,
     /// The node's new heartbeat interval. `Some(None)` returns it to the cluster's.
     pub heartbeat: Option<Option<Millis>>,
+}
+
+/// A change to the cluster's settings. Settings that it does not mention are kept.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SettingsEdit {
+    /// The public addresses, which replace the current ones.
+    pub addresses: Option<Vec<String>>,
+    /// The interval between heartbeats.
+    pub heartbeat: Option<Millis>,
 }
 
 /// A coordinator's response to a request that it accepted.

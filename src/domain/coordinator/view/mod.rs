@@ -19,6 +19,7 @@ use crate::domain::time::BootInstant;
 use crate::limits;
 
 mod interner;
+mod membership;
 mod node;
 mod rollout;
 #[cfg(test)]
