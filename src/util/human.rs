@@ -11,6 +11,15 @@ pub(crate) fn duration(ms: u64) -> String {
     }
 }
 
+/// Formats the offset of a clock, such as `+7m` or `-12d`. Returns an empty string for 0.
+pub(crate) fn offset(ms: i64) -> String {
+    match ms {
+        0 => String::new(),
+        1.. => format!("+{}", duration(ms.unsigned_abs())),
+        _ => format!("-{}", duration(ms.unsigned_abs())),
+    }
+}
+
 /// Formats a size with one decimal, rounded down: `812 B`, `12.3 MiB`.
 pub(crate) fn bytes(count: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];

@@ -24,7 +24,7 @@ const LAYOUT: ListLayout = ListLayout {
     noun: "nodes",
     groups: ["Down", "Degraded", "Healthy", "Never connected"],
     columns: &["Name", "Status", "Labels", "Instances", "Memory reserved"],
-    advice: "A device joins the cluster when `cluster.store` is set in its agent's configuration.",
+    advice: "Run `bargee node token create` here, then `bargee join TOKEN` on a device.",
 };
 
 /// Renders the list of `nodes`, below the `conditions` of the whole cluster.
@@ -58,6 +58,8 @@ fn health(node: &ClusterNode) -> (Severity, &'static str) {
     match node.state {
         NodeState::Up if node.conditions.is_empty() => (Severity::Ok, "Up"),
         NodeState::Up => (Severity::Progressing, "Degraded"),
+        NodeState::OutOfSync => (Severity::Progressing, "Out of sync"),
+        NodeState::PendingApproval => (Severity::Progressing, "Pending approval"),
         NodeState::NeverConnected => (Severity::Inactive, "Never connected"),
         NodeState::Down | NodeState::Unknown => (Severity::Failing, "Down"),
     }
@@ -162,6 +164,8 @@ pub fn one(
             a.tag href=(query_url(NODES, &query)) { (query.label) } " "
         }
     };
+    let last_seen =
+        html! { @if node.last_seen_at > 0 { (age(node.last_seen_at, viewer.now_ms, " ago")) } };
     let cpus = count_of(node.resources.cpus as usize, "core", "cores");
     let row = |instance: &Workload| {
         html! {
@@ -181,7 +185,9 @@ pub fn one(
         (notices(&node.conditions))
         section.card data-key="facts" aria-label="Details" {
             (facts(&[
-                ("API address", message(&node.address)),
+                ("Connected from", message(&node.address)),
+                ("Last seen", last_seen),
+                ("Clock offset", message(&human::offset(node.clock_offset_ms))),
                 ("CPU", message(&cpus)),
                 ("Memory reserved", memory(node)),
                 ("Labels", label_links),

@@ -14,6 +14,8 @@ struct NodeValues {
     pool: Option<DnsLabel>,
     is_schedulable: bool,
     is_unexpectedly_down: bool,
+    is_out_of_sync: bool,
+    is_pending: bool,
     resources: ClusterResources,
 }
 
@@ -57,6 +59,14 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
         }),
         per_node("cluster_node_down", "1 if the node is down and not cordoned.", |node| {
             u8::from(node.is_unexpectedly_down).into()
+        }),
+        per_node(
+            "cluster_node_out_of_sync",
+            "1 if the node lags behind its assignments.",
+            |node| u8::from(node.is_out_of_sync).into(),
+        ),
+        per_node("cluster_node_pending_approval", "1 if the node awaits approval.", |node| {
+            u8::from(node.is_pending).into()
         }),
         per_node("cluster_node_memory_capacity_bytes", "Reservable memory.", |node| {
             node.resources.memory as f64
@@ -109,12 +119,15 @@ fn rollout_metrics(coordinator: &Coordinator) -> [Family; 5] {
 }
 
 fn node_values(coordinator: &Coordinator) -> Vec<NodeValues> {
+    let now = coordinator.now().instant;
     let nodes = coordinator.read(|view| {
         let values = view.nodes().iter().map(|(name, node)| NodeValues {
             name: name.clone(),
             pool: node.settings.as_ref().and_then(|settings| settings.pool.clone()),
             is_schedulable: node.is_up() && !node.is_cordoned(),
             is_unexpectedly_down: node.is_unexpectedly_down(),
+            is_out_of_sync: node.is_out_of_sync(now),
+            is_pending: node.is_pending(),
             resources: resources(node),
         });
         values.collect::<Vec<_>>()

@@ -99,7 +99,8 @@ pub(super) fn route(
         ["pools", pool, "resources"] => ("GET", check_pool(pool, false)?),
         ["pools", pool, "resources:fix"] => ("POST", check_pool(pool, true)?),
         ["export"] => ("GET", unary(Export)),
-        ["confirm"] => ("POST", unary(Confirm)),
+        ["confirm"] if method == "POST" => ("POST", unary(Confirm)),
+        ["confirm"] => ("GET, POST", unary(PreviewConfirm)),
         ["leave"] => ("POST", Unary(UnaryRoute::Submit(Request::LeaveCluster))),
         _ => return Err(not_found(url)),
     })

@@ -58,6 +58,8 @@ pub enum ClusterRoute {
     ListPools,
     Export,
     Confirm,
+    /// Show what `Confirm` would do.
+    PreviewConfirm,
 }
 
 /// A route of a coordinator whose response is unbounded, or waits for a node.

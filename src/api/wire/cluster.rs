@@ -184,9 +184,27 @@ pub struct ClusterNode {
     /// The node's container engine, such as `docker`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub engine: String,
-    /// The node's advertised API address. Without one, `logs` and `exec` cannot reach the node.
+    /// The IP address and port from which the node is connected.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub address: String,
+    /// The address of the coordinator that holds the node's connection.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub coordinator: String,
+    /// The interval between the node's heartbeats, such as `2m`, if it differs from the cluster's.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub heartbeat: String,
+    /// How long the node's lease lasts after each heartbeat, in milliseconds. Omitted if the node
+    /// has no lease.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub lease_ms: u64,
+    /// When the node was last heard from, in Unix milliseconds. Omitted if this coordinator does
+    /// not know. A node that has a lease was then heard from within the last `leaseMs`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub last_seen_at: u64,
+    /// How far the node's clock is ahead of its coordinator's, in milliseconds. Negative if it is
+    /// behind, and omitted if the difference is less than 30 seconds.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub clock_offset_ms: i64,
     /// The node's CPU and memory capacity, and how much of it is reserved.
     pub resources: ClusterResources,
     /// Number of instances that are assigned to the node or are being removed from it.
@@ -215,7 +233,7 @@ pub struct ClusterResources {
     pub other_memory: u64,
 }
 
-/// A change to a node's labels, pool or test flag. A field that is omitted keeps its value.
+/// A change to a node's settings. A field that is omitted keeps its value.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
@@ -229,6 +247,40 @@ pub struct NodePatch {
     /// Whether the node counts as up without a heartbeat.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub test: Option<bool>,
+    /// The interval between the node's heartbeats, such as `2m`. An empty string returns it to the
+    /// cluster's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heartbeat: Option<String>,
+}
+
+/// The effects of `bargee cluster confirm`.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ClusterConfirmation {
+    /// A one-sentence summary.
+    pub message: String,
+    /// The workloads that nodes claim to run without an assignment.
+    pub claims: Vec<NodeClaim>,
+    /// Risks that the operator should know of, such as nodes whose claims are unknown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// A workload that a node claims to run without an assignment.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct NodeClaim {
+    /// The node's name.
+    pub node: String,
+    /// The workload's `application/name`.
+    pub key: String,
+    /// True if the node is preferred when the workload is placed.
+    pub honored: bool,
+    /// Why the claim is not honored.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
 }
 
 /// The nodes that have the same `pool` setting.

@@ -33,9 +33,9 @@ mod workload;
 pub use crate::domain::status::state::RuntimeState;
 pub use catalog::CatalogItem;
 pub use cluster::{
-    ClusterAccepted, ClusterCondition, ClusterExport, ClusterInfo, ClusterInstance,
-    ClusterMembership, ClusterNode, ClusterResources, DrainedInstance, NodeCredentials, NodePatch,
-    Pool, ResourceCheck,
+    ClusterAccepted, ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo,
+    ClusterInstance, ClusterMembership, ClusterNode, ClusterResources, DrainedInstance, NodeClaim,
+    NodeCredentials, NodePatch, Pool, ResourceCheck,
 };
 pub use common::{List, MessageResponse};
 pub use config::Settings;

@@ -35,7 +35,7 @@ fn schemas() -> BTreeMap<String, Schema> {
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
         Image JournalEntry LoginCode MessageResponse NodeCredentials NodeResources OutputEvent Pool
         PrunedImages Registry ResourceCheck Status Task ThreadSamples Token Transition Version
-        Volume Workload
+        ClusterConfirmation Volume Workload
     }
     // In the other enums, `Unknown` is only a client's fallback.
     schemas["Substate"]["enum"].as_array_mut().unwrap().push("Unknown".into());

@@ -1,6 +1,8 @@
 //! Implements `bargee cluster`, which shows, backs up and recovers a cluster as a whole.
 
-use crate::api::wire::{ClusterCondition, ClusterExport, ClusterInfo, NodeCredentials};
+use crate::api::wire::{
+    ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo, NodeCredentials,
+};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text::{self, join_nonempty};
@@ -18,7 +20,11 @@ Examples:
 const CONFIRM_HELP: &str = "\
 After the cluster store was wiped or restored from a backup, nodes keep their workloads as they \
 are and report the condition ClusterStoreChanged. First deploy the manifests that should run, then \
-confirm. Nodes keep the containers whose manifests have not changed.";
+confirm. Nodes keep the containers whose manifests have not changed.
+
+No replicas are placed until you confirm. The command lists the workloads that nodes claim to run \
+without an assignment, and gives replicas to those nodes first. A node can claim anything, so \
+check the list with --dry-run, and cordon a node to have its claims ignored.";
 
 const CREDENTIALS_HELP: &str = "\
 The user can only read the node's assignments and write its reports. The output is the content of \
@@ -41,7 +47,11 @@ pub(crate) enum Command {
     Export,
     /// Have the nodes accept a cluster store that has lost data
     #[command(after_help = CONFIRM_HELP)]
-    Confirm,
+    Confirm {
+        /// Only list the nodes' claims
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Create a node's user in the cluster store and print its credentials
     #[command(after_help = CREDENTIALS_HELP)]
     Credentials {
@@ -68,7 +78,7 @@ impl Command {
                 let export: ClusterExport = cx.get("/v1/cluster/export")?;
                 cx.io.print(&export.text)
             }
-            Self::Confirm => cx.post_and_print("/v1/cluster/confirm"),
+            Self::Confirm { dry_run } => confirm(cx, dry_run),
             Self::Credentials { node } => {
                 let user: NodeCredentials =
                     cx.post(&format!("/v1/cluster/nodes/{node}/credentials"), b"")?;
@@ -76,6 +86,20 @@ impl Command {
             }
         }
     }
+}
+
+fn confirm(cx: &mut Context, dry_run: bool) -> Result {
+    const PATH: &str = "/v1/cluster/confirm";
+    let done: ClusterConfirmation = if dry_run { cx.get(PATH)? } else { cx.post(PATH, b"")? };
+    if !cx.format.is_structured() && !done.claims.is_empty() {
+        let rows = done.claims.iter().map(|claim| {
+            let verdict = if claim.honored { "honored" } else { "ignored" };
+            [claim.node.clone(), claim.key.clone(), join_nonempty(&[verdict, &claim.message], ": ")]
+        });
+        cx.print_table(["NODE", "WORKLOAD", "CLAIM"], rows.collect())?;
+    }
+    done.warnings.iter().for_each(|warning| cx.io.warn(warning));
+    cx.print_data_or(&done, &done.message)
 }
 
 fn rows(info: &ClusterInfo) -> Vec<(&'static str, String)> {

@@ -16,6 +16,8 @@ pub enum Alert {
     DiskPressure,
     /// A node of the cluster is down.
     NodeDown(NodeName),
+    /// Two machines have the identity of a node of the cluster.
+    DuplicateNode(NodeName),
     /// The cluster's rollout of the given generation of a workload is paused on a failure.
     RolloutPaused(WorkloadKey, u64),
     /// The cluster's rollout of the given generation of a workload failed and is rolled back.
@@ -27,7 +29,13 @@ pub enum Alert {
 impl Alert {
     /// Returns true if the cluster's leader sends the alert, and false if each node sends its own.
     pub(super) fn is_cluster_wide(&self) -> bool {
-        matches!(self, Self::NodeDown(_) | Self::RolloutPaused(..) | Self::RolloutRolledBack(..))
+        matches!(
+            self,
+            Self::NodeDown(_)
+                | Self::DuplicateNode(_)
+                | Self::RolloutPaused(..)
+                | Self::RolloutRolledBack(..)
+        )
     }
 
     /// Returns the alert's labels. `agent` is the name of the sending agent, which the labels of a
@@ -42,6 +50,7 @@ impl Alert {
             }
             Self::DiskPressure => ("BargeeDiskPressure", "warning", None, None),
             Self::NodeDown(_) => ("BargeeNodeDown", "critical", None, None),
+            Self::DuplicateNode(_) => ("BargeeDuplicateNode", "warning", None, None),
             Self::RolloutPaused(key, generation) => {
                 ("BargeeRolloutPaused", "critical", Some(key), Some(generation))
             }
@@ -51,7 +60,7 @@ impl Alert {
             Self::Test => ("BargeeTest", "info", None, None),
         };
         let node = match self {
-            Self::NodeDown(node) => Some(node.to_string()),
+            Self::NodeDown(node) | Self::DuplicateNode(node) => Some(node.to_string()),
             _ => (!self.is_cluster_wide()).then(|| agent.to_owned()),
         };
         let labels = [
@@ -74,6 +83,7 @@ impl Alert {
             }
             Self::DiskPressure => format!("disk of {agent} is almost full"),
             Self::NodeDown(node) => format!("node {node} is down"),
+            Self::DuplicateNode(node) => format!("two machines connect as node {node}"),
             Self::RolloutPaused(key, generation) => {
                 format!("rollout of {key} to generation {generation} is paused on a failure")
             }

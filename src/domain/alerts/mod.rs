@@ -18,7 +18,9 @@ pub use alert::{Alert, Notification};
 use debounce::Debouncer;
 pub use queue::{Delivery, DeliveryStatus, Queue};
 
+use super::cluster::keys::{CHALLENGES_PREFIX, Key};
 use super::coordinator::rollout::{self, Phase};
+use super::coordinator::status::duplicate;
 use super::coordinator::view::ClusterView;
 use super::ids::Uid;
 use super::message::redact_command;
@@ -101,6 +103,14 @@ impl Alerts {
         for (name, _) in view.nodes().iter().filter(|(_, node)| node.is_unexpectedly_down()) {
             self.debouncer.raise(now, Alert::NodeDown(name.clone()), "its heartbeat has expired");
             present.insert(Alert::NodeDown(name.clone()));
+        }
+        for (key, _) in view.entries(CHALLENGES_PREFIX) {
+            if let Some(Key::Challenge(name)) = Key::parse(key)
+                && let Some(message) = duplicate(view, &name)
+            {
+                self.debouncer.raise(now, Alert::DuplicateNode(name.clone()), &message);
+                present.insert(Alert::DuplicateNode(name));
+            }
         }
         for (key, workload) in view.workloads() {
             // The summary is checked first, because the full status visits every instance.

@@ -239,6 +239,18 @@ fn nodes_that_fail_together_share_one_request_and_cordoned_ones_are_left_out() {
 }
 
 #[test]
+fn duplicate_node_fires_only_once_the_holder_has_answered() {
+    let mut agent = Agent::new();
+    for (answered, requests) in [(false, 0), (true, 1)] {
+        let challenge = json!({"holder": "t", "holderAddress": "x", "newcomerAddress": "y", "answered": answered});
+        agent.write("challenges/a", Some(challenge));
+        agent.run(100);
+        assert_eq!(agent.requests.len(), requests);
+    }
+    assert_eq!(agent.requests[0].1["commonLabels"]["alertname"], "BargeeDuplicateNode");
+}
+
+#[test]
 fn former_leader_does_not_resolve_the_alerts_of_the_cluster() {
     let mut agent = Agent::new();
     agent.set_node("a", false);

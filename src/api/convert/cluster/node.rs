@@ -3,36 +3,75 @@
 use std::collections::BTreeMap;
 
 use crate::api::wire::{self, ClusterCondition, ClusterResources};
+use crate::domain::cluster::keys::Key;
+use crate::domain::coordinator::admission::ClusterResponse;
 use crate::domain::coordinator::drain::{self, DrainState};
 use crate::domain::coordinator::status;
 use crate::domain::coordinator::view::{ClusterView, NodeState, NodeView};
 use crate::domain::ids::NodeName;
+use crate::domain::time::{BootInstant, Millis};
+use crate::limits;
+use crate::util::text::truncate;
 use crate::util::untrusted;
 
-/// Converts a node to its JSON form, which does not include the node's proxy token.
-pub fn node(name: &NodeName, node: &NodeView) -> wire::ClusterNode {
+/// Converts a node to its JSON form. `last_seen_at` is set only if the node is down, because the
+/// cluster store does not record each heartbeat.
+pub fn node(
+    view: &ClusterView,
+    name: &NodeName,
+    node: &NodeView,
+    now: BootInstant,
+) -> wire::ClusterNode {
     let settings = node.settings.clone().unwrap_or_default();
     let report = node.report.clone().unwrap_or_default();
+    let heartbeat = node.heartbeat.clone().unwrap_or_default();
+    let is_clock_off =
+        heartbeat.clock_offset_ms.unsigned_abs() >= limits::NODE_CLOCK_OFFSET_SHOWN_MS;
+    let last_seen = view.get(&Key::LastSeen(name.clone())).filter(|_| node.heartbeat.is_none());
     wire::ClusterNode {
         name: name.to_string(),
         state: match node.state() {
+            NodeState::Up if node.is_out_of_sync(now) => wire::NodeState::OutOfSync,
             NodeState::Up => wire::NodeState::Up,
             NodeState::Down => wire::NodeState::Down,
             NodeState::NeverConnected => wire::NodeState::NeverConnected,
+            NodeState::PendingApproval => wire::NodeState::PendingApproval,
         },
         bypass: settings.bypass,
         draining: settings.drain,
         test: settings.test,
         pool: settings.pool.map(|pool| pool.to_string()).unwrap_or_default(),
         labels: settings.labels,
-        version: untrusted::text(&report.version),
-        architecture: untrusted::text(&report.architecture),
+        version: reported_name(&report.version),
+        architecture: reported_name(&report.architecture),
         engine: report.engine.map(|engine| engine.as_str().to_owned()).unwrap_or_default(),
-        address: report.api.map(|api| untrusted::text(&api.address)).unwrap_or_default(),
+        address: heartbeat.address,
+        coordinator: heartbeat.coordinator,
+        heartbeat: settings.heartbeat.map(Millis::to_compact_string).unwrap_or_default(),
+        lease_ms: heartbeat.ttl.0,
+        last_seen_at: last_seen.unwrap_or(0),
+        clock_offset_ms: if is_clock_off { heartbeat.clock_offset_ms } else { 0 },
         resources: resources(node),
         instances: node.instances.len(),
-        conditions: node_conditions(name, node),
+        conditions: node_conditions(view, name, node),
     }
+}
+
+/// Shortens a name that a node reports, so that one node cannot widen the table of all nodes.
+fn reported_name(text: &str) -> String {
+    untrusted::text(truncate(text, limits::NODE_REPORTED_NAME_BYTES))
+}
+
+/// Converts the response to a confirmation to its JSON form.
+pub fn confirmation(response: ClusterResponse) -> wire::ClusterConfirmation {
+    let ClusterResponse { message, claims, warnings, .. } = response;
+    let claims = claims.into_iter().map(|claim| wire::NodeClaim {
+        node: claim.node.to_string(),
+        key: claim.workload.to_string(),
+        honored: claim.ignored.is_none(),
+        message: claim.ignored.map(|reason| reason.to_string()).unwrap_or_default(),
+    });
+    wire::ClusterConfirmation { message, claims: claims.collect(), warnings }
 }
 
 /// Returns the instances that are still on a draining node, and why.
@@ -106,15 +145,16 @@ pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
         message: condition.to_string(),
         node: String::new(),
     });
-    own.chain(view.nodes().iter().flat_map(|(name, node)| node_conditions(name, node))).collect()
+    let of_nodes = view.nodes().iter().flat_map(|(name, node)| node_conditions(view, name, node));
+    own.chain(of_nodes).collect()
 }
 
-fn node_conditions(name: &NodeName, node: &NodeView) -> Vec<ClusterCondition> {
+fn node_conditions(view: &ClusterView, name: &NodeName, node: &NodeView) -> Vec<ClusterCondition> {
+    let condition = |kind, message| ClusterCondition { kind, message, node: name.to_string() };
+    let duplicate = status::duplicate(view, name).map(|it| condition("DuplicateNode".into(), it));
     let reported = node.report.iter().flat_map(|report| &report.conditions);
-    let conditions = reported.map(|condition| ClusterCondition {
-        kind: untrusted::text(&condition.kind),
-        message: untrusted::text(&condition.message),
-        node: name.to_string(),
-    });
-    conditions.collect()
+    let reported = reported
+        .take(limits::NODE_CONDITIONS_SHOWN)
+        .map(|it| condition(reported_name(&it.kind), untrusted::text(&it.message)));
+    duplicate.into_iter().chain(reported).collect()
 }

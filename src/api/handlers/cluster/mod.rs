@@ -85,7 +85,10 @@ pub fn unary(
         Export => {
             Ok(Reply::ok(&wire::ClusterExport { text: manifest::export(&coordinator.export()?) }))
         }
-        Confirm => submit(ClusterRequest::Confirm),
+        Confirm => {
+            Ok(Reply::ok(&node::confirmation(coordinator.execute(ClusterRequest::Confirm)?)))
+        }
+        PreviewConfirm => nodes::preview_confirmation(coordinator),
     }
 }
 

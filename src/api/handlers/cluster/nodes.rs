@@ -2,14 +2,16 @@
 
 use super::workloads::revision;
 use crate::api::cluster::ClusterOptions;
-use crate::api::convert::cluster::node::{conditions, drained_instances, node};
+use crate::api::convert::cluster::node::{conditions, confirmation, drained_instances, node};
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::response::Reply;
 use crate::api::route::cluster::pool_name;
 use crate::api::wire;
 use crate::cluster::coordinator::{Coordinator, NodeCredentials};
-use crate::domain::coordinator::admission::NodeEdit;
+use crate::domain::coordinator::admission::{ClusterResponse, NodeEdit};
+use crate::domain::coordinator::claims;
 use crate::domain::ids::NodeName;
+use crate::domain::time::Millis;
 
 pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiResult<Reply> {
     let status = coordinator.status();
@@ -31,14 +33,42 @@ pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiR
 }
 
 pub fn list(coordinator: &Coordinator) -> ApiResult<Reply> {
-    let nodes: Vec<_> = coordinator
-        .read(|view| view.nodes().iter().map(|(name, one)| node(name, one)).collect())?;
-    Ok(Reply::list(nodes))
+    let now = coordinator.now();
+    let nodes: Vec<_> = coordinator.read(|view| {
+        let nodes = view.nodes().iter();
+        nodes.map(|(name, one)| (name.clone(), node(view, name, one, now.instant))).collect()
+    })?;
+    Ok(Reply::list(nodes.into_iter().map(|(name, one)| with_last_heard(coordinator, &name, one))))
 }
 
 pub fn show(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {
-    let found = coordinator.read(|view| Some(node(name, view.nodes().get(name)?)))?;
-    Ok(Reply::ok(&found.ok_or_else(|| node_not_found(name))?))
+    let now = coordinator.now().instant;
+    let found = coordinator.read(|view| Some(node(view, name, view.nodes().get(name)?, now)))?;
+    let found = found.ok_or_else(|| node_not_found(name))?;
+    Ok(Reply::ok(&with_last_heard(coordinator, name, found)))
+}
+
+/// Adds the time at which this coordinator last heard from a node, unless the node's lease shows
+/// that another coordinator has heard from it since.
+fn with_last_heard(
+    coordinator: &Coordinator,
+    name: &NodeName,
+    node: wire::ClusterNode,
+) -> wire::ClusterNode {
+    let leased_since = coordinator.now().wall_ms.saturating_sub(node.lease_ms);
+    let heard = coordinator.last_heard(name).filter(|at| node.lease_ms == 0 || *at >= leased_since);
+    wire::ClusterNode { last_seen_at: node.last_seen_at.max(heard.unwrap_or(0)), ..node }
+}
+
+/// Shows the claims that a confirmation would honor or ignore.
+pub fn preview_confirmation(coordinator: &Coordinator) -> ApiResult<Reply> {
+    let response = coordinator.read(|view| ClusterResponse {
+        claims: claims::claims(view),
+        warnings: Vec::from_iter(claims::missing_nodes_warning(view)),
+        message: "nothing was confirmed (dry run)".to_owned(),
+        ..ClusterResponse::default()
+    })?;
+    Ok(Reply::ok(&confirmation(response)))
 }
 
 /// Lists the instances that are still on a draining node.
@@ -56,16 +86,24 @@ pub fn node_not_found(name: &NodeName) -> ApiError {
 
 /// Parses the body of a request that changes a node's settings.
 pub fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
-    let wire::NodePatch { labels, pool, test } = serde_json::from_slice(body).map_err(|error| {
-        let shape = r#"{"labels": {"KEY": "VALUE"}, "pool": "NAME", "test": false}"#;
+    let patch = serde_json::from_slice(body).map_err(|error| {
+        let shape = r#"{"labels": {"KEY": "VALUE"}, "pool": "NAME", "heartbeat": "2m"}"#;
         ApiError::invalid(format!("the body must be like {shape}: {error}"))
     })?;
+    let wire::NodePatch { labels, pool, test, heartbeat } = patch;
+    let heartbeat = match heartbeat.as_deref() {
+        None => None,
+        Some("") => Some(None),
+        Some(text) => Some(Some(Millis::parse(text).ok_or_else(|| {
+            ApiError::invalid(format!("heartbeat '{text}': must be a duration such as 30s or 2m"))
+        })?)),
+    };
     let pool = match pool.as_deref() {
         None => None,
         Some("") => Some(None),
         Some(name) => Some(Some(pool_name(name)?)),
     };
-    Ok(NodeEdit { labels, pool, bypass: None, drain: false, test, heartbeat: None })
+    Ok(NodeEdit { labels, pool, bypass: None, drain: false, test, heartbeat })
 }
 
 pub fn create_credentials(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {

@@ -22,10 +22,12 @@ use crate::domain::ids::{NodeName, WorkloadKey};
 use crate::limits::DASHBOARD_EVENTS;
 
 pub fn nodes(coordinator: &Coordinator, query: &ListQuery) -> ApiResult<Markup> {
+    let now = coordinator.now().instant;
     Ok(coordinator.read(|view| {
         let mut conditions = convert_node::conditions(view);
         conditions.retain(|condition| condition.node.is_empty());
-        let nodes = view.nodes().iter().map(|(name, node)| convert_node::node(name, node));
+        let nodes =
+            view.nodes().iter().map(|(name, node)| convert_node::node(view, name, node, now));
         dashboard::nodes::list(nodes, &conditions, query)
     })?)
 }
@@ -37,13 +39,15 @@ pub fn node(
     viewer: Viewer,
 ) -> ApiResult<Markup> {
     let events = recent_events(coordinator, |event| event.node == name);
+    let now = coordinator.now().instant;
     let page = coordinator.read(|view| {
         let (name, node) = view.nodes().get_key_value(&NodeName::parse(name).ok()?)?;
         let all = status::instances(view);
         let own = all.iter().filter(|one| one.node == Some(name));
         let entries = own.map(|one| Entry::of_workload(&instance(view, one, Role::ReadOnly), one));
         let instances = Listing::new(entries, query).map(|one| row(view, one, viewer));
-        Some(dashboard::nodes::one(&convert_node::node(name, node), &instances, &events, viewer))
+        let node = convert_node::node(view, name, node, now);
+        Some(dashboard::nodes::one(&node, &instances, &events, viewer))
     })?;
     page.ok_or_else(|| ApiError::not_found(format!("node {name} not found")))
 }

@@ -8,13 +8,18 @@ use std::io;
 use crate::api::wire::{ClusterNode, List, MessageResponse, NodePatch};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
+use crate::domain::cluster::desired::check_heartbeat;
 use crate::domain::ids::{DnsLabel, NodeName};
+use crate::domain::time::Millis;
 use crate::util::feature::{Feature, NotCompiledIn};
+use crate::util::human;
 
 const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
 const LS_HELP: &str = "\
-STATUS is Up, Down or NeverConnected, followed by Cordoned, Draining, Test and the node's conditions.";
+STATUS is Up, OutOfSync, Down, NeverConnected or PendingApproval, followed by Cordoned, Draining, \
+Test and the node's conditions. An OutOfSync node is connected, but has not applied the latest \
+change. CLOCK is the offset of the node's clock, if that is 30 seconds or more.";
 
 const LABEL_HELP: &str = "\
 The node need not have connected yet. Instances are added to and removed from the node as its \
@@ -54,7 +59,7 @@ pub(crate) enum Command {
         #[arg(value_name = "LABEL", required = true, value_parser = parse_label)]
         labels: Vec<(String, Option<String>)>,
     },
-    /// Change the pool or the test flag of a node
+    /// Change the pool, the heartbeat interval or the test flag of a node
     #[command(override_usage = "bargee node update <NODE> <OPTIONS>")]
     Update {
         /// Node name
@@ -109,10 +114,22 @@ pub(crate) struct Settings {
     /// Take the node out of its pool
     #[arg(long, conflicts_with = "pool")]
     no_pool: bool,
+    /// Interval between the node's heartbeats, such as 2m, or 'default' for the cluster's
+    #[arg(long, value_name = "TIME", value_parser = parse_heartbeat)]
+    heartbeat: Option<String>,
     /// Whether the node counts as up without a heartbeat
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     test: Option<bool>,
+}
+
+/// Returns the value for [`NodePatch::heartbeat`].
+fn parse_heartbeat(text: &str) -> Result<String, String> {
+    if text == "default" {
+        return Ok(String::new());
+    }
+    let interval = Millis::parse(text).ok_or("expected a duration such as 2m, or 'default'")?;
+    check_heartbeat(interval).map(Millis::to_compact_string)
 }
 
 fn parse_label(text: &str) -> Result<(String, Option<String>), &'static str> {
@@ -137,9 +154,9 @@ impl Command {
                 let labels = labels.into_iter().collect();
                 patch(cx, &node, &NodePatch { labels, ..NodePatch::default() })
             }
-            Self::Update { node, settings: Settings { pool, no_pool, test } } => {
+            Self::Update { node, settings: Settings { pool, no_pool, heartbeat, test } } => {
                 let pool = pool.map(|pool| pool.to_string()).or(no_pool.then(String::new));
-                patch(cx, &node, &NodePatch { pool, test, ..NodePatch::default() })
+                patch(cx, &node, &NodePatch { pool, heartbeat, test, ..NodePatch::default() })
             }
             Self::Cordon(nodes) => post_each(cx, &nodes, "cordon"),
             Self::Drain(args) => {
@@ -178,17 +195,34 @@ fn list(cx: &mut Context) -> Result {
     if cx.format.is_structured() {
         return cx.print_data(&nodes);
     }
-    let header = ["NAME", "STATUS", "POOL", "INSTANCES", "ENGINE", "VERSION", "LABELS"];
-    cx.print_table(header, nodes.items.into_iter().map(row).collect())
+    let header = [
+        "NAME",
+        "STATUS",
+        "LAST SEEN",
+        "CLOCK",
+        "POOL",
+        "INSTANCES",
+        "ENGINE",
+        "VERSION",
+        "LABELS",
+    ];
+    let rows = nodes.items.into_iter().map(|node| row(cx, node)).collect();
+    cx.print_table(header, rows)
 }
 
-fn row(node: ClusterNode) -> [String; 7] {
+fn row(cx: &Context, node: ClusterNode) -> [String; 9] {
+    let last_seen = match (node.last_seen_at, node.lease_ms) {
+        (0, 0) => String::new(),
+        (0, lease_ms) => format!("<{} ago", Millis(lease_ms).to_compact_string()),
+        (at_ms, _) => format!("{} ago", cx.age(at_ms)),
+    };
     let mut status = vec![node.state.to_string()];
     status.extend(node.bypass.then(|| "Cordoned".to_owned()));
     status.extend(node.draining.then(|| "Draining".to_owned()));
     status.extend(node.test.then(|| "Test".to_owned()));
     status.extend(node.conditions.into_iter().map(|condition| condition.kind));
     let labels: Vec<_> = node.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let instances = node.instances.to_string();
-    [node.name, status.join(","), node.pool, instances, node.engine, node.version, labels.join(",")]
+    let (clock, instances) = (human::offset(node.clock_offset_ms), node.instances.to_string());
+    let ClusterNode { name, pool, engine, version, .. } = node;
+    [name, status.join(","), last_seen, clock, pool, instances, engine, version, labels.join(",")]
 }
