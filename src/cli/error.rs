@@ -129,11 +129,12 @@ impl From<io::Error> for CliError {
 pub(crate) struct ErrorCollector {
     stderr_style: Style,
     first: Option<Exit>,
+    hint: Option<String>,
 }
 
 impl ErrorCollector {
     pub(crate) fn new(stderr_style: Style) -> Self {
-        Self { stderr_style, first: None }
+        Self { stderr_style, first: None, hint: None }
     }
 
     pub(crate) fn report(&mut self, error: &CliError, stderr: &mut dyn Write) {
@@ -141,7 +142,15 @@ impl ErrorCollector {
         self.first.get_or_insert(error.exit);
     }
 
+    /// Prints an error without its hint. [`Self::finish`] returns the first such hint, because the
+    /// later errors often follow from the first.
+    pub(crate) fn report_with_one_hint(&mut self, error: &CliError, stderr: &mut dyn Write) {
+        self.report(&CliError::new(error.exit, &error.message), stderr);
+        self.hint = self.hint.take().or_else(|| error.hint.clone());
+    }
+
     pub(crate) fn finish(self) -> Result {
-        self.first.map_or(Ok(()), |exit| Err(CliError::silent(exit)))
+        self.first
+            .map_or(Ok(()), |exit| Err(CliError { hint: self.hint, ..CliError::silent(exit) }))
     }
 }

@@ -151,9 +151,9 @@ fn report(cx: &mut Context, watches: Vec<StagedWatch>) -> Result {
         match &watch.outcome {
             Some(Outcome::Halted(error)) => {
                 print_failures(cx.io, &watch);
-                errors.report(error, cx.io.stderr);
+                errors.report_with_one_hint(error, cx.io.stderr);
             }
-            Some(Outcome::Failed(error)) => errors.report(error, cx.io.stderr),
+            Some(Outcome::Failed(error)) => errors.report_with_one_hint(error, cx.io.stderr),
             Some(Outcome::Instances) | None => {
                 if watch.instances.iter().all(|one| matches!(one.state(), WaitState::Ready(_))) {
                     print_remaining_work(cx.io, &watch.rollout);
@@ -163,7 +163,7 @@ fn report(cx: &mut Context, watches: Vec<StagedWatch>) -> Result {
         }
     }
     if let Err(error) = report_failures(cx, &Scope::without_node(true), &instances) {
-        errors.report(&error, cx.io.stderr);
+        errors.report_with_one_hint(&error, cx.io.stderr);
     }
     errors.finish()
 }

@@ -191,7 +191,7 @@ pub(super) fn report_failures(cx: &mut Context, scope: &Scope, watches: &[Rollou
     let mut queued = ErrorCollector::new(cx.io.stderr_style());
     for watch in watches {
         if let WaitState::Queued(error) = watch.state() {
-            queued.report(error, cx.io.stderr);
+            queued.report_with_one_hint(error, cx.io.stderr);
         }
     }
     let mut first_failed = None;

@@ -239,12 +239,27 @@ impl StatusReason {
     /// message should count down.
     pub fn message(&self, wait: Option<Millis>) -> Message {
         let when = wait.map_or_else(String::new, |wait| format!(" in {}s", wait.0.div_ceil(1_000)));
+        self.describe(&when)
+    }
+
+    /// Returns a [`Self::message`] that stays true until the reason changes, for a status that is
+    /// not refreshed each second. Unlike `message(None)`, it says that an attempt is yet to come.
+    pub fn message_without_countdown(&self) -> Message {
+        self.describe(match self {
+            Self::StartBackOff { .. } | Self::RolledBack { .. } | Self::JobUpdateFailed { .. } => {
+                " follows after a delay"
+            }
+            _ => "",
+        })
+    }
+
+    fn describe(&self, when: &str) -> Message {
         match self {
             Self::Completed | Self::Stopped => Message::default(),
             Self::Accepted => "not started yet".into(),
             Self::NotInspected => "not inspected yet".into(),
             Self::Blocked(blocker) => blocker.to_string().into(),
-            Self::EngineLost { volumes } => engine_lost(volumes, &when),
+            Self::EngineLost { volumes } => engine_lost(volumes, when),
             Self::Pulling(pull) => pull.to_string().into(),
             Self::AboutToStart { interrupted: false } => "about to start".into(),
             Self::AboutToStart { interrupted: true } => {
@@ -271,10 +286,10 @@ impl StatusReason {
             Self::Verifying { generation, needs_health, period } => {
                 verifying(*generation, *needs_health, *period).into()
             }
-            Self::AwaitingHealth { unhealthy } => awaiting_health(unhealthy.as_ref(), &when),
+            Self::AwaitingHealth { unhealthy } => awaiting_health(unhealthy.as_ref(), when),
             Self::UpdateKept { error } => kept_update(error),
             Self::RolledBack { generation, error, next_attempt, unhealthy } => {
-                let failure = rolled_back(*generation, error, *next_attempt, &when);
+                let failure = rolled_back(*generation, error, *next_attempt, when);
                 unhealthy.clone().unwrap_or_default().and(failure)
             }
             Self::JobUpdateFailed { generation, error, next_attempt } => {
@@ -286,7 +301,7 @@ impl StatusReason {
             Self::Restarting { exit, restart } => {
                 format!("{}; restart {restart}{when}", exit.description()).into()
             }
-            Self::CrashLoop { exit, restart } => crash_loop(exit, *restart, &when).into(),
+            Self::CrashLoop { exit, restart } => crash_loop(exit, *restart, when).into(),
             Self::Failed(exit) => exit.description().into(),
             Self::WaitingForDependents { removal, dependents } => {
                 after_dependents(if *removal { "removed" } else { "stopped" }, dependents).into()

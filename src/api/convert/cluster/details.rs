@@ -102,7 +102,7 @@ fn state_info(status: &WorkloadStatus, node: &NodeStatus, quiesced: bool) -> Mes
     {
         *generation = renumber(status, *generation);
     }
-    Message::from(hindrance).and(reason.message(None))
+    Message::from(hindrance).and(reason.message_without_countdown())
 }
 
 fn dependencies(
@@ -242,6 +242,15 @@ mod tests {
     use crate::domain::time::BootInstant;
 
     const NOW: Now = Now { instant: BootInstant(0), wall_ms: 0 };
+
+    #[test]
+    fn reported_message_says_that_the_next_attempt_is_yet_to_come() {
+        let reason = StatusReason::StartBackOff { error: "no such user".into(), next_attempt: 2 };
+        let status = WorkloadStatus { reason, ..new_status() };
+        let node = NodeStatus { engine_up: true, ..NodeStatus::default() };
+        let message = state_info(&status, &node, false).redacted();
+        assert_eq!(message, "no such user; attempt 2 follows after a delay");
+    }
 
     /// Returns a workload whose update to generation 2 has failed its health check.
     fn rolled_back() -> WorkloadStatus {

@@ -47,7 +47,7 @@ pub fn workloads(
         // The usual message counts seconds, so it would change the page at every poll.
         item.state_info = match item.engine_unreachable {
             true => "container engine is unreachable".to_owned(),
-            false => visible_text(&status.reason.message(None), viewer.role),
+            false => visible_text(&status.reason.message_without_countdown(), viewer.role),
         };
         (item, backend.usage_history(&status.uid).unwrap_or_default())
     });
