@@ -18,3 +18,4 @@ mod relay;
 mod replicas;
 mod rollouts;
 mod store_faults;
+mod streams;
