@@ -207,7 +207,7 @@ impl Identity {
 }
 
 #[expect(deprecated, reason = "ring has no post-quantum key exchange, but is small and portable")]
-fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
