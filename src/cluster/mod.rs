@@ -9,8 +9,12 @@ use crate::domain::ids::Token;
 use crate::domain::time::{Millis, Now};
 
 pub mod coordinator;
+pub mod identity;
 pub mod lease;
+#[cfg(feature = "cluster")]
+pub mod net;
 pub mod node;
+pub mod pki;
 pub mod store;
 mod streams;
 

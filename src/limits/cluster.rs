@@ -34,6 +34,53 @@ pub const CLUSTER_REQUEST_WAIT_MS: u64 = 5_000;
 pub const CLUSTER_SHUTDOWN_WAIT_MS: u64 = 2_000;
 /// How long the replay of one entry in a coordinator's journal may take before it is retried later.
 pub const CLUSTER_REPLAY_TIMEOUT_MS: u64 = 32_000;
+/// Maximum size of the file with a node's key and enrollment.
+pub const CLUSTER_IDENTITY_FILE_BYTES: u64 = 256 << 10;
+/// How long a TCP connection to one IP address of a coordinator may take to open. Linux sends five
+/// SYN packets in this time.
+pub const CLUSTER_CONNECT_TIMEOUT_MS: u64 = 18_000;
+/// How long each of these may take: a proxy's answer, a TLS handshake with a coordinator, the
+/// client's first message, and the answer to a join.
+pub const CLUSTER_HANDSHAKE_TIMEOUT_MS: u64 = 30_000;
+/// Maximum size of a client's TLS handshake, of a join request, and of a stream's first frame.
+pub const CLUSTER_HANDSHAKE_BYTES: usize = 8 << 10;
+/// How long a coordinator waits for a client to receive its last message and close the connection.
+pub const CLUSTER_CLOSE_TIMEOUT_MS: u64 = 10_000;
+/// Maximum size of the head of a proxy's response to `CONNECT`.
+pub const CLUSTER_PROXY_RESPONSE_BYTES: usize = 16 << 10;
+/// How much unsent data either end of a node's connection buffers before it closes the connection.
+pub const CLUSTER_SEND_BUFFER_BYTES: usize = 256 << 10;
+/// Maximum number of messages that wait for a node's cluster thread.
+pub const CLUSTER_RECEIVE_QUEUE: usize = 16;
+/// Maximum number of connections to a coordinator's port that are neither a node's nor a stream.
+pub const CLUSTER_TRANSIENT_CONNECTIONS: usize = 1_024;
+/// Maximum number of connections that one node's key may have to a coordinator, without streams.
+pub const CLUSTER_CONNECTIONS_PER_NODE: usize = 4;
+/// Number of connections that a coordinator accepts before it serves the open ones again.
+pub const CLUSTER_ACCEPTS_PER_ROUND: usize = 32;
+/// How long a coordinator waits after it failed to accept a connection.
+pub const CLUSTER_ACCEPT_RETRY_MS: u64 = 100;
+/// Number of reads from one connection before a coordinator serves the other connections.
+pub const CLUSTER_READS_PER_TURN: usize = 16;
+/// Minimum time between two warnings of a coordinator's listener, and between two cleanups of its
+/// rate limits.
+pub const CLUSTER_LISTENER_UPKEEP_MS: u64 = 60_000;
+/// The rate at which a coordinator reads from one node after a burst.
+pub const CLUSTER_NODE_BYTES_PER_MS: u64 = 256;
+/// How much a coordinator reads from one node at full speed.
+pub const CLUSTER_NODE_BURST_BYTES: u64 = 4 << 20;
+/// What each message, and each read at least, counts toward a node's rate.
+pub const CLUSTER_MESSAGE_COST_BYTES: usize = 512;
+/// What a new session counts toward a node's rate, which allows about one a second.
+pub const CLUSTER_SESSION_COST_BYTES: usize = 256 << 10;
+/// Maximum number of a node's messages that wait for its session.
+pub const CLUSTER_TICK_MESSAGES: usize = 32;
+/// Number of a coordinator's threads that make store calls for nodes.
+pub const CLUSTER_SESSION_WORKERS: usize = 16;
+/// Maximum number of sessions, and of joins, in the queues of those threads.
+pub const CLUSTER_WORKER_QUEUE: usize = 256;
+/// Maximum number of requests for streams that wait for a coordinator's listener.
+pub const CLUSTER_TICKET_QUEUE: usize = 1_024;
 /// Number of events that a coordinator keeps for `bargee events --cluster`.
 pub const CLUSTER_EVENTS_KEPT: usize = 4_096;
 /// Number of kept events beyond which a node's new events replace only its own.
