@@ -145,7 +145,6 @@ impl CoordinatorLoop {
         shared.edit_view(&mut shared.lock(), |view| view.end_grace(shared.now()));
         check_meta(shared)?;
         trust::maintain(shared)?;
-        record_loss(shared)?;
         self.leases.verify(shared)?;
         self.leases.register(shared)?;
         self.replay_own_journal(shared)?;
@@ -217,21 +216,6 @@ impl CoordinatorLoop {
         self.retry_delay = Millis(2 * self.retry_delay.0).min(limit);
         self.retry_at
     }
-}
-
-/// Tells all coordinators if this one has seen the cluster store lose data.
-fn record_loss(shared: &Shared) -> Result<(), NotServing> {
-    if !shared.lock().view.has_unrecorded_loss() {
-        return Ok(());
-    }
-    let expected = vec![Entry::absent(&Key::Unconfirmed)];
-    let writes = vec![Entry::json(&Key::Unconfirmed, &shared.platform.token())];
-    if shared.store.commit(&Transaction { expected, writes })? {
-        log::warn!(
-            "cluster: the cluster store has lost data; waiting for `bargee cluster confirm`"
-        );
-    }
-    Ok(())
 }
 
 /// Writes a new cluster ID if the cluster store has none. Fails if the store's schema version is

@@ -13,7 +13,6 @@ use crate::domain::cluster::desired::{
 use crate::domain::cluster::keys::{Key, ObjectKey, assignments_prefix, staged_prefix};
 use crate::domain::cluster::transaction::{Entry, Value};
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, WorkloadKey};
-use crate::domain::report::Heartbeat;
 use crate::domain::spec::{Dependency, WorkloadManifest};
 use crate::domain::time::BootInstant;
 use crate::limits;
@@ -59,10 +58,6 @@ pub struct ClusterView {
     grace_until: Option<BootInstant>,
     /// The time at which the current changes have arrived.
     now: BootInstant,
-    /// True from seeing the store lose data until seeing [`Key::Unconfirmed`] in it.
-    has_unrecorded_loss: bool,
-    nodes_up: usize,
-    nodes_down: usize,
 }
 
 type Index<K, V> = BTreeMap<K, BTreeSet<V>>;
@@ -85,7 +80,6 @@ impl ClusterView {
             placements,
             grace_until,
             now: BootInstant::default(),
-            has_unrecorded_loss: false,
             nodes_up: 0,
             nodes_down: 0,
         }
@@ -161,15 +155,11 @@ impl ClusterView {
                 changed.insert(key);
                 continue;
             }
-            self.has_unrecorded_loss |= self.is_loss(&key, value.as_ref());
             self.update_node(&key, value.as_ref());
             if !matches!(key, Key::Heartbeat(_) | Key::NodeReport(_) | Key::InstanceReport(..)) {
                 set(&mut self.raw, text, value);
             }
             changed.insert(key);
-        }
-        if self.has_unrecorded_loss && self.contains(&Key::Unconfirmed) {
-            self.has_unrecorded_loss = false;
         }
         if changed.contains(&Key::ApplyHead) {
             objects.extend(self.entries("staged/").filter_map(|(key, _)| match Key::parse(key)? {
@@ -185,19 +175,6 @@ impl ClusterView {
         let rollouts: BTreeSet<_> = changed.iter().filter_map(Key::rollout_of).collect();
         rollouts.into_iter().for_each(|key| self.update_rollout(key));
         changed
-    }
-
-    /// Returns true if the new `value` of `key` shows that the store was wiped or restored. Nodes
-    /// report such a loss too, but a node must not be able to stop the placement of replicas.
-    fn is_loss(&self, key: &Key, value: Option<&Value>) -> bool {
-        match key {
-            Key::Meta => value.is_none() && self.contains(key),
-            Key::ApplyHead => self.apply_head().is_some_and(|old| {
-                decode::<ApplyHead>(value)
-                    .is_none_or(|new| new.apply != old.apply && new.revision <= old.revision)
-            }),
-            _ => false,
-        }
     }
 
     fn update_object(&mut self, object: &ObjectKey, staged: Option<&Token>) {
@@ -275,14 +252,9 @@ impl ClusterView {
             // An invalid heartbeat or node report still shows that the node has connected.
             Key::Heartbeat(name) => {
                 let is_in_grace = self.grace_until.is_some();
-                let empty = || Heartbeat {
-                    boot_id: String::new(),
-                    data_dir_inode: 0,
-                    token: Token::new(""),
-                };
                 self.edit_node(name, |node| {
                     node.is_presumed_up = is_in_grace && value.is_none() && node.is_connected();
-                    node.heartbeat = value.map(|_| decode(report).unwrap_or_else(empty));
+                    node.heartbeat = value.map(|_| decode(report).unwrap_or_default());
                 });
             }
             Key::NodeReport(name) => {
@@ -346,12 +318,7 @@ impl ClusterView {
     /// Returns true from a wipe or restore of the store until `bargee cluster confirm`. Replicas
     /// may then be running on nodes that the store does not know of, so none are placed.
     pub fn is_unconfirmed(&self) -> bool {
-        self.has_unrecorded_loss || self.contains(&Key::Unconfirmed)
-    }
-
-    /// Returns true if the store has lost data, and [`Key::Unconfirmed`] must be written to it.
-    pub fn has_unrecorded_loss(&self) -> bool {
-        self.has_unrecorded_loss
+        self.contains(&Key::Unconfirmed)
     }
 
     /// Returns true if the node's keys match the digest in its `head`, so that it acts on them.
