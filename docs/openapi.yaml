@@ -3037,12 +3037,29 @@ paths:
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/confirm:
+    get:
+      description: Lists the nodes' claims that a confirmation would honor or ignore.
+      responses:
+        "200":
+          description: The claims.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterConfirmation"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
     post:
-      description: Has the nodes accept the cluster store as it is now, after it has lost data.
+      description: >-
+        Accepts the cluster store as it is now, after it has lost data. Nodes follow their
+        assignments again, and replicas are placed, first on the nodes whose claims are honored.
       responses:
         "200":
           description: The change was stored.
-          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterConfirmation"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}

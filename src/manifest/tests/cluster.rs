@@ -92,6 +92,8 @@ fn node_has_labels_and_settings_and_is_defined_once() {
     assert_eq!(nodes, [(NodeName::parse("Gate.7").unwrap(), settings)]);
     let errors = for_cluster(&format!("{NODE}---\n{NODE}"), None).unwrap_err();
     assert_eq!(errors, ["f.yaml:9: metadata.name: node Gate.7 is already defined in f.yaml:4"]);
+    let errors = for_cluster(&format!("{NODE}spec: {{heartbeat: 2h}}"), None).unwrap_err();
+    assert_eq!(errors, ["f.yaml:5: spec.heartbeat: the heartbeat interval must be from 1s to 1h"]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use bargee::domain::cluster::assignment::{Head, Instance};
 use bargee::domain::cluster::keys::{Key, assignments_prefix};
 use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::cluster::transaction::Entry;
-use bargee::domain::ids::{EngineKind, InstanceId, NodeName, Token, WorkloadKey};
+use bargee::domain::ids::{EngineKind, InstanceId, NodeName, WorkloadKey};
 use bargee::domain::record::Desired;
 use bargee::domain::report::{
     Details, Heartbeat, InstanceReport, InstanceStatus, NodeReport, UpdateState,
@@ -59,6 +59,7 @@ pub struct Cluster {
     pub server: TestServer,
     pub store: MemoryStore,
     role: Arc<Mutex<CoordinatorLoop>>,
+    platform: Arc<TickingPlatform>,
     streams: Arc<proxy::FakeStreams>,
 }
 
@@ -103,7 +104,7 @@ impl Cluster {
         platform.role.get_or_init(|| Arc::downgrade(&role));
         let fake = FakeBackend::new();
         fake.set(|state| state.status = Default::default());
-        Self { server: serve_in_cluster(fake, cluster), store, role, streams }
+        Self { server: serve_in_cluster(fake, cluster), store, role, platform, streams }
     }
 
     /// Returns a cluster whose coordinator is the leader, and whose `nodes` are up, have the label
@@ -112,9 +113,7 @@ impl Cluster {
         let cluster = Self::starting();
         cluster.settle();
         for node in nodes {
-            let token = Token::new("heartbeat");
-            let heartbeat = Heartbeat { boot_id: "boot".into(), data_dir_inode: 1, token };
-            cluster.store.put(Entry::json(&Key::Heartbeat(node_name(node)), &heartbeat));
+            cluster.edit_heartbeat(node, |heartbeat| heartbeat.ttl = Millis::seconds(90));
             cluster.edit_node_report(node, |report| {
                 (report.cpus, report.memory_bytes) = (4, 1 << 30);
                 (report.architecture, report.engine) = ("arm64".into(), Some(EngineKind::Docker));
@@ -186,6 +185,18 @@ impl Cluster {
         edit(&mut report);
         self.store.put(Entry::json(&key, &report));
         self.settle();
+    }
+
+    pub fn edit_heartbeat(&self, node: &str, edit: impl FnOnce(&mut Heartbeat)) {
+        let key = Key::Heartbeat(node_name(node));
+        let mut heartbeat: Heartbeat = self.store.json(&key).unwrap_or_default();
+        edit(&mut heartbeat);
+        self.store.put(Entry::json(&key, &heartbeat));
+    }
+
+    /// Advances the coordinator's clock, a second at a time so that it keeps its leases.
+    pub fn pass_seconds(&self, seconds: u64) {
+        (0..seconds).for_each(|_| self.platform.sleep(Millis::seconds(1)));
     }
 
     pub fn expire_heartbeat(&self, node: &str) {

@@ -24,9 +24,10 @@ fn settings_can_be_changed_one_at_a_time() {
     cluster.change("POST", "/nodes/n1/set", r#"{"labels":{"site":null},"pool":""}"#);
     cluster.change("POST", "/nodes/n1/uncordon", "");
     assert_eq!(settings(), json!([[{"a": "b"}, null, true, null]]));
-    for body in ["", r#"{"pool":"Edge"}"#, r#"{"bypass":true}"#] {
+    for body in ["", r#"{"pool":"Edge"}"#, r#"{"bypass":true}"#, r#"{"heartbeat":"soon"}"#] {
         assert_eq!(cluster.call("POST", "/nodes/n1/set", body).status, 400, "{body}");
     }
+    assert_eq!(cluster.call("POST", "/nodes/n1/set", r#"{"heartbeat":"1ms"}"#).status, 422);
     assert_eq!(cluster.call("GET", "/nodes/n2", "").status, 404);
 }
 
@@ -121,8 +122,6 @@ fn metrics_are_documented_and_a_removed_node_has_no_series() {
         let reference = include_str!("../../../../docs/reference/metrics.md");
         assert!(reference.contains(&format!("`{name}`")), "{name} is not documented");
     }
-    assert_eq!(cluster.call("DELETE", "/nodes/n2", "").status, 409);
-    cluster.expire_heartbeat("n2");
     cluster.change("DELETE", "/nodes/n2", "");
     assert!(!scrape().contains("\"n2\""));
 }

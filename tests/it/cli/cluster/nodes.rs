@@ -1,5 +1,9 @@
 //! Tests of `bargee node`, `pool` and `cluster`, and of `status` and `registry` in a cluster.
 
+use bargee::domain::cluster::keys::Key;
+use bargee::domain::cluster::membership::{Challenge, Member};
+use bargee::domain::cluster::transaction::Entry;
+use bargee::domain::ids::{NodeName, Token};
 use bargee::domain::report::ReportedCondition;
 use insta::assert_snapshot;
 use serde_json::json;
@@ -15,7 +19,7 @@ fn node_settings_can_be_changed_and_listed() {
     assert_snapshot!(Terminal::of(&cluster.server).transcript(&[
         "node label n1 tier=edge site-",
         "node label n1 pool=edge",
-        "node update n1 --pool edge",
+        "node update n1 --pool edge --heartbeat 2m",
         "node update n3 --pool lab --test",
         "node cordon n1 n3 n4",
         "node ls",
@@ -27,6 +31,56 @@ fn node_settings_can_be_changed_and_listed() {
         "node rm --force n2",
         "node ls",
     ]));
+}
+
+#[test]
+fn list_shows_what_is_wrong_with_each_node() {
+    let name = |name| NodeName::parse(name).unwrap();
+    let cluster = Cluster::with_nodes(&["behind", "clock", "cloned", "verbose"]);
+    cluster.deploy("web", "node=behind");
+    cluster.edit_heartbeat("clock", |heartbeat| heartbeat.clock_offset_ms = -3 * 86_400_000);
+    cluster.edit_heartbeat("cloned", |heartbeat| heartbeat.clock_offset_ms = 2_000);
+    let challenge = Challenge {
+        holder: Token::new(""),
+        holder_address: "192.0.2.1:40001".into(),
+        newcomer_address: "192.0.2.2:40002".into(),
+        answered: true,
+    };
+    cluster.store.put(Entry::json(&Key::Challenge(name("cloned")), &challenge));
+    let member = Member { key: "key".into(), approved: false, token: None };
+    cluster.store.put(Entry::json(&Key::Member(name("new")), &member));
+    cluster.edit_node_report("verbose", |report| report.version = "9".repeat(10_000));
+    cluster.pass_seconds(10);
+    assert_snapshot!(Terminal::of(&cluster.server).transcript(&["node ls", "node inspect cloned"]));
+}
+
+#[test]
+fn confirm_lists_the_claims_and_honors_those_of_uncordoned_nodes() {
+    let cluster = Cluster::with_nodes(&["n1", "n2", "n3", "n4"]);
+    cluster.store.put(Entry::json(&Key::Unconfirmed, &Token::new("wipe")));
+    let vault = manifest("vault", "placement: {replicas: 1}");
+    cluster.change("POST", "/deploy/microservices:apply", &vault);
+    cluster.change("POST", "/nodes/n2/cordon", "");
+    cluster.report_unassigned("n2", "made-up", "shop/vault");
+    cluster.report_unassigned("n3", "old", "shop/vault");
+    cluster.expire_heartbeat("n4");
+    let terminal = Terminal::of(&cluster.server);
+    let before =
+        terminal.transcript(&["cluster confirm --dry-run", "ps --cluster", "cluster confirm"]);
+    cluster.settle();
+    assert_snapshot!([before, terminal.transcript(&["ps --cluster"])].join("\n"));
+}
+
+#[test]
+fn heartbeat_of_a_node_is_exported_and_can_be_reset() {
+    let (old, new) = (Cluster::with_nodes(&["n1"]), Cluster::with_nodes(&[]));
+    let terminal = Terminal::of(&old.server);
+    assert_eq!(terminal.run("node update n1 --heartbeat 2h").exit, 2);
+    assert_eq!(terminal.run("node update n1 --heartbeat 120s").exit, 0);
+    new.change("POST", "/deploy/microservices:apply", &terminal.run("cluster export").out);
+    assert_eq!(new.get("/nodes/n1")["heartbeat"], "2m");
+    assert_eq!(terminal.run("node update n1 --heartbeat default").exit, 0);
+    assert_eq!(old.get("/nodes/n1")["heartbeat"], json!(null));
 }
 
 #[test]

@@ -211,6 +211,27 @@ fn outage_is_reported_and_marks_nodes_down_only_after_the_grace_period() {
 }
 
 #[test]
+fn starting_coordinator_waits_for_nodes_that_were_not_down_already() {
+    let (cluster, memory) = Cluster::in_memory();
+    let a = cluster.start("a");
+    cluster.connect("gone", None);
+    cluster.connect("waiting", None);
+    memory.put(Entry::absent(&Key::Heartbeat(node("gone"))));
+    cluster.run_until(&[&a], || memory.keys("seen/") == ["seen/gone"]);
+    a.shutdown();
+    memory.put(Entry::absent(&Key::Heartbeat(node("waiting"))));
+
+    let b = cluster.start("b");
+    let are_up =
+        || b.handle.read(|view| ["gone", "waiting"].map(|it| view.nodes()[&node(it)].is_up()));
+    cluster.run_for(&[&b], Millis::seconds(115));
+    assert_eq!(are_up(), Ok([false, true]));
+    cluster.run_for(&[&b], Millis::seconds(10));
+    assert_eq!(are_up(), Ok([false, false]));
+    assert_eq!(memory.keys("seen/"), ["seen/gone", "seen/waiting"]);
+}
+
+#[test]
 fn takeover_skips_registered_addresses_and_keeps_unknown_entries() {
     let (cluster, memory) = Cluster::in_memory();
     let a = cluster.start("a");

@@ -16,10 +16,12 @@ use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::ids::{EngineKind, InstanceId, NodeName, Token, Uid, WorkloadKey};
 use crate::domain::report::{Heartbeat, InstanceReport, InstanceStatus, NodeReport, UpdateState};
 use crate::domain::spec::Condition;
-use crate::domain::time::{BootInstant, Now};
+use crate::domain::time::{BootInstant, Millis, Now};
 
 mod assignments;
+mod claims;
 mod dependencies;
+mod node_states;
 mod placement;
 mod replicas;
 mod rollouts;
@@ -74,6 +76,7 @@ impl Cluster {
     }
 
     fn write(&mut self, entries: impl IntoIterator<Item = Entry>) {
+        self.view.set_time(self.now);
         let changed = self.view.update(entries);
         self.leader.observe(&self.view, &changed);
     }
@@ -113,8 +116,8 @@ impl Cluster {
     }
 
     fn connect(&mut self, name: &str) {
-        let (boot_id, token) = ("boot".to_owned(), Token::new("token"));
-        self.put(&Key::Heartbeat(node(name)), &Heartbeat { boot_id, data_dir_inode: 1, token });
+        let heartbeat = Heartbeat { ttl: Millis::seconds(90), ..Heartbeat::default() };
+        self.put(&Key::Heartbeat(node(name)), &heartbeat);
         self.edit_report(name, |_| {});
     }
 

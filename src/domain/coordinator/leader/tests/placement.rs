@@ -5,7 +5,6 @@ use crate::domain::cluster::coordination::ApplyHead;
 use crate::domain::cluster::desired::OneOff;
 use crate::domain::coordinator::scheduler::{Mismatch, NotScheduled};
 use crate::domain::ids::DnsLabel;
-use crate::domain::time::Millis;
 use crate::limits;
 
 const PORT_80: &str = "ports: ['80:80']";
@@ -118,20 +117,6 @@ fn filters_do_not_apply_to_existing_instances() {
     cluster.disconnect("a");
     cluster.settle();
     assert_eq!(cluster.assignment("a", "web").generation, 2);
-}
-
-#[test]
-fn cordoned_node_is_assigned_a_workload_that_it_already_runs() {
-    let mut cluster = Cluster::new(&["a"]);
-    cluster.deploy("other", on("a"), "");
-    cluster.sync("a");
-    cluster.edit_settings("a", |node| node.bypass = true);
-    cluster.deploy("web", on("a"), "");
-    cluster.settle();
-    assert_eq!(cluster.status("web").1, unfit(Mismatch::Cordoned));
-    cluster.report_unassigned("a", "web");
-    cluster.settle();
-    assert_eq!(cluster.instances("a"), ["other", "web"]);
 }
 
 #[test]

@@ -4,7 +4,6 @@ use super::*;
 use crate::domain::cluster::desired::Replicas;
 use crate::domain::coordinator::drain::{self, DrainState};
 use crate::domain::report::AssignmentRejection;
-use crate::domain::time::Millis;
 
 fn replicas(count: u32, reschedule_after_s: Option<u64>) -> Option<Placement> {
     let replicas =
@@ -61,14 +60,6 @@ fn missing_replica_is_explained_and_placed_when_a_node_joins() {
     cluster.connect("d");
     cluster.connect("e");
     assert_eq!(cluster.hosts_after(0), "a b c d");
-}
-
-#[test]
-fn node_that_already_runs_the_workload_is_preferred() {
-    let mut cluster = Cluster::new(&["a", "b"]);
-    cluster.report_unassigned("b", "web");
-    cluster.deploy("web", replicas(1, None), "");
-    assert_eq!(cluster.hosts_after(0), "b");
 }
 
 #[test]

@@ -7,7 +7,6 @@ use crate::domain::coordinator::admission::{
 };
 use crate::domain::coordinator::rollout::{self, Phase, Reason, RolloutStatus};
 use crate::domain::protocol::Rejection;
-use crate::domain::time::Millis;
 
 mod alerts;
 mod batches;
