@@ -111,7 +111,7 @@ impl fmt::Display for StoreUrl {
     }
 }
 
-/// Validates the prefix of a cluster's keys. The prefix becomes part of user names and of Redis ACL
+/// Validates the prefix of a cluster's keys. The prefix becomes part of Redis key names and
 /// patterns, so it can contain neither a wildcard nor a colon.
 pub fn check_prefix(prefix: &str) -> Result<(), &'static str> {
     if !consists_of(prefix, b"/._-") || prefix.ends_with('/') {

@@ -177,7 +177,7 @@ impl StoreServer {
     /// Discards the store's history of changes, except for the latest one.
     pub fn compact(&self) {
         if self.kind == StoreKind::Redis {
-            for log in self.run("keys *:log:*").split_whitespace() {
+            for log in self.run("keys *:log").split_whitespace() {
                 self.run(&format!("xtrim {log} maxlen 1"));
             }
             return;

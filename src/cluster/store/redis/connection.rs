@@ -7,7 +7,7 @@ use std::net::{Shutdown, TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{Cmd, FromRedisValue, Parser, RedisResult, ToRedisArgs, Value as Reply, cmd};
+use redis::{Cmd, FromRedisValue, Parser, ToRedisArgs, Value as Reply, cmd};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
@@ -20,7 +20,7 @@ use crate::os::tls;
 const TIMEOUT: Duration = Duration::from_millis(CLUSTER_STORE_TIMEOUT_MS);
 const LIBRARY: &str = include_str!("functions.lua");
 /// The start of the name of each function in [`LIBRARY`].
-const FUNCTION_PREFIX: &str = "bargee_v1_";
+const FUNCTION_PREFIX: &str = "bargee_v2_";
 /// The first Redis version that ignores ACLs when it loads its append-only file (Redis pull request
 /// 14545). Valkey always reports itself as Redis 7.2.
 const AOF_IGNORES_ACL_SINCE: [u32; 2] = [8, 6];
@@ -36,8 +36,7 @@ const WRITE_COMMANDS: [(&str, &[&str]); 6] = [
 
 /// The settings for opening a [`Connection`].
 pub struct Server {
-    /// The start of the name of each Redis key of the cluster. It includes the database, because an
-    /// ACL applies to all databases.
+    /// The start of the name of each Redis key of the cluster.
     pub namespace: String,
     address: String,
     database: u32,
@@ -79,7 +78,7 @@ impl Server {
         }
         let info: String =
             match connection.query(cmd("INFO").arg(&["server", "memory", "persistence"])) {
-                // A node's user may not run INFO.
+                // A hosted Redis may not allow INFO.
                 Err(ClusterStoreError::Denied(_)) => return Ok(connection),
                 info => info?,
             };
@@ -99,7 +98,7 @@ impl Server {
 
     /// Returns true if Redis reports that its default user may not write the cluster's keys.
     fn is_default_user_denied(&self, connection: &mut Connection) -> StoreResult<bool> {
-        let key = format!("{}:values:", self.namespace);
+        let key = format!("{}:values", self.namespace);
         for (command, args) in WRITE_COMMANDS {
             let dry_run = ["DRYRUN", "default", command, &key];
             match connection.query::<String>(cmd("ACL").arg(&dry_run).arg(args)) {
@@ -133,7 +132,7 @@ impl Server {
         };
         let (socket, namespace) = (Arc::new(socket), self.namespace.clone());
         let (credentials, parser) = (self.credentials.clone(), Parser::new());
-        Ok(Connection { namespace, credentials, socket, stream, parser, pushes: Vec::new() })
+        Ok(Connection { namespace, credentials, socket, stream, parser })
     }
 }
 
@@ -172,19 +171,17 @@ pub struct Connection {
     socket: Arc<TcpStream>,
     stream: Box<dyn Stream>,
     parser: Parser,
-    /// The RESP3 push messages that arrived while a query was waiting for its reply.
-    pushes: Vec<Vec<Reply>>,
 }
 
 impl Connection {
     /// Sends a command and returns its reply.
     pub fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> StoreResult<T> {
-        self.query_within(command, Some(TIMEOUT))
+        self.query_within(command, TIMEOUT)
     }
 
-    /// Sends a blocking command and waits for its reply without a timeout.
-    pub fn block_on(&mut self, command: &Cmd) -> StoreResult<()> {
-        self.query_within(command, None)
+    /// Sends a command that blocks for at most `wait`, and waits for its reply.
+    pub fn block_on(&mut self, command: &Cmd, wait: Duration) -> StoreResult<()> {
+        self.query_within(command, wait + TIMEOUT)
     }
 
     /// Calls a function in `functions.lua`, and first loads that library if Redis does not have it.
@@ -199,25 +196,8 @@ impl Connection {
             Err(ClusterStoreError::Rejected(cause)) if cause.contains("Function not found") => {}
             result => return result,
         }
-        match self.query::<()>(cmd("FUNCTION").arg("LOAD").arg("REPLACE").arg(LIBRARY)) {
-            Err(ClusterStoreError::Denied(_)) => Err(ClusterStoreError::Rejected(
-                "no coordinator has loaded bargee's functions into Redis yet".to_owned(),
-            )),
-            loaded => loaded.and_then(|()| self.query(&command)),
-        }
-    }
-
-    /// Returns the push messages that have arrived. If there are none, waits at most `timeout`.
-    pub fn take_pushes(&mut self, timeout: Option<Duration>) -> StoreResult<Vec<Vec<Reply>>> {
-        if self.pushes.is_empty() {
-            match self.receive(timeout) {
-                Ok(Reply::Push { data, .. }) => self.pushes.push(data),
-                Ok(_) => return Err(unreachable("Redis sent a reply without a request")),
-                Err(error) if error.is_timeout() => {}
-                Err(error) => return Err(unreachable(error)),
-            }
-        }
-        Ok(std::mem::take(&mut self.pushes))
+        self.query::<()>(cmd("FUNCTION").arg("LOAD").arg("REPLACE").arg(LIBRARY))?;
+        self.query(&command)
     }
 
     /// Returns a function that makes current and later reads fail, from any thread.
@@ -241,28 +221,17 @@ impl Connection {
     fn query_within<T: FromRedisValue>(
         &mut self,
         command: &Cmd,
-        timeout: Option<Duration>,
+        timeout: Duration,
     ) -> StoreResult<T> {
         let sent = self.stream.write_all(&command.get_packed_command());
         sent.and_then(|()| self.stream.flush()).map_err(unreachable)?;
-        loop {
-            match self.receive(timeout) {
-                Ok(Reply::Push { data, .. }) => self.pushes.push(data),
-                Ok(Reply::ServerError(error)) => {
-                    return Err(classify(&error, self.credentials.as_ref()));
-                }
-                Ok(reply) => return decode(reply),
-                Err(error) if error.is_timeout() => {
-                    return Err(unreachable("Redis did not reply in time"));
-                }
-                Err(error) => return Err(unreachable(error)),
-            }
+        self.socket.set_read_timeout(Some(timeout)).map_err(unreachable)?;
+        match self.parser.parse_value(Uninterrupted(&mut *self.stream)) {
+            Ok(Reply::ServerError(error)) => Err(classify(&error, self.credentials.as_ref())),
+            Ok(reply) => decode(reply),
+            Err(error) if error.is_timeout() => Err(unreachable("Redis did not reply in time")),
+            Err(error) => Err(unreachable(error)),
         }
-    }
-
-    fn receive(&mut self, timeout: Option<Duration>) -> RedisResult<Reply> {
-        self.socket.set_read_timeout(timeout)?;
-        self.parser.parse_value(Uninterrupted(&mut *self.stream))
     }
 }
 
