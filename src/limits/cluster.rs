@@ -128,6 +128,16 @@ pub const CLUSTER_REPORTS_PER_NODE: usize = 2 * super::MAX_WORKLOADS;
 pub const CLUSTER_LIST_PAGE_INSTANCES: usize = 500;
 /// Maximum number of batches of changes that wait in a watch's channel.
 pub const CLUSTER_WATCH_QUEUE: usize = 256;
+/// How late a lease may expire on SQLite and Redis, so that one check covers many leases.
+pub const CLUSTER_LEASE_RESOLUTION_MS: u64 = 250;
+/// Maximum number of transactions that wait for the embedded store. It syncs them together.
+pub const CLUSTER_EMBEDDED_QUEUE: usize = 64;
+/// Maximum number of changed keys that the embedded store keeps for a watch whose channel is full.
+pub const CLUSTER_EMBEDDED_BACKLOG: usize = 1 << 18;
+/// Maximum size of a backup file that can be restored.
+pub const CLUSTER_BACKUP_BYTES: u64 = 4 << 30;
+/// For how long a final backup can be restored without `bargee cluster confirm`.
+pub const CLUSTER_FINAL_BACKUP_MS: u64 = 24 * 3_600_000;
 /// Maximum number of change IDs in a node's `assign/{node}/head` key. A node that stays offline for
 /// more changes than this still finds its last applied one, because IDs are dropped from the
 /// middle.

@@ -1,4 +1,4 @@
-//! The interface to the cluster store, and its implementations for etcd and Redis.
+//! The interface to the cluster store, and its implementations for SQLite, etcd and Redis.
 
 #[cfg(feature = "cluster")]
 mod etcd;
@@ -6,13 +6,16 @@ mod hints;
 mod options;
 #[cfg(feature = "cluster")]
 mod redis;
+mod sqlite;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded, select};
 
 pub use self::options::{ConnectError, Credentials, StoreOptions};
+use crate::cluster::Platform;
 use crate::domain::cluster::transaction::{Entry, Transaction, Value};
 use crate::domain::time::Millis;
 use crate::util::store_url::check_prefix;
@@ -31,6 +34,16 @@ pub fn connect(options: &StoreOptions) -> Result<Arc<dyn ClusterStore>, ConnectE
         #[cfg(not(feature = "cluster"))]
         _ => unreachable!("the configuration rejects cluster.store"),
     }
+}
+
+/// Opens the embedded store at `path`, and creates it if it is missing. Only one store at a time can
+/// have the file open. If the file cannot be used, the store's calls fail until it can, so that a
+/// damaged store does not keep the agent from running its own workloads.
+pub fn open_embedded(
+    path: &Path,
+    platform: Arc<dyn Platform>,
+) -> Result<Arc<dyn ClusterStore>, ConnectError> {
+    Ok(Arc::new(sqlite::SqliteStore::open(path, platform)?))
 }
 
 /// A key-value store with conditional transactions, leases and watches. Keys are relative to the
@@ -80,7 +93,7 @@ pub struct Lease {
     pub value: Value,
     /// How long the key lasts without a keep-alive.
     pub ttl: Millis,
-    /// The etcd lease ID, or 0 on a store without lease IDs, such as Redis.
+    /// The etcd lease ID, or 0 on a store without lease IDs.
     pub id: i64,
 }
 

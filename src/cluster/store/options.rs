@@ -83,6 +83,9 @@ pub enum ConnectError {
     /// `cluster.prefix` is invalid. Holds the rule that it violates.
     #[error("the prefix of the cluster's keys {0}")]
     Prefix(&'static str),
+    /// The embedded store's thread cannot be started.
+    #[error("failed to start the thread of the embedded cluster store: {0}")]
+    Thread(std::io::Error),
     /// A certificate or key cannot be used.
     #[error(transparent)]
     Tls(#[from] tls::TlsError),

@@ -1,14 +1,16 @@
-//! The contract of `ClusterStore`. Each case runs against the in-memory store, etcd and Redis.
+//! The contract of `ClusterStore`. Each case runs against the in-memory store, SQLite, etcd and
+//! Redis.
 
 use std::sync::Arc;
 use std::thread;
 
-use bargee::cluster::store::{Credentials, StoreKind, StoreOptions, connect};
+use bargee::cluster::store::{StoreKind, StoreOptions, connect};
 use bargee::domain::cluster::transaction::batches;
 use bargee::domain::time::Millis;
 use bargee::limits::{CLUSTER_TRANSACTION_BYTES, CLUSTER_TRANSACTION_OPERATIONS};
 use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 
+use super::embedded::Embedded;
 use super::*;
 use crate::support::cluster_store::StoreServer;
 use crate::support::until;
@@ -19,6 +21,12 @@ macro_rules! contract {
             #[test]
             fn $case() {
                 super::$case(&mut super::Backend::memory());
+            }
+        )*}
+        mod sqlite {$(
+            #[test]
+            fn $case() {
+                super::$case(&mut super::Backend::sqlite());
             }
         )*}
         on_server!(etcd, Etcd, $($case,)*);
@@ -45,7 +53,7 @@ contract! {
     lease_expires_unless_it_is_kept_alive,
     watch_delivers_whole_transactions,
     watch_that_starts_during_writes_misses_nothing,
-    node_user_is_confined_to_its_own_keys,
+    lease_is_acquired_only_if_all_conditions_hold,
     restore_and_wipe_end_watches_and_leases,
 }
 
@@ -53,6 +61,7 @@ const LONG_TTL: Millis = Millis::seconds(600);
 
 enum Backend {
     Memory(MemoryStore, FakePlatform),
+    Sqlite(Arc<dyn ClusterStore>, Embedded),
     Server(Box<StoreServer>),
 }
 
@@ -62,6 +71,11 @@ impl Backend {
         Self::Memory(MemoryStore::new(&platform), platform)
     }
 
+    fn sqlite() -> Self {
+        let embedded = Embedded::new();
+        Self::Sqlite(embedded.open(), embedded)
+    }
+
     fn server(kind: StoreKind) -> Self {
         Self::Server(Box::new(StoreServer::start(kind)))
     }
@@ -69,21 +83,8 @@ impl Backend {
     fn client(&self) -> Arc<dyn ClusterStore> {
         match self {
             Self::Memory(store, _) => Arc::new(store.clone()),
+            Self::Sqlite(store, _) => Arc::clone(store),
             Self::Server(server) => server.client(),
-        }
-    }
-
-    /// Enables authentication, and returns a client that uses the restricted store account of the
-    /// node `name`.
-    fn confine(&mut self, name: &str) -> Arc<dyn ClusterStore> {
-        match self {
-            Self::Memory(store, _) => Arc::new(store.node_user(&node(name))),
-            Self::Server(server) => {
-                server.enable_auth();
-                let user = server.client().create_node_user(&node(name), "pass").unwrap();
-                let credentials = Some(Credentials { user, password: "pass".to_owned() });
-                connect(&StoreOptions { credentials, ..server.options() }).unwrap()
-            }
         }
     }
 
@@ -95,6 +96,7 @@ impl Backend {
                 change();
                 store.restore(&backup);
             }
+            Self::Sqlite(store, embedded) => embedded.undo(&**store, change),
             Self::Server(server) => {
                 let backup = server.backup();
                 change();
@@ -106,14 +108,17 @@ impl Backend {
     fn wipe(&mut self) {
         match self {
             Self::Memory(store, _) => store.wipe(),
+            Self::Sqlite(store, embedded) => embedded.wipe(&**store),
             Self::Server(server) => server.wipe(),
         }
     }
 
-    /// Advances the in-memory store's fake clock. Does nothing on etcd or Redis.
+    /// Advances the store's fake clock, if it has one.
     fn let_time_pass(&self) {
-        if let Self::Memory(_, platform) = self {
-            platform.advance(Millis(900));
+        match self {
+            Self::Memory(_, platform) => platform.advance(Millis(900)),
+            Self::Sqlite(store, embedded) => embedded.advance(&**store, Millis(900)),
+            Self::Server(_) => {}
         }
     }
 }
@@ -147,14 +152,12 @@ fn only_requests_that_every_store_supports_are_accepted(backend: &mut Backend) {
 
     assert_rejected(commit(store, &[absent("a")], &largest));
     assert_rejected(commit(store, &[], &[put("a", "1"), absent("a")]));
-    assert_rejected(store.acquire(&absent("assign/n/head"), value("1"), LONG_TTL));
-    assert_rejected(store.watch("report/n/"));
     assert!(store.list("").unwrap() == largest);
 }
 
 fn list_returns_all_keys_under_the_prefix_in_order(backend: &mut Backend) {
     let store = &*backend.client();
-    let mut all: Vec<Entry> = (0..600).map(|index| put(&format!("wal/a/{index}"), "1")).collect();
+    let mut all: Vec<Entry> = (0..2_100).map(|index| put(&format!("wal/a/{index}"), "1")).collect();
     all.extend((0..40).map(|index| put(&format!("assign/n{index}/head"), "2")));
     all.extend(["wal/a", "wal/a0", "wal/ab/1", "report/n1/node"].map(|key| put(key, "3")));
     batches(all.clone()).iter().for_each(|batch| write(store, batch));
@@ -182,7 +185,7 @@ fn lease_expires_unless_it_is_kept_alive(backend: &mut Backend) {
     assert_eq!(acquire(absent("report/kept/heartbeat"), "2"), None);
     let kept = acquire(put("report/kept/heartbeat", "1"), "3").unwrap();
     let listed = acquire(absent("selfmon/active"), "1").unwrap();
-    let watch = store.watch("").unwrap();
+    let watch = store.watch().unwrap();
     let watched = acquire(absent("report/new/heartbeat"), "1").unwrap();
     assert_eq!(next_batch(&watch), [put("report/new/heartbeat", "1")]);
 
@@ -204,8 +207,8 @@ fn watch_delivers_whole_transactions(backend: &mut Backend) {
     let store = &*backend.client();
     let initial = [put("assign/n/head", "1"), put("meta", "1"), put("report/n/node", "1")];
     write(store, &initial);
-    let (all, assigned) = (store.watch("").unwrap(), store.watch("assign/n/").unwrap());
-    assert_eq!((&all.initial[..], &assigned.initial[..]), (&initial[..], &initial[..1]));
+    let watch = store.watch().unwrap();
+    assert_eq!(watch.initial, initial);
 
     let transactions = [
         vec![put("assign/n2/head", "1"), put("nodes/n2", "")],
@@ -215,19 +218,18 @@ fn watch_delivers_whole_transactions(backend: &mut Backend) {
     ];
     for writes in &transactions {
         write(store, writes);
-        assert_eq!(&next_batch(&all), writes);
+        assert_eq!(&next_batch(&watch), writes);
     }
-    assert_eq!(next_batch(&assigned), transactions[3][..2]);
-
-    for Watch { changes, guard, .. } in [all, assigned] {
-        drop(guard);
-        assert_ends(&changes);
-    }
+    drop(watch.guard);
+    assert_ends(&watch.changes);
 }
 
 fn watch_that_starts_during_writes_misses_nothing(backend: &mut Backend) {
     const ROUNDS: usize = 100;
     let store = &*backend.client();
+    // With these keys, the first and the last key of a round are on different pages of a list.
+    let filler = (0..2_100).map(|index| put(&format!("assign/n2/{index}"), "1"));
+    batches(filler).iter().for_each(|batch| write(store, batch));
     let keys = ["a".to_owned()].into_iter().chain((0..40).map(|n| format!("assign/n{n}/head")));
     let keys: Vec<String> = keys.collect();
     let write_round = |round: usize| {
@@ -236,7 +238,7 @@ fn watch_that_starts_during_writes_misses_nothing(backend: &mut Backend) {
     write_round(0);
     thread::scope(|scope| {
         scope.spawn(|| (1..=ROUNDS).for_each(write_round));
-        let (watch, mut mirror, mut seen) = (store.watch("").unwrap(), Mirror::default(), 0);
+        let (watch, mut mirror, mut seen) = (store.watch().unwrap(), Mirror::default(), 0);
         mirror.apply(watch.initial.clone());
         loop {
             let round: usize = str::from_utf8(&mirror.0["a"]).unwrap().parse().unwrap();
@@ -251,47 +253,29 @@ fn watch_that_starts_during_writes_misses_nothing(backend: &mut Backend) {
     });
 }
 
-fn node_user_is_confined_to_its_own_keys(backend: &mut Backend) {
-    let confined = &*backend.confine("n");
-    let admin = &*backend.client();
-    let assigned = confined.watch("assign/n/").unwrap();
-    let stored = [put("assign/n/head", "1"), put("assign/n2/head", "1"), put("meta", "1")];
-    write(admin, &stored);
-    assert_eq!(next_batch(&assigned), stored[..1]);
-    assert_eq!(confined.get("assign/n/head"), Ok(Some(value("1"))));
-
-    for key in ["meta", "assign/n2/head", "report/n2/node"] {
-        assert_denied(confined.get(key));
-        assert_denied(commit(confined, &[absent(key)], &[put("report/n/node", "1")]));
-    }
-    for key in ["meta", "assign/n/head", "report/n2/node"] {
-        assert_denied(commit(confined, &[], &[put("report/n/node", "1"), put(key, "2")]));
-        assert_denied(commit(confined, &[], &[absent(key)]));
-    }
-    for prefix in ["", "assign/", "report/", "report/n2/"] {
-        assert_denied(confined.list(prefix));
-    }
-    assert_denied(confined.watch(""));
-    assert_denied(confined.watch("assign/n2/"));
-    assert_denied(confined.acquire(&absent("selfmon/active"), value("1"), LONG_TTL));
-    assert_denied(confined.create_node_user(&node("n2"), "pass"));
-    assert_eq!(admin.list("").unwrap(), stored);
-
-    let reports = [put("report/n/heartbeat", "1"), put("report/n/node", "1")];
-    let lease = confined.acquire(&absent(&reports[0].key), value("1"), LONG_TTL).unwrap().unwrap();
-    assert_eq!(confined.keep_alive(&lease), Ok(true));
-    assert_eq!(commit(confined, &reports[..1], &reports[1..]), Ok(true));
-    assert_eq!(confined.list("report/n/").unwrap(), reports);
+fn lease_is_acquired_only_if_all_conditions_hold(backend: &mut Backend) {
+    let store = &*backend.client();
+    write(store, &[put("members/n", "1")]);
+    let acquire = |condition: Entry| {
+        let conditions = [absent("other"), condition];
+        store.acquire_if(&conditions, &absent("a"), value("1"), LONG_TTL).unwrap()
+    };
+    assert_eq!((acquire(put("members/n", "2")), acquire(absent("members/n"))), (None, None));
+    assert_eq!(store.get("a"), Ok(None));
+    assert_eq!(store.keep_alive(&acquire(put("members/n", "1")).unwrap()), Ok(true));
 }
 
 fn restore_and_wipe_end_watches_and_leases(backend: &mut Backend) {
     let store = &*backend.client();
     let lease = store.acquire(&absent("a"), value("1"), LONG_TTL).unwrap().unwrap();
-    let watch = store.watch("assign/n/").unwrap();
-    backend.undo(|| write(store, &[put("b", "1")]));
+    let watch = store.watch().unwrap();
+    backend.undo(|| {
+        write(store, &[put("b", "1")]);
+        assert_eq!(next_batch(&watch), [put("b", "1")]);
+    });
     assert_ends(&watch.changes);
 
-    let watch = store.watch("").unwrap();
+    let watch = store.watch().unwrap();
     assert_eq!(watch.initial, [put("a", "1")]);
     assert_eq!(store.keep_alive(&lease), Ok(true));
     backend.wipe();

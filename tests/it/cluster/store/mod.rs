@@ -2,13 +2,13 @@
 //! real server has.
 
 mod contract;
+mod embedded;
 mod servers;
 
 use std::collections::BTreeMap;
 
 use bargee::cluster::store::{ClusterStore, ClusterStoreError, StoreResult, Watch};
 use bargee::domain::cluster::transaction::{Entry, Transaction, Value};
-use bargee::domain::ids::NodeName;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 
 use crate::support::DEADLINE;
@@ -23,10 +23,6 @@ fn put(key: &str, text: &str) -> Entry {
 
 fn absent(key: &str) -> Entry {
     Entry { key: key.to_owned(), value: None }
-}
-
-fn node(name: &str) -> NodeName {
-    NodeName::parse(name).unwrap()
 }
 
 fn commit(store: &dyn ClusterStore, expected: &[Entry], writes: &[Entry]) -> StoreResult<bool> {
