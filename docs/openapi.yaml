@@ -2863,31 +2863,6 @@ paths:
         "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
-  /v1/cluster/nodes/{node}/credentials:
-    post:
-      description: >-
-        Creates a user of the cluster store that can access only this node's keys, or replaces that
-        user's password.
-      parameters:
-        - name: node
-          in: path
-          required: true
-          example: n1
-          description: Node name.
-          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
-      responses:
-        "200":
-          description: The credentials.
-          content: {application/json: {schema: {$ref: "#/components/schemas/NodeCredentials"}}}
-        "400": {$ref: "#/components/responses/400"}
-        "401": {$ref: "#/components/responses/401"}
-        "403": {$ref: "#/components/responses/403"}
-        "409": {$ref: "#/components/responses/409"}
-        "429": {$ref: "#/components/responses/429"}
-        "431": {$ref: "#/components/responses/431"}
-        "501": {$ref: "#/components/responses/501"}
-        "503": {$ref: "#/components/responses/503"}
-        "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes/{node}/resources:
     get:
       description: >-
@@ -3015,6 +2990,28 @@ paths:
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
         "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/backup:
+    post:
+      description: >-
+        Returns a backup of the cluster store. It contains the key of the cluster's CA and all
+        secrets.
+      parameters:
+        - name: final
+          in: query
+          example: false
+          description: First stop all coordinators of this store for good.
+          schema: {type: boolean}
+      responses:
+        "200": {description: The backup file., content: {application/x-ndjson: {}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
         "409": {$ref: "#/components/responses/409"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
@@ -4788,22 +4785,6 @@ components:
       required:
         - uid
         - key
-    NodeCredentials:
-      description: >-
-        A newly created user of the cluster store. The API returns its password only
-        once.
-      type: object
-      properties:
-        password:
-          description: The user's password.
-          type: string
-        username:
-          description: The name of the user, who can access only the keys of one node.
-          type: string
-      additionalProperties: false
-      required:
-        - username
-        - password
     NodePatch:
       description: >-
         A change to a node's labels, pool or test flag. A field that is omitted keeps

@@ -8,6 +8,7 @@
 use crate::domain::ids::Token;
 use crate::domain::time::{Millis, Now};
 
+pub mod backup;
 pub mod coordinator;
 pub mod identity;
 pub mod lease;

@@ -54,7 +54,6 @@ pub enum ClusterRoute {
         node: NodeName,
         force: bool,
     },
-    CreateCredentials(NodeName),
     ListPools,
     Export,
     Confirm,
@@ -72,6 +71,7 @@ pub enum ClusterStream {
     Exec(Target),
     ListSessions(Target),
     EndSession(Target, u64),
+    Backup { is_final: bool },
     CheckNode { node: NodeName, fix: bool },
     CheckPool { pool: DnsLabel, fix: bool },
 }

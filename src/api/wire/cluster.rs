@@ -321,16 +321,6 @@ pub struct ResourceCheck {
     pub fixed: bool,
 }
 
-/// A newly created user of the cluster store. The API returns its password only once.
-#[derive(Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct NodeCredentials {
-    /// The name of the user, who can access only the keys of one node.
-    pub username: String,
-    /// The user's password.
-    pub password: String,
-}
-
 /// The desired state of a cluster, in a form that can be deployed again.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -35,7 +35,7 @@ pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo,
     ClusterInstance, ClusterMembership, ClusterNode, ClusterResources, DrainedInstance, NodeClaim,
-    NodeCredentials, NodePatch, Pool, ResourceCheck,
+    NodePatch, Pool, ResourceCheck,
 };
 pub use common::{List, MessageResponse};
 pub use config::Settings;

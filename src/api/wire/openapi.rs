@@ -33,7 +33,7 @@ fn schemas() -> BTreeMap<String, Schema> {
     add! { settings.for_serialize() =>
         Accepted Applied CatalogItem ClusterAccepted ClusterExport ClusterInfo ClusterNode
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
-        Image JournalEntry LoginCode MessageResponse NodeCredentials NodeResources OutputEvent Pool
+        Image JournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool
         PrunedImages Registry ResourceCheck Status Task ThreadSamples Token Transition Version
         ClusterConfirmation Volume Workload
     }

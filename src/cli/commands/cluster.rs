@@ -1,12 +1,11 @@
 //! Implements `bargee cluster`, which shows, backs up and recovers a cluster as a whole.
 
-use crate::api::wire::{
-    ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo, NodeCredentials,
-};
+mod backup;
+
+use crate::api::wire::{ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text::{self, join_nonempty};
-use crate::domain::ids::NodeName;
 use crate::domain::runtime::container::label;
 use crate::util::feature::{Feature, NotCompiledIn};
 
@@ -25,13 +24,6 @@ confirm. Nodes keep the containers whose manifests have not changed.
 No replicas are placed until you confirm. The command lists the workloads that nodes claim to run \
 without an assignment, and gives replicas to those nodes first. A node can claim anything, so \
 check the list with --dry-run, and cordon a node to have its claims ignored.";
-
-const CREDENTIALS_HELP: &str = "\
-The user can only read the node's assignments and write its reports. The output is the content of \
-the node's cluster.credentialsFile. Running the command again replaces the password.
-
-Examples:
-  (umask 077; bargee cluster credentials gateway-7 > gateway-7.credentials)";
 
 const LEAVE_HELP: &str = "\
 Run this on the node, after removing cluster.store from its configuration and restarting its \
@@ -52,13 +44,7 @@ pub(crate) enum Command {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Create a node's user in the cluster store and print its credentials
-    #[command(after_help = CREDENTIALS_HELP)]
-    Credentials {
-        /// Node name
-        #[arg(value_parser = NodeName::parse)]
-        node: NodeName,
-    },
+    Backup(backup::Args),
     /// Take this device out of its cluster
     #[command(after_help = LEAVE_HELP)]
     Leave,
@@ -79,11 +65,7 @@ impl Command {
                 cx.io.print(&export.text)
             }
             Self::Confirm { dry_run } => confirm(cx, dry_run),
-            Self::Credentials { node } => {
-                let user: NodeCredentials =
-                    cx.post(&format!("/v1/cluster/nodes/{node}/credentials"), b"")?;
-                cx.print_data_or(&user, &format!("{}:{}", user.username, user.password))
-            }
+            Self::Backup(args) => args.run(cx),
         }
     }
 }

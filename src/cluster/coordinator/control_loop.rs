@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crossbeam_channel::{Receiver, Select, TryRecvError, bounded, never};
 
 use super::error::NotServing;
+use super::halt;
 use super::handle::Coordinator;
 use super::journal;
 use super::leases::Leases;
@@ -142,6 +143,7 @@ impl CoordinatorLoop {
         if self.mirror.maintain(shared)? {
             self.replay_at = self.replay_at.map(|_| shared.now());
         }
+        halt::check(shared)?;
         shared.edit_view(&mut shared.lock(), |view| view.end_grace(shared.now()));
         check_meta(shared)?;
         trust::maintain(shared)?;

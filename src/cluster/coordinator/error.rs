@@ -46,6 +46,18 @@ pub enum NotServing {
     /// Another coordinator is replaying this coordinator's journal of unfinished operations.
     #[error("coordinator is waiting for the leader to replay this coordinator's journal")]
     Replaying,
+    /// A restore of a backup is running, or was interrupted.
+    #[error(
+        "a backup is being restored into the cluster store; if that was interrupted, run 'bargee \
+         cluster restore' again"
+    )]
+    Restoring,
+    /// A final backup has stopped the cluster store.
+    #[error(
+        "cluster store was stopped for good by 'bargee cluster backup --final'; restore that \
+         backup into a new store"
+    )]
+    Retired,
     /// The coordinator's process is exiting.
     #[error("coordinator is shutting down")]
     ShuttingDown,

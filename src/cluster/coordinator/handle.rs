@@ -7,13 +7,15 @@ use crossbeam_channel::{Receiver, bounded};
 
 use super::commit;
 use super::error::{ClusterError, NotServing};
+use super::halt;
 use super::shared::{Counters, Shared};
+use crate::cluster::backup::Backup;
 use crate::domain::cluster::desired::ClusterDocuments;
 use crate::domain::cluster::keys::{JOURNALS_PREFIX, Key, SERVICES_PREFIX};
 use crate::domain::coordinator::admission::{self, ClusterRequest, ClusterResponse};
 use crate::domain::coordinator::events::ClusterEvent;
 use crate::domain::coordinator::view::ClusterView;
-use crate::domain::ids::{NodeName, Token};
+use crate::domain::ids::Token;
 use crate::domain::time::Now;
 
 /// A handle to a running coordinator. Clones refer to the same one.
@@ -44,14 +46,6 @@ pub struct CoordinatorStatus {
     pub objects_in_flight: usize,
     /// This coordinator's metric counters since its process started.
     pub counters: Counters,
-}
-
-/// The user with which a node connects to the cluster store.
-pub struct NodeCredentials {
-    /// The user's name.
-    pub username: String,
-    /// The user's new password.
-    pub password: String,
 }
 
 /// A guard for a request in progress. The coordinator's shutdown waits for it to be dropped.
@@ -134,13 +128,10 @@ impl Coordinator {
         self.shared.lock().events.last_seq()
     }
 
-    /// Creates a cluster store user that is confined to the keys of `node`, or replaces its
-    /// password.
-    pub fn create_node_user(&self, node: &NodeName) -> Result<NodeCredentials, ClusterError> {
-        let _in_flight = self.begin_request()?;
-        let password = format!("{:032x}", u128::from_be_bytes(self.shared.platform.random()));
-        let username = self.shared.store.create_node_user(node, &password)?;
-        Ok(NodeCredentials { username, password })
+    /// Reads a backup from the cluster store. With `is_final`, first stops all coordinators of that
+    /// store for good.
+    pub fn backup(&self, is_final: bool) -> Result<Backup, ClusterError> {
+        halt::backup(&self.shared, is_final)
     }
 
     /// Returns the manifests that recreate the cluster's desired state in an empty store.

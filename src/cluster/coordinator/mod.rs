@@ -10,6 +10,7 @@
 mod commit;
 mod control_loop;
 mod error;
+mod halt;
 mod handle;
 mod journal;
 mod leases;
@@ -21,7 +22,7 @@ mod trust;
 
 pub use control_loop::CoordinatorLoop;
 pub use error::{ClusterError, NotServing};
-pub use handle::{Coordinator, CoordinatorStatus, NodeCredentials};
+pub use handle::{Coordinator, CoordinatorStatus};
 pub use membership::{Admission, InitError, initialize};
 pub use shared::Counters;
 

@@ -7,6 +7,7 @@ use crossbeam_channel::{Receiver, Sender, TryRecvError};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::error::{NotServing, WriteError};
+use super::halt::HaltableStore;
 use super::trust::TrustFile;
 use crate::cluster::Platform;
 use crate::cluster::store::{ClusterStore, StoreResult};
@@ -91,6 +92,7 @@ impl Shared {
         timing: ClusterTiming,
         wake: Sender<()>,
     ) -> Self {
+        let store = Arc::new(HaltableStore(store));
         let state = Mutex::new(State {
             view: ClusterView::new(manifest::parse_stored),
             changes: None,
@@ -169,11 +171,15 @@ impl Shared {
         let state = &mut *self.lock();
         let Some(changes) = state.changes.clone() else { return false };
         // Changes that keep arriving must not keep the lock held.
-        let pending = changes.len().max(1);
+        let (pending, halt) = (changes.len().max(1), Key::Halt.to_string());
         for index in 0..pending {
             match changes.try_recv() {
                 Ok(batch) => {
                     state.received_at = Some(self.now());
+                    if batch.iter().any(|entry| entry.key == halt) {
+                        // The nodes of a restored backup need time to connect.
+                        state.view.begin_grace(self.now() + self.timing.reconnect_grace);
+                    }
                     self.edit_view(state, |view| view.update(batch));
                 }
                 Err(TryRecvError::Disconnected) => state.changes = None,

@@ -17,6 +17,16 @@ pub struct Meta {
     pub cluster: Token,
 }
 
+/// Why coordinators neither serve nor change a cluster store.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum Halt {
+    /// A restore has begun and not finished. The token fences off other restores.
+    Restoring(Token),
+    /// A final backup stopped the store at this time, in milliseconds since the Unix epoch.
+    Retired(u64),
+}
+
 /// The coordinator that holds a leased key: its registration, the leadership, or the lock for
 /// replaying a coordinator's journal.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]

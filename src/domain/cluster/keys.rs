@@ -18,6 +18,8 @@ pub enum Key {
     /// A [`Token`] that is present from a wipe or restore of the store until `bargee cluster
     /// confirm`.
     Unconfirmed,
+    /// The [`Halt`](super::coordination::Halt) that keeps coordinators from changing the store.
+    Halt,
     /// A node's [`Member`](super::membership::Member) record.
     Member(NodeName),
     /// The revision of the cluster's CAs that a node has stored, as a number.
@@ -102,12 +104,12 @@ pub const JOIN_TOKENS_PREFIX: &str = "tokens/";
 /// The prefix of the challenges to nodes' heartbeats.
 pub const CHALLENGES_PREFIX: &str = "challenges/";
 
-/// Returns the prefix of the keys that the leader writes for `node`, and that the node may read.
+/// Returns the prefix of the keys that the leader writes for `node`.
 pub fn assignments_prefix(node: &NodeName) -> String {
     format!("assign/{node}/")
 }
 
-/// Returns the prefix of the keys that `node` may read and write.
+/// Returns the prefix of the heartbeat and the reports of `node`.
 pub fn reports_prefix(node: &NodeName) -> String {
     format!("report/{node}/")
 }
@@ -151,6 +153,7 @@ impl Key {
             ["challenges", name] => Self::Challenge(node(name)?),
             ["seen", name] => Self::LastSeen(node(name)?),
             ["services", at] => Self::Service(address(at)?),
+            ["cluster", "halt"] => Self::Halt,
             ["selfmon", "active"] => Self::Leader,
             ["selfmon", "write"] => Self::LeaderWrite,
             ["selfmon", "probe"] => Self::Probe,
@@ -181,6 +184,11 @@ impl Key {
             }
             ref object => Self::Object(ObjectKey::parse(object)?),
         })
+    }
+
+    /// Returns true if the key has no meaning once the coordinator process that wrote it has ended.
+    pub fn ends_with_process(&self) -> bool {
+        matches!(self, Self::Service(_) | Self::Leader | Self::ReplayLock(_) | Self::Probe)
     }
 
     /// Returns the workload whose record, revision or batch this key holds.
@@ -217,6 +225,7 @@ impl fmt::Display for Key {
             Self::Authority => f.write_str("cluster/authority"),
             Self::Settings => f.write_str("cluster/settings"),
             Self::Unconfirmed => f.write_str("cluster/unconfirmed"),
+            Self::Halt => f.write_str("cluster/halt"),
             Self::Member(node) => write!(f, "{MEMBERS_PREFIX}{node}"),
             Self::Enrolled(node) => write!(f, "enrolled/{node}"),
             Self::Revoked(fingerprint) => write!(f, "{REVOKED_PREFIX}{fingerprint}"),
@@ -266,7 +275,7 @@ mod tests {
         let keys = "meta services/https:%2F%2Fa:1 selfmon/active wal/a:1/00000000000000000007 \
             wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
             cluster/authority cluster/settings cluster/unconfirmed members/n enrolled/n revoked/ab \
-            tokens/t challenges/n seen/n \
+            cluster/halt tokens/t challenges/n seen/n \
             selfmon/write selfmon/probe rollouts/shop/web/revisions/2 rollouts/shop/web/batch \
             staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \
             assign/n/remote/shop/db alloc/n report/n/heartbeat report/n/node report/n/instances/i";

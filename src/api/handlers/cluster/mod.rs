@@ -1,6 +1,7 @@
 //! The handlers of the routes that only a coordinator serves. Reads come from the coordinator's
 //! copy of the cluster store, and changes are committed to that store before the response.
 
+mod backup;
 mod deploy;
 mod node_client;
 mod nodes;
@@ -80,7 +81,6 @@ pub fn unary(
         }
         ShowDrain(name) => nodes::show_drain(coordinator, &name),
         RemoveNode { node, force } => submit(ClusterRequest::RemoveNode { node, force }),
-        CreateCredentials(name) => nodes::create_credentials(coordinator, &name),
         ListPools => Ok(Reply::list(coordinator.read(node::pools)?)),
         Export => {
             Ok(Reply::ok(&wire::ClusterExport { text: manifest::export(&coordinator.export()?) }))
@@ -114,6 +114,7 @@ pub fn streaming(
                 events.into_iter().map(event::transition).collect()
             });
         }
+        Backup { is_final } => return backup::send(context, coordinator, is_final),
         Logs(query, node) => return proxy::logs(client, query, node),
         Output { target, one_off_only } => return output::send(client, target, one_off_only),
         Exec(target) => return proxy::exec(client, &target, body),

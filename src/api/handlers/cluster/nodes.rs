@@ -7,7 +7,7 @@ use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::response::Reply;
 use crate::api::route::cluster::pool_name;
 use crate::api::wire;
-use crate::cluster::coordinator::{Coordinator, NodeCredentials};
+use crate::cluster::coordinator::Coordinator;
 use crate::domain::coordinator::admission::{ClusterResponse, NodeEdit};
 use crate::domain::coordinator::claims;
 use crate::domain::ids::NodeName;
@@ -104,9 +104,4 @@ pub fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
         Some(name) => Some(Some(pool_name(name)?)),
     };
     Ok(NodeEdit { labels, pool, bypass: None, drain: false, test, heartbeat })
-}
-
-pub fn create_credentials(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {
-    let NodeCredentials { username, password } = coordinator.create_node_user(name)?;
-    Ok(Reply::ok(&wire::NodeCredentials { username, password }))
 }

@@ -89,14 +89,6 @@ fn info_shows_the_leader_and_conditions_until_they_are_confirmed() {
 }
 
 #[test]
-fn each_request_for_credentials_gives_a_new_password() {
-    let cluster = Cluster::with_nodes(&[]);
-    let [first, second] = [(); 2].map(|()| cluster.change("POST", "/nodes/n1/credentials", ""));
-    assert_eq!(first["username"], second["username"]);
-    assert_ne!(first["password"], second["password"]);
-}
-
-#[test]
 fn metrics_are_documented_and_a_removed_node_has_no_series() {
     let cluster = Cluster::with_nodes(&["n1", "n2"]);
     cluster.change("POST", "/nodes/n1/set", r#"{"pool":"edge"}"#);

@@ -277,7 +277,6 @@ fn cli_commands_work_against_a_real_coordinator() {
         "pool resources edge",
         "cluster info",
         "cluster export",
-        "cluster credentials n1",
         "status",
         "rm --cluster web",
     ] {

@@ -4,7 +4,12 @@ use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::membership::{Challenge, Member};
 use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::{NodeName, Token};
+use std::fs::File;
+use std::os::unix::fs::PermissionsExt;
+
+use bargee::cluster::backup::restore;
 use bargee::domain::report::ReportedCondition;
+use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 use insta::assert_snapshot;
 use serde_json::json;
 
@@ -113,10 +118,21 @@ fn status_and_info_of_a_coordinator() {
 }
 
 #[test]
-fn credentials_have_the_format_of_the_credentials_file() {
-    let output = Terminal::of(&Cluster::with_nodes(&[]).server).run("cluster credentials n1");
-    let (user, password) = output.out.strip_suffix('\n').unwrap().split_once(':').unwrap();
-    assert!(user.contains("n1") && password.len() >= 16, "{output:?}");
+fn backup_is_a_private_file_and_a_wrong_path_stops_no_coordinator() {
+    let (cluster, directory) = (web_on_two_nodes(), tempfile::tempdir().unwrap());
+    let run = |name: &str| {
+        let command = format!("cluster backup --final {}", directory.path().join(name).display());
+        Terminal::of(&cluster.server).run(&command).exit
+    };
+    assert_eq!((run("missing/file"), run("")), (1, 1));
+    cluster.change("POST", "/nodes/n1/cordon", "");
+
+    assert_eq!(run("file"), 0);
+    let file = File::open(directory.path().join("file")).unwrap();
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let platform = FakePlatform::new(2);
+    let restored = restore(&MemoryStore::new(&platform), &platform, file).unwrap();
+    assert_eq!((restored.workloads, restored.needs_confirm), (1, false));
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn silent_watch_is_replaced_and_an_idle_one_is_kept() {
     b.tick();
     a.handle.execute(apply(&fleet(0..1, 8))).unwrap();
     a.store.set_hook(|call, _| {
-        assert!(!matches!(call, Call::Watch(_)), "a live watch was replaced");
+        assert!(!matches!(call, Call::Watch), "a live watch was replaced");
         Ok(())
     });
     let count = || b.handle.read(|view| view.workloads().len());

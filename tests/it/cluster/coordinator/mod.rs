@@ -2,6 +2,7 @@
 //! the tests write the nodes' status reports to the cluster store themselves.
 
 mod admission;
+mod backups;
 mod harness;
 mod interruptions;
 mod leadership;
