@@ -116,7 +116,7 @@ mod tests {
         for (text, ms) in good.into_iter().chain([("1m30s", 90_000)]) {
             assert_eq!(Millis::parse(text), Some(Millis(ms)), "{text}");
         }
-        for bad in ["", "0", "0s", "s", "-1s", "1.5s", "1d", "1 s", "99999999999999999999s"] {
+        for bad in ["", "0", "0s", "s", "-1s", "1.5s", "1w", "1 s", "99999999999999999999s"] {
             assert_eq!(Millis::parse(bad), None, "{bad}");
         }
     }

@@ -4,7 +4,8 @@ use super::text::{digits, number_and_unit};
 
 /// The duration units with their length in milliseconds, in the order in which they must be
 /// written, as in `1h30m`.
-const UNITS: &[(&str, u64)] = &[("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+const UNITS: &[(&str, u64)] =
+    &[("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Parses a duration such as `500ms` or `1h30m` into milliseconds. A bare number means seconds.
 pub(crate) fn parse_ms(text: &str) -> Option<u64> {
@@ -34,10 +35,10 @@ mod tests {
 
     #[test]
     fn parses_units_in_descending_order_and_bare_seconds() {
-        for (text, ms) in [("0s", 0), ("500ms", 500), ("90", 90_000), ("1h1m1s1ms", 3_661_001)] {
+        for (text, ms) in [("0s", 0), ("500ms", 500), ("90", 90_000), ("1d1h1m1s1ms", 90_061_001)] {
             assert_eq!(parse_ms(text), Some(ms), "{text}");
         }
-        for text in ["", "s", "-1s", "1.5s", "1d", "1 s", "1s1h", "1s1s", "1m30", "9999999999999h"]
+        for text in ["", "s", "-1s", "1.5s", "1w", "1 s", "1s1h", "1s1s", "1m30", "9999999999999h"]
         {
             assert_eq!(parse_ms(text), None, "{text}");
         }

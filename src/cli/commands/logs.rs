@@ -12,7 +12,6 @@ use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::duration::parse_ms;
 use crate::util::rfc3339;
-use crate::util::text::digits;
 
 const HELP: &str = "\
 With --follow, the output continues across restarts and updates until the workload is stopped, \
@@ -75,16 +74,9 @@ fn parse_tail(text: &str) -> Result<Tail, &'static str> {
     }
 }
 
-/// Parses a duration that may be zero and may start with days, such as `0s` or `2d12h`.
-fn parse_age(text: &str) -> Option<Millis> {
-    let Some((days, rest)) = text.split_once('d') else { return parse_ms(text).map(Millis) };
-    let rest_ms = if rest.is_empty() { 0 } else { parse_ms(rest)? };
-    digits::<u64>(days)?.checked_mul(86_400_000)?.checked_add(rest_ms).map(Millis)
-}
-
 pub(super) fn parse_since(text: &str) -> Result<Since, &'static str> {
-    parse_age(text)
-        .map(Since::Ago)
+    parse_ms(text)
+        .map(|ms| Since::Ago(Millis(ms)))
         .or_else(|| rfc3339::unix_ns(text).map(|ns| Since::UnixMs(ns / 1_000_000)))
         .ok_or("expected a duration such as 10m, or a timestamp such as 2026-11-30T12:00:00Z")
 }
@@ -150,16 +142,5 @@ impl Args {
                 Err(error) => return Err(stream_error("the log", &error)),
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn age_may_be_zero_or_have_days() {
-        let ages = ["0s", "2d", "1d1s", "d", "1h1d"].map(|text| parse_age(text).map(|age| age.0));
-        assert_eq!(ages, [Some(0), Some(172_800_000), Some(86_401_000), None, None]);
     }
 }

@@ -479,7 +479,7 @@ fn validates_sizes_durations_and_counts() {
         let error = format!("7: spec.resources.{field}: {message}");
         assert_each_rejected(&[(&format!("  resources: {{{field}: \"{input}\"}}\n"), &error)]);
     }
-    for input in ["1m30", "", "s", "1s1h", "1s1s", "1.5s", "-1s", "1 s", "1d"] {
+    for input in ["1m30", "", "s", "1s1h", "1s1s", "1.5s", "-1s", "1 s", "1w"] {
         let error = format!("7: spec.stop.grace: {duration} {input:?}");
         assert_each_rejected(&[(&format!("  stop: {{grace: \"{input}\"}}\n"), &error)]);
     }

@@ -160,7 +160,7 @@ fn validates_health_check_fields() {
     for (field, error) in [
         ("interval: 99ms", "interval: must be at least 100ms, found \"99ms\"".to_owned()),
         ("timeout: 0s", "timeout: must be at least 100ms, found \"0s\"".to_owned()),
-        ("interval: 1d", format!("interval: {duration}, found \"1d\"")),
+        ("interval: 1w", format!("interval: {duration}, found \"1w\"")),
         ("startPeriod: soon", format!("startPeriod: {duration}, found \"soon\"")),
         ("timeout: 25h", "timeout: \"25h\" is longer than 24h".to_owned()),
         ("retries: 0", "retries: must be a number from 1 to 100, found \"0\"".to_owned()),
