@@ -2704,7 +2704,7 @@ paths:
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
     delete:
-      description: Removes a node from the cluster. Its containers keep running.
+      description: Removes a node from the cluster and revokes its key. Its containers keep running.
       parameters:
         - name: node
           in: path
@@ -2715,7 +2715,7 @@ paths:
         - name: force
           in: query
           example: false
-          description: Remove the node even if it is up or has instances.
+          description: Remove the node even if it has instances.
           schema: {type: boolean}
       responses:
         "200":
@@ -2906,6 +2906,155 @@ paths:
         "403": {$ref: "#/components/responses/403"}
         "404": {$ref: "#/components/responses/404"}
         "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes/{node}/approve:
+    post:
+      description: Lets a node that is waiting for approval receive workloads.
+      parameters:
+        - name: node
+          in: path
+          required: true
+          example: n1
+          description: Node name.
+          schema: {type: string, pattern: "^[A-Za-z0-9._-]{1,128}$"}
+      responses:
+        "200":
+          description: The node is approved.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes:approve:
+    post:
+      description: Approves all nodes that are waiting for approval.
+      responses:
+        "200":
+          description: The nodes are approved.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/tokens:
+    get:
+      description: Lists the join tokens, without their secrets.
+      responses:
+        "200":
+          description: The tokens.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/JoinTokenInfo"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    post:
+      description: Creates a token with which devices join the cluster.
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/JoinTokenBody"}}}
+      responses:
+        "200":
+          description: The token.
+          content: {application/json: {schema: {$ref: "#/components/schemas/CreatedJoinToken"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/tokens/{id}:
+    delete:
+      description: Removes a join token. The nodes that have joined with it stay.
+      parameters:
+        - name: id
+          in: path
+          required: true
+          example: 5d41402abc4b
+          description: The token's ID.
+          schema: {type: string, pattern: "^[0-9a-f]+$"}
+      responses:
+        "200":
+          description: The token was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/ca:rotate:
+    post:
+      description: Introduces a new CA. The old one is retired when every node has the new one.
+      parameters:
+        - name: force
+          in: query
+          example: false
+          description: End the rotation that is in progress, although some nodes lack the new CA.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The rotation is in progress or, with `force`, has ended.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/set:
+    post:
+      description: Changes the cluster's public addresses or heartbeat interval.
+      requestBody:
+        content: {application/json: {schema: {$ref: "#/components/schemas/ClusterPatch"}}}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
         "429": {$ref: "#/components/responses/429"}
         "431": {$ref: "#/components/responses/431"}
         "501": {$ref: "#/components/responses/501"}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Route::{Streaming, Unary};
-use super::coordinator::{ClusterRoute::*, ClusterStream::*, Target};
+use super::coordinator::{ClusterRoute::*, ClusterStream::*, MembershipRoute::*, Target};
 use super::{Route, StreamingRoute, UnaryRoute, not_found, number, query as parameters};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
@@ -94,6 +94,13 @@ pub(super) fn route(
         ["nodes", node, "drain"] => ("GET, POST", unary(ShowDrain(node_name(node)?))),
         ["nodes", node, "resources"] => ("GET", check_node(node, false)?),
         ["nodes", node, "resources:fix"] => ("POST", check_node(node, true)?),
+        ["nodes", node, "approve"] => ("POST", unary(Membership(Approve(Some(node_name(node)?))))),
+        ["nodes:approve"] => ("POST", unary(Membership(Approve(None)))),
+        ["tokens"] if method == "POST" => ("POST", unary(Membership(CreateToken))),
+        ["tokens"] => ("GET, POST", unary(Membership(ListTokens))),
+        ["tokens", id] => ("DELETE", unary(Membership(RemoveToken(id.into())))),
+        ["ca:rotate"] => ("POST", unary(Membership(RotateCa { force: query.flag("force")? }))),
+        ["set"] => ("POST", unary(Membership(UpdateSettings))),
         ["pools"] => ("GET", unary(ListPools)),
         ["pools", pool, "resources"] => ("GET", check_pool(pool, false)?),
         ["pools", pool, "resources:fix"] => ("POST", check_pool(pool, true)?),
@@ -122,7 +129,8 @@ fn instance_count(query: &mut Query) -> ApiResult<usize> {
     Ok(query.parse("instances", &rule, parse)?.unwrap_or(0))
 }
 
-fn node_name(text: &str) -> ApiResult<NodeName> {
+/// Parses the name of a node in a request.
+pub fn node_name(text: &str) -> ApiResult<NodeName> {
     NodeName::parse(text).map_err(|rule| ApiError::invalid(format!("node '{text}': {rule}")))
 }
 

@@ -55,10 +55,25 @@ pub enum ClusterRoute {
         force: bool,
     },
     ListPools,
+    Membership(MembershipRoute),
     Export,
     Confirm,
     /// Show what `Confirm` would do.
     PreviewConfirm,
+}
+
+/// A route that decides who belongs to the cluster, or how nodes connect to it.
+#[derive(Clone, PartialEq, Debug)]
+pub enum MembershipRoute {
+    CreateToken,
+    ListTokens,
+    RemoveToken(String),
+    /// Approve one node, or all that are pending.
+    Approve(Option<NodeName>),
+    RotateCa {
+        force: bool,
+    },
+    UpdateSettings,
 }
 
 /// A route of a coordinator whose response is unbounded, or waits for a node.

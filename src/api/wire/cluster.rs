@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
 use super::enums::{ClusterRole, DrainPhase, NodeState};
+use super::membership::ClusterCa;
 use super::node::NodeResources;
 
 /// An agent's roles in its cluster, and its connection to the cluster store.
@@ -46,6 +47,14 @@ pub struct ClusterInfo {
     /// The address of the leader. Omitted while there is none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub leader: String,
+    /// The public addresses to which nodes connect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+    /// The heartbeat interval of nodes that have no setting of their own, such as `30s`.
+    pub heartbeat: String,
+    /// The cluster's CA. Omitted before `bargee cluster init`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca: Option<ClusterCa>,
     /// The addresses of the registered coordinators.
     pub coordinators: Vec<String>,
     /// Number of committed changes to the cluster's desired state.

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::domain::cluster::membership;
 use crate::domain::coordinator::rollout;
 use crate::domain::deploy_result;
 use crate::domain::protocol::response;
@@ -71,6 +72,15 @@ api_enum! {
     /// The state that the user has requested for a workload.
     #[serde(rename_all = "camelCase")]
     DesiredState from Desired { Running, Stopped, Deleted, }
+}
+
+api_enum! {
+    /// Whether a node can join with a token.
+    JoinTokenState from membership::TokenState {
+        Usable, Used, Expired,
+        /// The token was created before a rotation of the cluster's CA.
+        CaRetired,
+    }
 }
 
 api_enum! {

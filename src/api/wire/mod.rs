@@ -19,6 +19,7 @@ mod exec;
 mod history;
 mod inventory;
 mod journal;
+mod membership;
 mod node;
 #[cfg(test)]
 mod openapi;
@@ -45,8 +46,8 @@ pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,
     ControllerState, DependencyCondition, DeployReason, DeployStatus, DesiredState, DrainPhase,
-    Health, ItemState, NodeState, ProblemType, Reason, RolloutPhase, RolloutReason, State,
-    Substate, TaskState, TransitionReason,
+    Health, ItemState, JoinTokenState, NodeState, ProblemType, Reason, RolloutPhase, RolloutReason,
+    State, Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
@@ -54,6 +55,7 @@ pub use exec::{ExecBody, ExecControl, ExecResult, ExecSession};
 pub use history::HistoryEntry;
 pub use inventory::{Image, PrunedImages, Volume};
 pub use journal::JournalEntry;
+pub use membership::{ClusterCa, ClusterPatch, CreatedJoinToken, JoinTokenBody, JoinTokenInfo};
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
 pub use rollout::{ClusterRollout, RolloutFailure};

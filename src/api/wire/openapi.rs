@@ -28,9 +28,11 @@ fn schemas() -> BTreeMap<String, Schema> {
     }
     // A field with a default is optional in a request, but may always be present in a response.
     add! { settings.clone().for_deserialize() =>
+        ClusterPatch JoinTokenBody
         ApplyBody ExecBody ExecControl NodePatch ProvisionBody
     }
     add! { settings.for_serialize() =>
+        CreatedJoinToken JoinTokenInfo
         Accepted Applied CatalogItem ClusterAccepted ClusterExport ClusterInfo ClusterNode
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
         Image JournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool

@@ -1,6 +1,7 @@
 //! Implements `bargee cluster`, which shows, backs up and recovers a cluster as a whole.
 
 mod backup;
+mod settings;
 
 use crate::api::wire::{ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo};
 use crate::cli::context::Context;
@@ -34,6 +35,17 @@ agent. Then run 'bargee node rm --force NODE' on a coordinator.";
 pub(crate) enum Command {
     /// Show the cluster's store, coordinators and conditions
     Info,
+    /// Change the cluster's public addresses or heartbeat interval
+    #[command(after_help = settings::UPDATE_HELP)]
+    #[command(override_usage = "bargee cluster update <OPTIONS>")]
+    Update(settings::Update),
+    /// Replace the cluster's certificate authority
+    #[command(after_help = settings::ROTATE_HELP)]
+    RotateCa {
+        /// End a rotation now; nodes that lack the new CA must then join again
+        #[arg(long)]
+        force: bool,
+    },
     /// Print the manifests of all workloads, registries and nodes
     #[command(after_help = EXPORT_HELP)]
     Export,
@@ -59,6 +71,10 @@ impl Command {
             Self::Info => {
                 let info: ClusterInfo = cx.get("/v1/cluster")?;
                 cx.print_data_or_fields(&info, rows(&info))
+            }
+            Self::Update(update) => update.run(cx),
+            Self::RotateCa { force } => {
+                cx.post_and_print(&format!("/v1/cluster/ca:rotate?force={force}"))
             }
             Self::Export => {
                 let export: ClusterExport = cx.get("/v1/cluster/export")?;
@@ -95,6 +111,7 @@ fn rows(info: &ClusterInfo) -> Vec<(&'static str, String)> {
         ("nodes", format!("{}, {} up", info.nodes, info.nodes_up)),
         ("workloads", info.workloads.to_string()),
     ];
+    rows.extend(settings::rows(info));
     if info.in_flight > 0 {
         rows.push(("deploying", text::count(info.in_flight, "object", "objects")));
     }

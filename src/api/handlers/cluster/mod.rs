@@ -3,6 +3,7 @@
 
 mod backup;
 mod deploy;
+mod membership;
 mod node_client;
 mod nodes;
 mod output;
@@ -81,6 +82,7 @@ pub fn unary(
         }
         ShowDrain(name) => nodes::show_drain(coordinator, &name),
         RemoveNode { node, force } => submit(ClusterRequest::RemoveNode { node, force }),
+        Membership(route) => membership::handle(coordinator, route, &body),
         ListPools => Ok(Reply::list(coordinator.read(node::pools)?)),
         Export => {
             Ok(Reply::ok(&wire::ClusterExport { text: manifest::export(&coordinator.export()?) }))

@@ -1,5 +1,6 @@
 //! Handlers that concern a cluster's nodes, and the cluster as a whole.
 
+use super::membership;
 use super::workloads::revision;
 use crate::api::cluster::ClusterOptions;
 use crate::api::convert::cluster::node::{conditions, confirmation, drained_instances, node};
@@ -20,6 +21,9 @@ pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiR
         identifier: options.identifier.clone(),
         store: options.store.clone(),
         leader: status.leader.unwrap_or_default(),
+        addresses: view.cluster_settings().addresses,
+        heartbeat: membership::heartbeat(view),
+        ca: membership::ca(view),
         coordinators: status.coordinators,
         revision: revision(view),
         nodes: view.nodes().len(),

@@ -2,6 +2,7 @@
 
 mod drain;
 mod resources;
+mod token;
 
 use std::io;
 
@@ -30,8 +31,13 @@ Examples:
   bargee node label gateway-7 tier=edge canary-";
 
 const RM_HELP: &str = "\
-Deletes the node's settings, assignments and reports from the cluster store. Containers on the \
-device keep running, and an agent that is still connected registers the node again.";
+Revokes the node's key, closes its connections, and deletes its settings, assignments and reports. \
+Containers on the device keep running. The device can only come back with a join token.";
+
+const APPROVE_HELP: &str = "\
+A node is PendingApproval if its join token was made with --approve, or if the cluster store was \
+wiped or restored and no longer lists it. Once approved, it receives the workloads that its name \
+and labels select, with their secrets, so check 'bargee node ls' first.";
 
 const RESOURCES_HELP: &str = "\
 Without NODE, shows this device. Also reports containers whose limits differ from their manifests, \
@@ -76,12 +82,25 @@ pub(crate) enum Command {
     Drain(drain::Args),
     /// Allow new instances on nodes again
     Uncordon(Nodes),
+    /// Manage the tokens with which devices join the cluster
+    #[command(subcommand)]
+    Token(token::Command),
+    /// Let nodes that are waiting for approval receive workloads
+    #[command(after_help = APPROVE_HELP)]
+    Approve {
+        /// Node names
+        #[arg(value_name = "NODE", required_unless_present = "all", value_parser = NodeName::parse)]
+        names: Vec<NodeName>,
+        /// Approve all nodes that are waiting
+        #[arg(long, conflicts_with = "names")]
+        all: bool,
+    },
     /// Remove nodes from the cluster
     #[command(after_help = RM_HELP)]
     Rm {
         #[command(flatten)]
         nodes: Nodes,
-        /// Remove a node even if it is up or has instances
+        /// Remove a node even if it has instances
         #[arg(short, long)]
         force: bool,
     },
@@ -163,6 +182,9 @@ impl Command {
                 args.run(cx).map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))
             }
             Self::Uncordon(nodes) => post_each(cx, &nodes, "uncordon"),
+            Self::Token(command) => command.run(cx),
+            Self::Approve { all: true, .. } => cx.post_and_print("/v1/cluster/nodes:approve"),
+            Self::Approve { names, .. } => post_each(cx, &Nodes { names }, "approve"),
             Self::Rm { nodes, force } => cx.send_each(&nodes.names, NOT_FOUND_HINT, |cx, node| {
                 cx.delete(&format!("{}?force={force}", node_path(node)))
             }),
