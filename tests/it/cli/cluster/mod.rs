@@ -1,6 +1,7 @@
 //! Tests of the CLI's cluster commands, against a real coordinator on an in-memory cluster store.
 //! No nodes run: the tests write the nodes' status reports while a command sleeps between polls.
 
+mod members;
 mod nodes;
 mod rollouts;
 mod workloads;

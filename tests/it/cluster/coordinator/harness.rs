@@ -1,6 +1,7 @@
 //! Runs coordinators on any cluster store, and checks the contents of that store.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -80,6 +81,15 @@ impl Cluster {
     /// Starts a coordinator, and runs it until it serves requests.
     pub fn start(&self, address: &str) -> Member {
         let member = self.member(address);
+        self.run_until(&[&member], || member.handle.status().not_serving.is_none());
+        member
+    }
+
+    /// Like [`Self::start`], for a coordinator that keeps its copy of the CA in `directory`.
+    pub fn start_with_cache(&self, address: &str, directory: &Path) -> Member {
+        let member = self.member(address);
+        let role = member.role.lock().take().unwrap();
+        *member.role.lock() = Some(role.with_trust_cache(directory.to_owned()).unwrap());
         self.run_until(&[&member], || member.handle.status().not_serving.is_none());
         member
     }

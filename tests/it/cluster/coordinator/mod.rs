@@ -5,5 +5,7 @@ mod admission;
 mod backups;
 mod harness;
 mod interruptions;
+mod joins;
 mod leadership;
 mod requests;
+mod trust;
