@@ -1,10 +1,13 @@
-//! The settings of cluster mode, which is off unless `cluster.store` is set.
+//! The settings of cluster mode. `bargee cluster init` and `bargee join` need none of them.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::values::{self, absolute_path, optional, or_none};
 use super::{ConfigBuilder, Entry, Origin, Setting};
+use crate::limits::{STREAM_DRAIN_DEFAULT_MS, STREAM_DRAIN_MAX_MS};
+use crate::util::duration::{format_ms, parse_ms};
 use crate::util::feature::Feature;
 use crate::util::store_url::{StoreUrl, check_prefix};
 use crate::util::text::{digits, must_be};
@@ -13,17 +16,42 @@ use crate::yaml::field::Field;
 /// The key of the agent's roles, which the configuration file may give as a list.
 pub(super) const ROLES_KEY: &str = "cluster.roles";
 
+const ADVERTISE_KEY: &str = "cluster.advertise";
+
+/// The keys that configure the port on which a coordinator accepts nodes.
+const LISTENER_KEYS: [&str; 3] = ["cluster.listen", ADVERTISE_KEY, "cluster.streamDrainTimeout"];
+
+/// The keys that configure the client of etcd or Redis.
+const STORE_KEYS: [&str; 5] = [
+    "cluster.prefix",
+    "cluster.credentialsFile",
+    "cluster.caFile",
+    "cluster.certFile",
+    "cluster.keyFile",
+];
+
+/// The value of `cluster.roles` and `cluster.listen` that follows `bargee cluster init`.
+const AUTO: &str = "auto";
+
 /// The settings of cluster mode.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClusterConfig {
-    /// The address of the cluster store, or `None` for a standalone agent.
+    /// The address of a coordinator's cluster store, or `None` for the embedded one.
     pub store: Setting<Option<StoreUrl>>,
     /// The prefix of all of the cluster's keys in the store.
     pub prefix: Setting<String>,
     /// The roles that this agent has in the cluster.
     pub roles: Setting<ClusterRoles>,
-    /// The address at which other machines reach this agent's API, if it is not `api.listen`.
+    /// The address on which a coordinator accepts nodes, or `None` for all interfaces.
+    pub listen: Setting<Option<SocketAddr>>,
+    /// The `host:port` at which other coordinators reach this one's `listen` address.
     pub advertise: Setting<Option<String>>,
+    /// The file with the join token that an agent outside a cluster uses by itself.
+    pub join_token_file: Setting<Option<PathBuf>>,
+    /// Whether coordinators may run commands in this node's containers.
+    pub remote_exec: Setting<bool>,
+    /// How long a stopping coordinator lets the streams of `logs`, `exec` and `run` finish.
+    pub stream_drain_timeout: Setting<Duration>,
     /// The file that holds the user name and password for the cluster store.
     pub credentials_file: Setting<Option<PathBuf>>,
     /// The CA certificates that are trusted in addition to the system's.
@@ -37,6 +65,8 @@ pub struct ClusterConfig {
 /// The roles that an agent has in a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ClusterRoles {
+    /// The agent is a node, and also a coordinator after `bargee cluster init` or `restore`.
+    Auto,
     /// The agent runs the workloads that are assigned to it.
     Node,
     /// The agent serves the cluster API and runs no workloads.
@@ -45,34 +75,50 @@ pub enum ClusterRoles {
     Both,
 }
 
+impl ClusterRoles {
+    /// Returns true if the setting alone makes the agent a coordinator.
+    pub fn names_coordinator(self) -> bool {
+        matches!(self, Self::Coordinator | Self::Both)
+    }
+}
+
 impl ClusterConfig {
     /// Returns true if the agent runs workloads, either standalone or as a node of a cluster.
     pub fn runs_workloads(&self) -> bool {
-        self.store.value.is_none() || self.roles.value != ClusterRoles::Coordinator
-    }
-
-    /// Returns true if the agent is a coordinator of a cluster.
-    pub fn is_coordinator(&self) -> bool {
-        self.store.value.is_some() && self.roles.value != ClusterRoles::Node
+        self.roles.value != ClusterRoles::Coordinator
     }
 
     /// Returns the host name or IP address in `cluster.advertise`.
     pub fn advertised_host(&self) -> Option<&str> {
-        host_of(self.advertise.value.as_deref()?)
+        Some(split_address(self.advertise.value.as_deref()?)?.0)
     }
 
-    pub(super) fn entries(&self) -> [Entry; 8] {
+    /// Returns the port in `cluster.advertise`.
+    pub fn advertised_port(&self) -> Option<u16> {
+        Some(split_address(self.advertise.value.as_deref()?)?.1)
+    }
+
+    pub(super) fn entries(&self) -> [Entry; 12] {
         let file =
             |path: &Option<PathBuf>| or_none(path.as_ref().map(|path| path.display()).as_slice());
         [
             self.store.entry("cluster.store", |url| or_none(url.as_slice())),
             self.prefix.entry("cluster.prefix", String::clone),
             self.roles.entry(ROLES_KEY, |roles| match roles {
+                ClusterRoles::Auto => AUTO.to_owned(),
                 ClusterRoles::Node => "node".to_owned(),
                 ClusterRoles::Coordinator => "coordinator".to_owned(),
                 ClusterRoles::Both => "node, coordinator".to_owned(),
             }),
-            self.advertise.entry("cluster.advertise", |address| or_none(address.as_slice())),
+            self.listen.entry("cluster.listen", |address| {
+                address.map_or(AUTO.to_owned(), |address| address.to_string())
+            }),
+            self.advertise.entry(ADVERTISE_KEY, |address| or_none(address.as_slice())),
+            self.join_token_file.entry("cluster.joinTokenFile", file),
+            self.remote_exec.entry("cluster.remoteExec", bool::to_string),
+            self.stream_drain_timeout.entry("cluster.streamDrainTimeout", |timeout| {
+                format_ms(timeout.as_millis().try_into().unwrap_or(u64::MAX))
+            }),
             self.credentials_file.entry("cluster.credentialsFile", file),
             self.ca_file.entry("cluster.caFile", file),
             self.cert_file.entry("cluster.certFile", file),
@@ -81,53 +127,94 @@ impl ClusterConfig {
     }
 
     /// Returns an error message for the first invalid combination of `cluster` settings, if any.
-    /// `listen` is the value of `api.listen`.
-    fn conflict(&self, listen: Option<SocketAddr>) -> Option<&'static str> {
-        let uses_tls = self.store.value.as_ref()?.uses_tls();
+    /// `api_listen` is the value of `api.listen`.
+    fn conflict(&self, api_listen: Option<SocketAddr>) -> Option<&'static str> {
+        let lacks_tls = self.store.value.as_ref().is_some_and(|store| !store.uses_tls());
         let (has_cert, has_key) = (self.cert_file.value.is_some(), self.key_file.value.is_some());
-        let is_advertised = self.advertise.value.is_some();
+        let is_coordinator = self.roles.value.names_coordinator();
+        let advertises_api = self.listen.value.is_none()
+            && api_listen.is_some_and(|api| Some(api.port()) == self.advertised_port());
         if has_cert != has_key {
             Some("cluster.certFile and cluster.keyFile must be set together")
-        } else if has_cert && !uses_tls {
+        } else if has_cert && lacks_tls {
             Some("cluster.certFile requires an etcds:// or rediss:// address in cluster.store")
-        } else if self.is_coordinator() {
-            let is_wildcard = listen.is_some_and(|address| address.ip().is_unspecified());
-            (is_wildcard && !is_advertised).then_some(
-                "cluster.advertise is required for a coordinator whose api.listen is a wildcard \
-                 address; set it to the host and port at which clients reach this agent",
-            )
-        } else if self.ca_file.value.is_some() && !uses_tls {
+        } else if self.ca_file.value.is_some() && lacks_tls && is_coordinator {
             Some("cluster.caFile requires an etcds:// or rediss:// address in cluster.store")
+        } else if is_coordinator && advertises_api {
+            Some(
+                "cluster.advertise has the port of api.listen, but must have the port on which \
+                 this coordinator accepts nodes, such as 7443",
+            )
+        } else if is_coordinator && self.join_token_file.value.is_some() {
+            Some("cluster.joinTokenFile is for nodes; a coordinator joins its own cluster")
         } else {
-            (is_advertised && listen.is_none()).then_some("cluster.advertise requires api.listen")
+            None
         }
+    }
+
+    /// Returns a warning for each setting that has no effect with the agent's roles and store.
+    fn unused(&self) -> Vec<String> {
+        let mut groups: Vec<(&[&str], &str)> = Vec::new();
+        match self.roles.value {
+            ClusterRoles::Node => groups.push((&LISTENER_KEYS, "the coordinator role")),
+            ClusterRoles::Coordinator => groups.push((&["cluster.remoteExec"], "the node role")),
+            ClusterRoles::Auto | ClusterRoles::Both => {}
+        }
+        if self.store.value.is_none() {
+            groups.push((&STORE_KEYS, "cluster.store"));
+        }
+        let default = Origin::Default.to_string();
+        let set = self.entries().into_iter().filter(|(_, _, origin)| *origin != default);
+        let warning = |(key, _, origin): Entry| {
+            let (_, missing) = groups.iter().find(|(keys, _)| keys.contains(&key))?;
+            Some(format!("{origin}: {key} has no effect without {missing}"))
+        };
+        set.filter_map(warning).collect()
     }
 }
 
 impl ConfigBuilder {
-    pub(super) fn cluster(&mut self, listen: Option<SocketAddr>) -> ClusterConfig {
-        let has_store = self.values.contains_key("cluster.store");
+    pub(super) fn cluster(&mut self, api_listen: Option<SocketAddr>) -> ClusterConfig {
         let file = |text: &str| optional(text, absolute_path);
+        let roles = self.resolve(ROLES_KEY, ClusterRoles::Auto, roles);
+        if !roles.value.names_coordinator() {
+            self.ignore_advertised_urls();
+        }
+        let drain = Duration::from_millis(STREAM_DRAIN_DEFAULT_MS);
         let cluster = ClusterConfig {
             store: self.resolve("cluster.store", None, |text| optional(text, store)),
             prefix: self.resolve("cluster.prefix", "/bargee".to_owned(), prefix),
-            roles: self.resolve(ROLES_KEY, ClusterRoles::Node, roles),
-            advertise: self.resolve("cluster.advertise", None, |text| optional(text, advertise)),
+            roles,
+            listen: self.resolve("cluster.listen", None, listen),
+            advertise: self.resolve(ADVERTISE_KEY, None, |text| optional(text, advertise)),
+            join_token_file: self
+                .resolve("cluster.joinTokenFile", None, |text| optional(text, join_token_file)),
+            remote_exec: self.resolve("cluster.remoteExec", true, |text| {
+                text.parse().map_err(|_| must_be("true or false", text))
+            }),
+            stream_drain_timeout: self.resolve("cluster.streamDrainTimeout", drain, drain_timeout),
             credentials_file: self.resolve("cluster.credentialsFile", None, file),
             ca_file: self.resolve("cluster.caFile", None, file),
             cert_file: self.resolve("cluster.certFile", None, file),
             key_file: self.resolve("cluster.keyFile", None, file),
         };
-        for (key, _, origin) in cluster.entries() {
-            if !has_store && origin != Origin::Default.to_string() {
-                self.errors.push(format!("{origin}: {key} requires cluster.store"));
-            }
-        }
         // A setting that failed to parse counts as unset, which could cause a false conflict error.
         if self.errors.is_empty() {
-            self.errors.extend(cluster.conflict(listen).map(str::to_owned));
+            self.errors.extend(cluster.conflict(api_listen).map(str::to_owned));
+            self.warnings.extend(cluster.unused());
         }
         cluster
+    }
+
+    /// Drops the URL with which a node used to advertise its API. An error would keep an upgraded
+    /// node from managing its workloads.
+    fn ignore_advertised_urls(&mut self) {
+        let Some(values) = self.values.get_mut(ADVERTISE_KEY) else { return };
+        for (_, origin) in values.extract_if(.., |(text, _)| text.contains("://")) {
+            self.warnings.push(format!(
+                "{origin}: {ADVERTISE_KEY} is ignored, because nodes no longer accept connections"
+            ));
+        }
     }
 }
 
@@ -146,26 +233,50 @@ fn prefix(text: &str) -> Result<String, String> {
 }
 
 fn roles(text: &str) -> Result<ClusterRoles, String> {
-    match text.split(',').map(str::trim).collect::<Vec<_>>()[..] {
-        ["node"] => Ok(ClusterRoles::Node),
-        ["coordinator"] => Ok(ClusterRoles::Coordinator),
-        ["node", "coordinator"] | ["coordinator", "node"] => Ok(ClusterRoles::Both),
-        _ => Err(must_be("node, coordinator, or a list of both", text)),
+    let roles = match text.split(',').map(str::trim).collect::<Vec<_>>()[..] {
+        [AUTO] => ClusterRoles::Auto,
+        ["node"] => ClusterRoles::Node,
+        ["coordinator"] => ClusterRoles::Coordinator,
+        ["node", "coordinator"] | ["coordinator", "node"] => ClusterRoles::Both,
+        _ => return Err(must_be("auto, node, coordinator, or a list of both roles", text)),
+    };
+    if roles.names_coordinator() {
+        Feature::Cluster.require()?;
     }
+    Ok(roles)
+}
+
+fn listen(text: &str) -> Result<Option<SocketAddr>, String> {
+    if text == AUTO {
+        return Ok(None);
+    }
+    let expected = "auto, or an IP address and a port, such as 0.0.0.0:7443";
+    text.parse().map(Some).map_err(|_| must_be(expected, text))
 }
 
 fn advertise(text: &str) -> Result<String, String> {
-    let expected = "a host and a port, such as 10.0.0.7:7373 or https://gateway-7.example:7373";
-    host_of(text).map(|_| text.to_owned()).ok_or_else(|| must_be(expected, text))
+    let expected = "a host and a port, such as 10.0.0.7:7443";
+    split_address(text).map(|_| text.to_owned()).ok_or_else(|| must_be(expected, text))
 }
 
-/// Returns the host of `[http[s]://]host:port`, or `None` if other machines cannot connect to that.
-fn host_of(address: &str) -> Option<&str> {
-    let rest = address.strip_prefix("https://").or(address.strip_prefix("http://"));
-    let (host, port) = rest.unwrap_or(address).rsplit_once(':')?;
+fn join_token_file(text: &str) -> Result<PathBuf, String> {
+    Feature::Cluster.require()?;
+    // The value is not quoted, because it may be the token instead of a path.
+    absolute_path(text).map_err(|_| "must be the absolute path of a file".to_owned())
+}
+
+fn drain_timeout(text: &str) -> Result<Duration, String> {
+    let ms = parse_ms(text).filter(|ms| *ms <= STREAM_DRAIN_MAX_MS);
+    let expected = format!("a duration such as 30s, at most {}", format_ms(STREAM_DRAIN_MAX_MS));
+    ms.map(Duration::from_millis).ok_or_else(|| must_be(&expected, text))
+}
+
+/// Splits `host:port`, or returns `None` if other machines cannot connect to that.
+fn split_address(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
     let is_valid = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(ip) => ip.parse::<Ipv6Addr>().is_ok_and(|ip| !ip.is_unspecified()),
         None => values::node(host).is_ok() && host != "0.0.0.0",
     };
-    (is_valid && digits::<u16>(port)? != 0).then_some(host)
+    Some((host, digits::<u16>(port).filter(|port| is_valid && *port != 0)?))
 }

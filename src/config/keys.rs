@@ -64,7 +64,11 @@ pub(super) const CLUSTER: Schema = Schema {
         "store",
         "prefix",
         "roles",
+        "listen",
         "advertise",
+        "joinTokenFile",
+        "remoteExec",
+        "streamDrainTimeout",
         "credentialsFile",
         "caFile",
         "certFile",
@@ -85,7 +89,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 42] = [
+pub(super) const KEYS: [&Key; 46] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -123,7 +127,11 @@ pub(super) const KEYS: [&Key; 42] = [
     &key("cluster.store", "BARGEE_CLUSTER_STORE", ""),
     &key("cluster.prefix", "BARGEE_CLUSTER_PREFIX", ""),
     &key("cluster.roles", "BARGEE_CLUSTER_ROLES", ""),
+    &key("cluster.listen", "BARGEE_CLUSTER_LISTEN", ""),
     &key("cluster.advertise", "BARGEE_CLUSTER_ADVERTISE", ""),
+    &key("cluster.joinTokenFile", "BARGEE_CLUSTER_JOIN_TOKEN_FILE", ""),
+    &key("cluster.remoteExec", "BARGEE_CLUSTER_REMOTE_EXEC", ""),
+    &key("cluster.streamDrainTimeout", "BARGEE_CLUSTER_STREAM_DRAIN_TIMEOUT", ""),
     &key("cluster.credentialsFile", "BARGEE_CLUSTER_CREDENTIALS_FILE", ""),
     &key("cluster.caFile", "BARGEE_CLUSTER_CA_FILE", ""),
     &key("cluster.certFile", "BARGEE_CLUSTER_CERT_FILE", ""),

@@ -80,8 +80,12 @@ fn empty_config_uses_defaults() {
             "controller.rebootCommand=none",
             "cluster.store=none",
             "cluster.prefix=/bargee",
-            "cluster.roles=node",
+            "cluster.roles=auto",
+            "cluster.listen=auto",
             "cluster.advertise=none",
+            "cluster.joinTokenFile=none",
+            "cluster.remoteExec=true",
+            "cluster.streamDrainTimeout=10s",
             "cluster.credentialsFile=none",
             "cluster.caFile=none",
             "cluster.certFile=none",
@@ -106,7 +110,8 @@ fn every_key_is_read_from_the_file() {
                 statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n\
                 engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n\
                 cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
-                advertise: 'https://a.b:1', credentialsFile: /u, caFile: /ca, certFile: /c, \
+                listen: '[::]:2', advertise: 'a.b:1', joinTokenFile: none, remoteExec: false, \
+                streamDrainTimeout: 1m, credentialsFile: /u, caFile: /ca, certFile: /c, \
                 keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f]}\n\
                 alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
                 tokenFile: /t, caFile: /ca}\n";
@@ -151,7 +156,11 @@ fn every_key_is_read_from_the_file() {
             "cluster.store=etcds://e:1",
             "cluster.prefix=/p",
             "cluster.roles=node, coordinator",
-            "cluster.advertise=https://a.b:1",
+            "cluster.listen=[::]:2",
+            "cluster.advertise=a.b:1",
+            "cluster.joinTokenFile=none",
+            "cluster.remoteExec=false",
+            "cluster.streamDrainTimeout=60s",
             "cluster.credentialsFile=/u",
             "cluster.caFile=/ca",
             "cluster.certFile=/c",
@@ -216,8 +225,10 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "api.certFile" | "api.keyFile" | "alerts.url" => "none",
         "debug" => "true",
         "cluster.store" => "etcds://x:1",
-        "cluster.roles" => "node,coordinator",
-        "cluster.advertise" => "[::1]:1",
+        "cluster.roles" => "node",
+        "cluster.listen" | "cluster.advertise" => "[::1]:2",
+        "cluster.remoteExec" => "false",
+        "cluster.streamDrainTimeout" => "1s",
         _ => "/x",
     };
     let environment = KEYS.map(|key| (key.variable, value(key)));
@@ -494,16 +505,17 @@ fn unreadable_file_is_an_error_only_if_it_was_requested() {
 
 #[test]
 fn rejects_invalid_and_conflicting_cluster_settings() {
-    assert_rejected("cluster: {roles: node}", &["c.yaml:1: cluster.roles requires cluster.store"]);
     for (keys, listen, error) in [
         ("roles: [node, leader]", "none", "c.yaml:1: cluster.roles: must be"),
-        ("advertise: '0.0.0.0:1'", "[::]:1", "c.yaml:1: cluster.advertise: must be"),
-        ("advertise: 'http://a'", "[::]:1", "c.yaml:1: cluster.advertise: must be"),
-        ("advertise: 'a:1'", "none", "cluster.advertise requires api.listen"),
-        ("roles: coordinator", "0.0.0.0:1", "cluster.advertise is required"),
+        ("listen: 7443", "none", "c.yaml:1: cluster.listen: must be"),
+        ("advertise: '0.0.0.0:1'", "none", "c.yaml:1: cluster.advertise: must be"),
+        ("roles: coordinator, advertise: 'http://a:1'", "none", "c.yaml:1: cluster.advertise: "),
+        ("roles: coordinator, advertise: 'a:1'", "[::]:1", "cluster.advertise has the port"),
+        ("roles: coordinator, joinTokenFile: /t", "none", "cluster.joinTokenFile is for nodes"),
+        ("streamDrainTimeout: 2h", "none", "c.yaml:1: cluster.streamDrainTimeout: must be"),
         ("keyFile: /k", "none", "cluster.certFile and cluster.keyFile must be set together"),
         ("keyFile: /k, certFile: /c", "none", "cluster.certFile requires an etcds://"),
-        ("caFile: /c", "none", "cluster.caFile requires an etcds://"),
+        ("roles: coordinator, caFile: /c", "none", "cluster.caFile requires an etcds://"),
     ] {
         let file = format!("cluster: {{store: 'etcd://e:1', {keys}}}\napi: {{listen: '{listen}'}}");
         let errors = load_from(&file, &[], &Flags::default()).unwrap_err();
@@ -512,14 +524,17 @@ fn rejects_invalid_and_conflicting_cluster_settings() {
 }
 
 #[test]
-fn store_set_to_none_turns_cluster_mode_off() {
-    let file = "cluster: {store: 'etcd://e:1', roles: coordinator}";
-    let roles = |environment: &[(&str, &str)]| {
-        let cluster = load_from(file, environment, &Flags::default()).unwrap().0.cluster;
-        (cluster.runs_workloads(), cluster.is_coordinator())
-    };
-    assert_eq!(roles(&[]), (false, true));
-    assert_eq!(roles(&[("BARGEE_CLUSTER_STORE", "none")]), (true, false));
+fn cluster_settings_without_effect_are_only_warnings() {
+    for (keys, warning) in [
+        ("store: 'etcd://e:1', advertise: 'https://a:1'", "cluster.advertise is ignored"),
+        ("roles: node, advertise: 'a:1'", "cluster.advertise has no effect without the coord"),
+        ("roles: coordinator, remoteExec: false", "cluster.remoteExec has no effect without"),
+        ("roles: coordinator, prefix: /p", "cluster.prefix has no effect without cluster.store"),
+    ] {
+        let file = format!("cluster: {{{keys}}}");
+        let (_, warnings) = load_from(&file, &[], &Flags::default()).unwrap();
+        assert!(matches!(&warnings[..], [only] if only.contains(warning)), "{warnings:?}");
+    }
 }
 
 #[test]

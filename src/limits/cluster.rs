@@ -99,6 +99,13 @@ pub const CLUSTER_LEASE_GRACE_MS: u64 = 10_000;
 pub const CLUSTER_REPORT_MESSAGE_BYTES: usize = 2 << 10;
 /// Minimum time between two reports of status changes, which merges a burst into one write.
 pub const CLUSTER_REPORT_INTERVAL_MS: u64 = 50;
+/// The port on which a coordinator accepts nodes, unless an address names another.
+pub const CLUSTER_DEFAULT_PORT: u16 = 7443;
+/// The default of `cluster.streamDrainTimeout`. With `shutdown.policy: drain`, the agent still
+/// stops within the 200 seconds that the service files allow.
+pub const STREAM_DRAIN_DEFAULT_MS: u64 = 10_000;
+/// Maximum value of `cluster.streamDrainTimeout`.
+pub const STREAM_DRAIN_MAX_MS: u64 = 3_600_000;
 /// How long a stopping agent waits for its coordinator role to unregister and finish its requests.
 pub const COORDINATOR_STOP_MS: u64 = 3_000;
 /// The delay before a node first tries to reconnect to the cluster store. It doubles each time.
