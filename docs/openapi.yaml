@@ -3215,15 +3215,78 @@ paths:
         "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/init:
+    post:
+      description: >-
+        Creates a cluster, with this agent as its coordinator. The agent then restarts itself.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/InitBody"}}}
+      responses:
+        "200":
+          description: The cluster was created.
+          content: {application/json: {schema: {$ref: "#/components/schemas/SetupResult"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+  /v1/cluster/restore:
+    post:
+      description: >-
+        Loads a backup into an empty cluster store, with this agent as the coordinator. The agent
+        then restarts itself.
+      requestBody:
+        required: true
+        content: {application/octet-stream: {schema: {type: string, format: binary}}}
+      responses:
+        "200":
+          description: The cluster was restored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/SetupResult"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+  /v1/cluster/join:
+    post:
+      description: >-
+        Joins this device to a cluster. The agent then restarts itself. The details of an error
+        are a `JoinFailure` if the token, the name or the network is the cause.
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/JoinBody"}}}
+      responses:
+        "200":
+          description: The device has joined.
+          content: {application/json: {schema: {$ref: "#/components/schemas/SetupResult"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
   /v1/cluster/leave:
     post:
       description: >-
-        Turns this node's cluster workloads into local ones. Unlike the other cluster routes it is
-        sent to a node, and only after `cluster.store` has been removed from its configuration.
+        Deletes this node's identity, and turns its cluster workloads into local ones.
       responses:
         "200":
           description: The node has left the cluster.
-          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/SetupResult"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}

@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
+use std::sync::Arc;
 
 use bargee::agent::{self, ExitReason};
 use bargee::cli::{
@@ -96,9 +97,11 @@ fn run_agent(flags: &AgentFlags, service_manager: &ServiceManager) -> Exit {
     for warning in warnings {
         log::warn!("{warning}");
     }
-    let exit = match agent::run(&config, &|| load_agent_config(flags), service_manager) {
+    let flags = flags.clone();
+    let load_config = Arc::new(move || load_agent_config(&flags));
+    let exit = match agent::run(&config, load_config, service_manager) {
         Ok(ExitReason::Shutdown) => Exit::Success,
-        Ok(exit_reason @ (ExitReason::EngineMigrated | ExitReason::MigrationFailed)) => {
+        Ok(exit_reason) => {
             log.stop();
             let error = re_exec(exit_reason, service_manager);
             return fail(vec![format!("failed to restart the agent: {error}")]);

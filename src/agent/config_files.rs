@@ -1,14 +1,16 @@
 //! Checks the credentials, tokens, certificates and group that the configuration names, for
-//! `bargee config check`.
+//! `bargee config check` and before the agent restarts itself.
+
+use std::sync::Arc;
 
 use super::server::{listeners, tokens};
 use super::{AgentError, alerts, cluster};
-use crate::config::Config;
+use crate::config::{Config, ConfigLoader};
 
 /// Reads the files that the agent reads when it starts, and changes nothing. Returns warnings, or
 /// an error for each problem that would prevent the agent from starting.
 pub fn check_config_files(config: &Config) -> Result<Vec<String>, Vec<String>> {
-    let mut results = vec![cluster::check_files(&config.cluster)];
+    let mut results = vec![cluster::check_files(config)];
     results.push(alerts::check_files(config).map_err(AgentError::Config));
     results.push(listeners::socket_group(&config.access).map(drop));
     if config.access.listen.value.is_some() {
@@ -20,5 +22,15 @@ pub fn check_config_files(config: &Config) -> Result<Vec<String>, Vec<String>> {
     if !errors.is_empty() {
         return Err(errors);
     }
-    Ok(cluster::credentials_warning(&config.cluster).into_iter().collect())
+    Ok(cluster::credentials_warning(config).into_iter().collect())
+}
+
+/// Returns a loader that also fails if [`check_config_files`] does.
+pub fn with_file_check(load_config: &ConfigLoader) -> ConfigLoader {
+    let load_config = Arc::clone(load_config);
+    Arc::new(move || {
+        let (config, warnings) = load_config()?;
+        check_config_files(&config)?;
+        Ok((config, warnings))
+    })
 }

@@ -11,12 +11,11 @@ use context::AgentContext;
 use crossbeam_channel::{Receiver, never};
 use engine::detect::configured_engine;
 use engine::migration::commit_migration;
-use reload::ConfigLoader;
 use shutdown::signals::{self, ShutdownSignals};
 use startup::Agent;
 use watchdog::Watchdog;
 
-use crate::config::Config;
+use crate::config::{Config, ConfigLoader};
 use crate::domain::engine::migration_planner::EngineSwitch;
 use crate::domain::time::{BootInstant, Now};
 use crate::os::service_manager::ServiceManager;
@@ -30,6 +29,7 @@ pub use shutdown::signals::ExitReason;
 
 mod alerts;
 mod attach;
+#[cfg_attr(not(feature = "cluster"), path = "cluster/disabled.rs")]
 mod cluster;
 mod config_files;
 mod context;
@@ -110,8 +110,8 @@ pub fn now() -> Now {
 }
 
 /// Runs the agent until SIGTERM or SIGINT, or until it must re-execute itself to switch container
-/// engines. `load_config` is called to reload the configuration on SIGHUP. Fails if the agent
-/// cannot start or a bug stops it.
+/// engines or cluster roles. `load_config` is called to reload the configuration on SIGHUP, and to
+/// check it before a change of roles. Fails if the agent cannot start or a bug stops it.
 pub fn run(
     config: &Config,
     load_config: ConfigLoader,
@@ -120,13 +120,13 @@ pub fn run(
     umask::deny_write_by_others();
     descriptors::raise_limit(limits::OPEN_FILES);
     let mut stop_signals = vec![SIGTERM, SIGINT];
-    stop_signals.extend(config.cluster.is_coordinator().then_some(SIGQUIT));
+    stop_signals.extend(cluster::is_coordinator(config).then_some(SIGQUIT));
     let (stops, reloads) = signal::stop_and_reload_signals(&stop_signals)?;
     let watchdog = Watchdog::start(service_manager)?;
     alerts::check_files(config).map_err(AgentError::Config)?;
     let _lock = startup::lock_data_dir(&config.data_dir.value)?;
     if !config.cluster.runs_workloads() {
-        return run_coordinator_only(config, load_config, service_manager, &stops, &reloads);
+        return run_coordinator_only(config, &load_config, service_manager, &stops, &reloads);
     }
     let mut opened = startup::open_store(config)?;
     let (configured, has_workloads) = (configured_engine(config), !opened.records.is_empty());
@@ -137,7 +137,8 @@ pub fn run(
     let previous = engine::previous::stop_previous_engines(config, &opened);
     let (api, tokens) = server::listeners::listen(config)?;
     let plan = startup::EnginePlan { active, switch, previous };
-    let outcome = startup::start(config, opened, plan, api, tokens).and_then(|mut agent| {
+    let started = startup::start(config, &load_config, opened, plan, api, tokens);
+    let outcome = started.and_then(|mut agent| {
         watchdog.watch(&agent.services.backend);
         service_manager.notify_ready();
         let signals = ShutdownSignals {
@@ -147,10 +148,11 @@ pub fn run(
             drained: &agent.drained,
             engine_switch: &agent.engine_switch,
             coordinator_exited: &agent.services.roles.coordinator_exited(),
+            roles_changed: &agent.services.backend.setup.roles_changed(),
             inbox: &agent.services.backend.context.inbox,
         };
         let reload =
-            || reload::run(load_config, &agent.services.backend, Some(&mut agent.manifests));
+            || reload::run(&load_config, &agent.services.backend, Some(&mut agent.manifests));
         let outcome = signals.wait(config, reload);
         let is_everything_written = stop(agent);
         match outcome? {
@@ -177,13 +179,14 @@ pub fn run(
 /// database or monitor thread.
 fn run_coordinator_only(
     config: &Config,
-    load_config: ConfigLoader,
+    load_config: &ConfigLoader,
     service_manager: &ServiceManager,
     stops: &Receiver<i32>,
     reloads: &Receiver<i32>,
 ) -> Result<ExitReason, AgentError> {
     let (api, tokens) = server::listeners::listen(config)?;
-    let outcome = startup::start_coordinator_only(config, api, tokens).and_then(|services| {
+    let started = startup::start_coordinator_only(config, load_config, api, tokens);
+    let outcome = started.and_then(|services| {
         service_manager.notify_ready();
         let signals = ShutdownSignals {
             service_manager,
@@ -192,6 +195,7 @@ fn run_coordinator_only(
             drained: &never(),
             engine_switch: &never(),
             coordinator_exited: &services.roles.coordinator_exited(),
+            roles_changed: &services.backend.setup.roles_changed(),
             inbox: &services.backend.context.inbox,
         };
         let outcome = signals.wait(config, || reload::run(load_config, &services.backend, None));
@@ -201,7 +205,7 @@ fn run_coordinator_only(
         outcome
     });
     let _ = fs::remove_file(&config.api_socket.value);
-    outcome
+    Ok(signals::override_if_signaled(outcome?, stops))
 }
 
 /// Stops the cluster roles, the API server and then all other threads. Returns true if all state

@@ -11,8 +11,8 @@ use crate::os::links::RemoteMounts;
 const SERVICE_ENVIRONMENT_FILE: &str = "/etc/default/bargee";
 
 /// The subdirectories of the data directory that hold the agent's state, not a container's data.
-const STATE_DIRECTORIES: [&str; 6] =
-    ["catalog", "configs", "iofog", "logs", "snapshots", "volume-names"];
+const STATE_DIRECTORIES: [&str; 7] =
+    ["catalog", "cluster", "configs", "iofog", "logs", "snapshots", "volume-names"];
 
 /// The directory in the data directory with an ioFog Controller's volume mounts, which the agent
 /// mounts into microservices, and writable if the Controller says so.
@@ -47,6 +47,7 @@ impl OwnFiles {
             ("alerts.urlFile", &alerts.url_file),
             ("alerts.tokenFile", &alerts.token_file),
             ("alerts.caFile", &alerts.ca_file),
+            ("cluster.joinTokenFile", &cluster.join_token_file),
             ("cluster.credentialsFile", &cluster.credentials_file),
             ("cluster.caFile", &cluster.ca_file),
             ("cluster.certFile", &cluster.cert_file),

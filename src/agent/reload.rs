@@ -4,14 +4,11 @@
 use super::own_files::OwnFiles;
 use super::server::backend::AgentBackend;
 use super::sources::directory::Watcher;
-use crate::config::{Config, Origin};
-
-/// A function that loads the configuration. Returns it with any warnings, or returns all errors.
-pub type ConfigLoader<'a> = &'a dyn Fn() -> Result<(Config, Vec<String>), Vec<String>>;
+use crate::config::{ConfigLoader, Origin};
 
 /// Reloads the configuration and the API tokens, and logs the result. `manifests` is `None` if the
 /// agent runs no workloads.
-pub fn run(load_config: ConfigLoader, backend: &AgentBackend, manifests: Option<&mut Watcher>) {
+pub fn run(load_config: &ConfigLoader, backend: &AgentBackend, manifests: Option<&mut Watcher>) {
     match apply(load_config, backend, manifests) {
         Ok(()) => log::info!("SIGHUP: the configuration and tokens were reloaded"),
         Err(reason) => {
@@ -21,7 +18,7 @@ pub fn run(load_config: ConfigLoader, backend: &AgentBackend, manifests: Option<
 }
 
 fn apply(
-    load_config: ConfigLoader,
+    load_config: &ConfigLoader,
     backend: &AgentBackend,
     manifests: Option<&mut Watcher>,
 ) -> Result<(), String> {

@@ -8,7 +8,8 @@ use std::{fs, io};
 
 use crossbeam_channel::{Receiver, Sender, bounded, never};
 
-use super::cluster::{RoleThreads, Roles};
+use super::cluster::{RoleThreads, Roles, Setup};
+use super::config_files::with_file_check;
 use super::credentials::registry_auth::RegistryCredentials;
 use super::credentials::secret_files::Secrets;
 use super::engine::detect::{EngineDetector, EngineHandle};
@@ -35,7 +36,7 @@ use super::workers::store_writer::StoreRead;
 use super::workers::{operation, prober, puller, store_writer};
 use super::{AgentContext, AgentError, alerts, now};
 use crate::catalog::Catalog;
-use crate::config::Config;
+use crate::config::{Config, ConfigLoader};
 use crate::domain::engine::migration::MigrationDecision;
 use crate::domain::engine::migration_planner::EngineSwitch;
 use crate::domain::engine::pid_check;
@@ -84,6 +85,7 @@ pub struct Services {
 /// Starts all of the agent's threads, the API server last.
 pub fn start(
     config: &Config,
+    load_config: &ConfigLoader,
     mut opened: OpenedStore,
     plan: EnginePlan,
     mut server_options: api::ServerOptions,
@@ -109,9 +111,8 @@ pub fn start(
     let detector = EngineDetector::new(config, &opened, plan.active);
     let migration =
         plan.switch.map(|switch| PendingMigration::new(config, &opened, switch, timing));
-    let cluster_store = server_options.cluster.as_ref().map(|cluster| cluster.identifier.clone());
     let (reconciler, effects) =
-        create_reconciler(config, timing, plan.active, cluster_store, &mut opened)?;
+        create_reconciler(config, timing, plan.active, roles.joined_cluster(), &mut opened)?;
     // Fill the status cache before the API serves any request. Clients then see the stored
     // workloads, and how far the agent is in replaying unfinished container operations.
     let effects =
@@ -144,7 +145,8 @@ pub fn start(
     previous::start(&context, plan.previous)?;
     let engine_switch = migration.map_or(Ok(never()), |migration| migration.start(&context))?;
 
-    let backend = create_backend(config, context, opened.token, tokens, usage_samples);
+    let setup = roles.setup(config, with_file_check(load_config), &context);
+    let backend = create_backend(config, context, setup, opened.token, tokens, usage_samples);
     backend.controller.start();
     let services = start_services(config, backend, roles, server_options)?;
     Ok(Agent { threads, services, manifests, drained, engine_switch, _liveness })
@@ -172,6 +174,7 @@ fn add_missing_feature_notices(opened: &mut OpenedStore) {
 /// backend needs neither a container engine nor a local database nor a monitor thread.
 pub fn start_coordinator_only(
     config: &Config,
+    load_config: &ConfigLoader,
     mut server_options: api::ServerOptions,
     tokens: Tokens,
 ) -> Result<Services, AgentError> {
@@ -179,7 +182,8 @@ pub fn start_coordinator_only(
     let status_cache = StatusCache::new(Vec::new(), 0);
     let (context, ..) =
         create_context(config, EngineHandle::default(), status_cache, StoreId::new(""))?;
-    let backend = create_backend(config, context, String::new(), tokens, Default::default());
+    let setup = roles.setup(config, with_file_check(load_config), &context);
+    let backend = create_backend(config, context, setup, String::new(), tokens, Default::default());
     start_services(config, backend, roles, server_options)
 }
 
@@ -219,6 +223,7 @@ fn create_context(
 fn create_backend(
     config: &Config,
     context: AgentContext,
+    setup: Arc<Setup>,
     process_token: String,
     tokens: Tokens,
     usage_samples: usage::UsageSamples,
@@ -239,6 +244,7 @@ fn create_backend(
         tokens,
         context,
         usage_samples,
+        setup,
     })
 }
 
@@ -249,7 +255,7 @@ fn start_services(
     roles: Roles,
     server_options: api::ServerOptions,
 ) -> Result<Services, AgentError> {
-    let roles = roles.start(&backend.context)?;
+    let roles = roles.start(&backend.context, &backend.setup)?;
     let interval = backend.context.timing.statsd.into();
     let start_statsd =
         |to| statsd::start(to, interval, Arc::downgrade(&backend), server_options.cluster.clone());

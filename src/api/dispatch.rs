@@ -6,7 +6,7 @@ use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
     attach, catalog, cluster, control_plane, debug, deploy, events, exec, history, inventory,
-    journal, logs, node, output, provision, registries, system, workloads,
+    journal, logs, node, output, provision, registries, setup, system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -73,7 +73,7 @@ pub fn streaming(
     use StreamingRoute::*;
     // If a request cannot be canceled, do not watch for the client to disconnect: a client may
     // close its side of the connection after it has sent the body, such as an image archive.
-    if !matches!(route, Inventory(_) | Provision | Deprovision) {
+    if !matches!(route, Inventory(_) | Provision | Deprovision | Setup(_)) {
         context.state.acceptor.watch_for_disconnect(context.number, context.connection);
     }
     let reply = match route {
@@ -87,6 +87,10 @@ pub fn streaming(
         Inventory(route) => inventory::handle(context.backend(), route, &mut body)?,
         Provision => provision::provision(context.backend(), &mut body)?,
         Deprovision => provision::deprovision(context.backend())?,
+        Setup(route) => {
+            setup::handle(context, route, &mut body);
+            return Ok(());
+        }
         Threads => debug::threads(context)?,
         Profile { seconds } => debug::profile(context, seconds)?,
     };

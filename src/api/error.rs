@@ -190,6 +190,18 @@ impl From<BackendError> for ApiError {
                 Self::new(code, message)
                     .with_details(&wire::ControllerFailure { reason: reason.into() })
             }
+            BackendError::Join(join_error, message) => {
+                use wire::JoinErrorReason::*;
+                let code = match join_error {
+                    InvalidToken | UnknownToken | TokenExpired | TokenUsed | WrongCa => {
+                        Code::InvalidArgument
+                    }
+                    NameTaken | NameReserved | OtherCluster | Other => Code::Conflict,
+                    Unreachable | Unavailable => Code::Unavailable,
+                };
+                Self::new(code, message).with_details(&wire::JoinFailure { join_error })
+            }
+            BackendError::InvalidBody(message) => Self::invalid(message),
             BackendError::Timeout => Self::new(
                 Code::DeadlineExceeded,
                 "timed out waiting for the agent; the request may still take effect",

@@ -120,6 +120,7 @@ pub enum StreamingRoute {
     Provision,
     /// Disconnect the node from its ioFog Controller, and remove that Controller's workloads.
     Deprovision,
+    Setup(SetupRoute),
     /// Dump the stacks of the agent's threads.
     Threads,
     /// Sample a CPU profile of the agent.
@@ -127,6 +128,16 @@ pub enum StreamingRoute {
         seconds: u64,
     },
     CoordinatorStream(ClusterStream),
+}
+
+/// A route that changes the agent's own place in a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SetupRoute {
+    Init,
+    /// Load the backup in the request body.
+    Restore,
+    Join,
+    Leave,
 }
 
 /// A route for images or volumes.
@@ -175,7 +186,7 @@ impl Route {
             Unary(Live | Ready | Metrics | Status | Version | Config | RotateToken(_))
                 | Unary(Coordinator(_))
                 | Ui(_)
-                | Streaming(Threads | Profile { .. } | CoordinatorStream(_))
+                | Streaming(Threads | Profile { .. } | CoordinatorStream(_) | Setup(_))
         )
     }
 
@@ -187,7 +198,7 @@ impl Route {
     /// Returns true if the request body is streamed to its consumer and therefore has no size
     /// limit.
     pub fn has_unlimited_body(&self) -> bool {
-        matches!(self, Streaming(Inventory(LoadImages)))
+        matches!(self, Streaming(Inventory(LoadImages) | Setup(SetupRoute::Restore)))
     }
 }
 

@@ -9,7 +9,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use super::commands::{
     adopt, agent, alerts, catalog, cluster, completion, config, confirm, controlplane, debug,
     deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
-    lifecycle, logs, node, pool, provision, ps, quiesce, registry, rollout, run, set, stats,
+    lifecycle, logs, node, pool, provision, ps, quiesce, registry, rollout, run, set, setup, stats,
     status, token, ui, validate, version, volume,
 };
 use super::context::Context;
@@ -109,6 +109,7 @@ pub(crate) enum ClientCommand {
     Pool(pool::Command),
     #[command(subcommand)]
     Cluster(cluster::Command),
+    Join(setup::JoinArgs),
     #[command(flatten)]
     Provision(provision::Command),
     #[command(subcommand)]
@@ -172,6 +173,10 @@ impl ClientCommand {
                 command.run(cx)
             }
             Self::Cluster(command) => command.run(cx),
+            Self::Join(args) => {
+                Feature::Cluster.require()?;
+                args.run(cx)
+            }
             Self::Provision(command) => {
                 Feature::Iofog.require()?;
                 command.run(cx)

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::values::{self, absolute_path, optional, or_none};
-use super::{ConfigBuilder, Entry, Origin, Setting};
+use super::{ConfigBuilder, Entry, Setting};
 use crate::limits::{STREAM_DRAIN_DEFAULT_MS, STREAM_DRAIN_MAX_MS};
 use crate::util::duration::{format_ms, parse_ms};
 use crate::util::feature::Feature;
@@ -163,8 +163,9 @@ impl ClusterConfig {
         if self.store.value.is_none() {
             groups.push((&STORE_KEYS, "cluster.store"));
         }
-        let default = Origin::Default.to_string();
-        let set = self.entries().into_iter().filter(|(_, _, origin)| *origin != default);
+        let defaults = ConfigBuilder::default().resolve_cluster().entries();
+        let entries = self.entries().into_iter().zip(defaults);
+        let set = entries.filter(|(entry, default)| entry.1 != default.1).map(|(entry, _)| entry);
         let warning = |(key, _, origin): Entry| {
             let (_, missing) = groups.iter().find(|(keys, _)| keys.contains(&key))?;
             Some(format!("{origin}: {key} has no effect without {missing}"))
@@ -175,13 +176,23 @@ impl ClusterConfig {
 
 impl ConfigBuilder {
     pub(super) fn cluster(&mut self, api_listen: Option<SocketAddr>) -> ClusterConfig {
+        let cluster = self.resolve_cluster();
+        // A setting that failed to parse counts as unset, which could cause a false conflict error.
+        if self.errors.is_empty() {
+            self.errors.extend(cluster.conflict(api_listen).map(str::to_owned));
+            self.warnings.extend(cluster.unused());
+        }
+        cluster
+    }
+
+    fn resolve_cluster(&mut self) -> ClusterConfig {
         let file = |text: &str| optional(text, absolute_path);
         let roles = self.resolve(ROLES_KEY, ClusterRoles::Auto, roles);
         if !roles.value.names_coordinator() {
             self.ignore_advertised_urls();
         }
         let drain = Duration::from_millis(STREAM_DRAIN_DEFAULT_MS);
-        let cluster = ClusterConfig {
+        ClusterConfig {
             store: self.resolve("cluster.store", None, |text| optional(text, store)),
             prefix: self.resolve("cluster.prefix", "/bargee".to_owned(), prefix),
             roles,
@@ -197,13 +208,7 @@ impl ConfigBuilder {
             ca_file: self.resolve("cluster.caFile", None, file),
             cert_file: self.resolve("cluster.certFile", None, file),
             key_file: self.resolve("cluster.keyFile", None, file),
-        };
-        // A setting that failed to parse counts as unset, which could cause a false conflict error.
-        if self.errors.is_empty() {
-            self.errors.extend(cluster.conflict(api_listen).map(str::to_owned));
-            self.warnings.extend(cluster.unused());
         }
-        cluster
     }
 
     /// Drops the URL with which a node used to advertise its API. An error would keep an upgraded

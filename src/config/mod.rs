@@ -8,6 +8,7 @@ use std::fmt;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use log::LevelFilter;
@@ -302,6 +303,9 @@ impl Config {
         entries
     }
 }
+
+/// A function that loads the agent's configuration again, with the same result as [`load`].
+pub type ConfigLoader = Arc<dyn Fn() -> Result<(Config, Vec<String>), Vec<String>> + Send + Sync>;
 
 /// Loads the configuration and returns it with any warnings. Reads `file` if given, and otherwise
 /// the installer's defaults and `/etc/bargee/config.yaml`, as far as this user may read them.

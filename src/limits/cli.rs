@@ -33,6 +33,10 @@ pub const DOCTOR_DISK_LOW_BYTES: u64 = 256 << 20;
 pub const DOCTOR_DISK_FULL_BYTES: u64 = 16 << 20;
 /// Maximum size of the user's reply to a prompt on the terminal.
 pub const MAX_PROMPT_REPLY_BYTES: u64 = 1 << 10;
+/// The CLI's timeout for a join, during which the agent may try each of the token's addresses.
+pub const CLI_JOIN_TIMEOUT_MS: u64 = 600_000;
+/// How long the CLI waits for the agent to restart and connect after its cluster roles changed.
+pub const CLI_SETUP_WAIT_MS: u64 = 90_000;
 /// Maximum size of a non-streaming response that the CLI reads from the agent.
 pub const MAX_CLI_RESPONSE_BYTES: u64 = 64 << 20;
 /// How long `ps --watch` waits after an event before it lists the workloads, so that a burst of

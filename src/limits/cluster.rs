@@ -99,8 +99,10 @@ pub const CLUSTER_LEASE_GRACE_MS: u64 = 10_000;
 pub const CLUSTER_REPORT_MESSAGE_BYTES: usize = 2 << 10;
 /// Minimum time between two reports of status changes, which merges a burst into one write.
 pub const CLUSTER_REPORT_INTERVAL_MS: u64 = 50;
-/// The port on which a coordinator accepts nodes, unless an address names another.
-pub const CLUSTER_DEFAULT_PORT: u16 = 7443;
+/// The shortest delay between the joins that an agent attempts by itself.
+pub const CLUSTER_JOIN_RETRY_MS: u64 = 1_000;
+/// How long `bargee join` and the like wait for another such command or an unattended join.
+pub const SETUP_LOCK_MS: u64 = 40_000;
 /// The default of `cluster.streamDrainTimeout`. With `shutdown.policy: drain`, the agent still
 /// stops within the 200 seconds that the service files allow.
 pub const STREAM_DRAIN_DEFAULT_MS: u64 = 10_000;

@@ -1,7 +1,7 @@
 //! Opens TCP listening sockets, and sets the options of API connections.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, AsRawFd};
 
 use nix::sys::socket::{
@@ -19,12 +19,22 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let fd = socket::socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
     setsockopt(&fd, sockopt::ReuseAddr, &true)?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        // Accept IPv4 too, whatever `net.ipv6.bindv6only` says.
+        setsockopt(&fd, sockopt::Ipv6V6Only, &false)?;
+    }
     // If the kernel does not support `IP_FREEBIND`, binding still works as long as the address
     // already exists.
     let _ = setsockopt(&fd, sockopt::IpFreebind, &true);
     socket::bind(fd.as_raw_fd(), &SockaddrStorage::from(address))?;
     socket::listen(&fd, Backlog::MAXCONN)?;
     Ok(fd.into())
+}
+
+/// Listens on `port` of all interfaces, with IPv6 too if the kernel has it.
+pub fn listen_on_all_interfaces(port: u16) -> io::Result<TcpListener> {
+    listen((Ipv6Addr::UNSPECIFIED, port).into())
+        .or_else(|_| listen((Ipv4Addr::UNSPECIFIED, port).into()))
 }
 
 /// Turns off the Nagle delay, so that keystrokes are sent at once, and turns on keepalive, to

@@ -1,104 +1,135 @@
-//! Sets up the agent's cluster roles from the configuration, and runs each on its own thread.
+//! Sets up the agent's cluster roles from its configuration and from the files under
+//! `{dataDir}/cluster`, and runs each role on its own threads.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded, never};
-use platform::SystemPlatform;
 
+pub use self::coordinator::is_coordinator;
+use self::coordinator::{OpenStore, RoleFile};
+use self::platform::SystemPlatform;
+pub use self::setup::Setup;
+use self::setup::{CurrentRoles, RunningCoordinator};
+use self::streams::NodeListener;
 use super::{AgentContext, AgentError};
-use crate::api::backend::role::Role;
 use crate::api::{ClusterOptions, ServerOptions};
 use crate::cluster::coordinator::CoordinatorLoop;
-use crate::cluster::node::{NodeIdentity, NodeLink};
-use crate::cluster::store::{self, Credentials, StoreOptions};
-use crate::config::{ClusterConfig, Config};
+use crate::cluster::identity::IdentityFile;
+use crate::cluster::net::NodeDialer;
+use crate::cluster::{Platform, store};
+use crate::config::{Config, ConfigLoader};
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::ids::NodeName;
-use crate::domain::report::NodeApi;
 use crate::limits;
-use crate::os::{boot, random, thread, tls};
-use crate::util::feature::Feature;
+use crate::os::thread;
 
+mod auto_join;
+mod coordinator;
+mod join;
 mod node;
 mod platform;
+mod setup;
+mod streams;
 
-/// The agent's cluster roles before their threads start. A standalone agent has none.
-#[derive(Default)]
+/// The agent's cluster roles before their threads start.
 pub struct Roles {
-    node: Option<(NodeLink, Option<NodeApi>)>,
-    coordinator: Option<CoordinatorLoop>,
+    current: CurrentRoles,
+    timing: ClusterTiming,
+    node: NodeRole,
+    coordinator: Option<(CoordinatorLoop, NodeListener)>,
+    stream_drain_timeout: Duration,
+}
+
+/// How far the agent is from being a node of a cluster.
+enum NodeRole {
+    /// The agent is standalone, or only a coordinator.
+    None,
+    /// The agent is meant to be a node, but needs the user's help. Holds the cause and the advice.
+    NotJoined(String),
+    /// The agent joins with the token in this file, and then restarts.
+    TokenFile(PathBuf),
+    /// The agent joins its own coordinator under this name, and then connects.
+    OwnCoordinator(NodeName, NodeParts),
+    Joined(NodeParts),
+}
+
+/// What the thread of the node role needs from the agent's startup.
+struct NodeParts {
+    identity: Arc<IdentityFile>,
+    dialer: NodeDialer,
+    open_stream: Box<dyn Fn(String) + Send>,
 }
 
 /// The threads of the agent's cluster roles.
 pub struct RoleThreads {
-    /// Dropping this sender stops the threads.
+    /// Dropping this sender stops the threads, except those of the listener.
     stop: Sender<()>,
-    /// Disconnects when the coordinator's thread exits. `None` without that role.
-    coordinator_exited: Option<Receiver<()>>,
+    /// The coordinator's port, and a channel that disconnects when its thread exits.
+    coordinator: Option<(NodeListener, Receiver<()>)>,
+    stream_drain_timeout: Duration,
 }
 
 impl Roles {
-    /// Creates the configured roles and adds them to the API's options. Does not contact the
-    /// cluster store, but fails if the credentials or certificates cannot be loaded.
+    /// Creates the agent's roles and adds them to the API's options. Contacts no other machine, but
+    /// fails if a coordinator cannot open its port or its files.
     pub fn prepare(config: &Config, server: &mut ServerOptions) -> Result<Self, AgentError> {
-        if !Feature::Cluster.is_enabled() {
-            return Ok(Self::default());
-        }
-        let cluster = &config.cluster;
-        let Some(options) = store_options(cluster)? else { return Ok(Self::default()) };
-        let store = store::connect(&options).map_err(config_error)?;
-        if let Some(warning) = credentials_warning(cluster) {
-            log::warn!("{warning}");
-        }
-        let (platform, timing) = (Arc::new(SystemPlatform::new()?), timing()?);
-        let bound = server.network.as_ref().map(TcpListener::local_addr).transpose()?;
-        let address =
-            advertised_address(cluster.advertise.value.as_deref(), bound, server.tls.is_some());
-        let mut roles = Self::default();
-        if cluster.runs_workloads() {
-            let identity = NodeIdentity {
-                name: NodeName::parse(&config.node.value).map_err(config_error)?,
-                boot_id: boot::boot_id()?,
-                data_dir_inode: fs::metadata(&config.data_dir.value)?.ino(),
-            };
-            let mut api = None;
-            if let Some(address) = address.clone().filter(|_| bound.is_some()) {
-                let token = random::token()?;
-                server.access.set_tokens(Role::Proxy, std::slice::from_ref(&token));
-                api = Some(NodeApi { address, token });
-            }
-            let link = NodeLink::new(store.clone(), platform.clone(), identity, timing);
-            roles.node = Some((link, api));
-        }
-        if cluster.is_coordinator() {
-            let address = address.unwrap_or_else(|| config.node.value.clone());
-            roles.coordinator = Some(CoordinatorLoop::new(store, platform, address, timing));
-        }
-        server.cluster = Some(ClusterOptions {
-            store: options.url.to_string(),
-            identifier: options.identifier(),
-            is_node: roles.node.is_some(),
-            coordinator: roles.coordinator.as_ref().map(CoordinatorLoop::handle),
-            proxy_tls: tls::ClientOptions { ca_file: options.tls.ca_file, ..Default::default() },
+        let (platform, timing): (Arc<dyn Platform>, _) =
+            (Arc::new(SystemPlatform::new()?), timing()?);
+        let identity = IdentityFile::open(&config.data_dir.value).map(Arc::new).map_err(|error| {
+            format!("{error}; repair or delete it, restart the agent, and join again if needed")
         });
-        Ok(roles)
+        let mut options =
+            ClusterOptions { is_node: config.cluster.runs_workloads(), ..Default::default() };
+        let mut current = CurrentRoles { platform, identity, coordinator: None };
+        let (mut coordinator, mut local) = (None, None);
+        if is_coordinator(config) {
+            let file = RoleFile::read(config).map_err(config_error)?.unwrap_or_default();
+            let port = coordinator::listen(&config.cluster, file).map_err(config_error)?;
+            local = Some(coordinator::local_address(port.local_addr()?).to_string());
+            coordinator =
+                Some(prepare_coordinator(config, port, timing, &mut current, &mut options)?);
+        }
+        let node = NodeRole::prepare(config, &current.identity, local, server)?;
+        if coordinator.is_some() || matches!(node, NodeRole::Joined(_)) {
+            options.identity = current.identity.clone().ok().filter(|_| options.is_node);
+            server.cluster = Some(options);
+        }
+        let stream_drain_timeout = config.cluster.stream_drain_timeout.value;
+        Ok(Self { current, timing, node, coordinator, stream_drain_timeout })
     }
 
-    /// Starts a thread for each role.
-    pub fn start(self, context: &AgentContext) -> Result<RoleThreads, AgentError> {
+    /// Returns the identifier of the cluster that the agent has joined as a node.
+    pub fn joined_cluster(&self) -> Option<String> {
+        let NodeRole::Joined(parts) = &self.node else { return None };
+        Some(parts.identity.enrollment()?.identifier)
+    }
+
+    /// Creates the executor of the commands that change the roles. `load_config` must fail if the
+    /// agent could not start with the configuration.
+    pub fn setup(
+        &self,
+        config: &Config,
+        load_config: ConfigLoader,
+        context: &AgentContext,
+    ) -> Arc<Setup> {
+        Arc::new(Setup::new(config, load_config, context, self.current.clone()))
+    }
+
+    /// Starts the threads of each role.
+    pub fn start(
+        self,
+        context: &AgentContext,
+        setup: &Arc<Setup>,
+    ) -> Result<RoleThreads, AgentError> {
         let (stop, stopped) = bounded(0);
-        if !Feature::Cluster.is_enabled() {
-            return Ok(RoleThreads { stop, coordinator_exited: None });
-        }
-        if let Some((link, api)) = self.node {
-            node::start(context, link, api, stopped.clone())?;
-        }
-        let mut coordinator_exited = None;
-        if let Some(mut role) = self.coordinator {
+        self.node.start(context, setup, self.current, self.timing, stopped.clone())?;
+        let mut coordinator = None;
+        if let Some((mut role, listener)) = self.coordinator {
             let (alive, exited) = bounded::<()>(0);
             thread::spawn("coordinator", move || {
                 let _alive = alive;
@@ -109,23 +140,155 @@ impl Roles {
                     }
                 }
             })?;
-            coordinator_exited = Some(exited);
+            coordinator = Some((listener, exited));
         }
-        Ok(RoleThreads { stop, coordinator_exited })
+        Ok(RoleThreads { stop, coordinator, stream_drain_timeout: self.stream_drain_timeout })
+    }
+}
+
+/// Opens the coordinator's store and serves `port`, which closes connections until the coordinator
+/// has the cluster's CA. Records the role in `current` and `options`.
+fn prepare_coordinator(
+    config: &Config,
+    port: TcpListener,
+    timing: ClusterTiming,
+    current: &mut CurrentRoles,
+    options: &mut ClusterOptions,
+) -> Result<(CoordinatorLoop, NodeListener), AgentError> {
+    let (platform, bound) = (current.platform.clone(), port.local_addr()?);
+    let store = OpenStore::open(config, platform.clone()).map_err(config_error)?;
+    if let Some(warning) = credentials_warning(config) {
+        log::warn!("{warning}");
+    }
+    let advertise = config.cluster.advertise.value.as_deref();
+    let address = coordinator::registered_address(advertise, &config.node.value, bound);
+    let role = CoordinatorLoop::new(store.client.clone(), platform.clone(), address, timing);
+    let role = coordinator::create_directory(config)
+        .and_then(|directory| role.with_trust_cache(directory))
+        .map_err(config_error)?;
+    let listener = streams::start_server(port, role.handle(), platform)?;
+    log::info!("cluster: accepting nodes on {bound}");
+    options.store = store.name();
+    options.identifier = store.options.as_ref().map(|it| it.identifier()).unwrap_or_default();
+    (options.coordinator, options.streams) = (Some(role.handle()), Some(listener.streams()));
+    current.coordinator =
+        Some(RunningCoordinator { handle: role.handle(), store, port: bound.port() });
+    Ok((role, listener))
+}
+
+impl NodeRole {
+    /// `local` is the address of the agent's own coordinator, if it has that role.
+    fn prepare(
+        config: &Config,
+        identity: &Result<Arc<IdentityFile>, String>,
+        local: Option<String>,
+        server: &ServerOptions,
+    ) -> Result<Self, AgentError> {
+        let cluster = &config.cluster;
+        let identity = match identity {
+            _ if !cluster.runs_workloads() => return Ok(Self::None),
+            Ok(identity) => identity.clone(),
+            Err(problem) => return Ok(Self::NotJoined(problem.clone())),
+        };
+        let (has_joined, is_coordinator) = (identity.enrollment().is_some(), local.is_some());
+        if !has_joined && !is_coordinator {
+            return Ok(Self::without_identity(config));
+        }
+        if has_joined && let Err(problem) = setup::delete_token_file(config) {
+            log::error!("cluster: {problem}");
+        }
+        if !is_coordinator && cluster.store.value.is_some() {
+            log::warn!(
+                "{}: cluster.store has no effect on a node; remove it",
+                cluster.store.origin
+            );
+        }
+        let dialer = NodeDialer::new(identity.clone(), local);
+        let open_stream = streams::node_opener(dialer.clone(), cluster.remote_exec.value, server);
+        let parts = NodeParts { identity, dialer, open_stream };
+        if has_joined {
+            return Ok(Self::Joined(parts));
+        }
+        Ok(Self::OwnCoordinator(NodeName::parse(&config.node.value).map_err(config_error)?, parts))
+    }
+
+    fn without_identity(config: &Config) -> Self {
+        let cluster = &config.cluster;
+        match &cluster.join_token_file.value {
+            Some(path) if path.exists() || cluster.store.value.is_none() => {
+                Self::TokenFile(path.clone())
+            }
+            _ if cluster.store.value.is_some() => Self::NotJoined(format!(
+                "nodes no longer use cluster.store; workloads keep running; run `bargee node token \
+                 create --name {}` on a coordinator and `bargee join TOKEN` here, then remove the \
+                 setting",
+                config.node.value
+            )),
+            _ => Self::None,
+        }
+    }
+
+    fn start(
+        self,
+        context: &AgentContext,
+        setup: &Arc<Setup>,
+        CurrentRoles { platform, coordinator, .. }: CurrentRoles,
+        timing: ClusterTiming,
+        stop: Receiver<()>,
+    ) -> std::io::Result<()> {
+        match self {
+            Self::None => {}
+            Self::NotJoined(cause) => auto_join::report_not_joined(context, cause),
+            Self::TokenFile(path) => {
+                let setup = Arc::clone(setup);
+                context.spawn("cluster-join", move |context| {
+                    auto_join::with_token_file(&context, &setup, &path, &*platform, timing, &stop);
+                })?;
+            }
+            Self::OwnCoordinator(name, parts) => {
+                let Some(RunningCoordinator { handle, .. }) = coordinator else { return Ok(()) };
+                context.spawn("cluster-join", move |context| {
+                    let identity = &parts.identity;
+                    if auto_join::to_own_coordinator(
+                        &context, &handle, identity, &name, timing, &stop,
+                    ) && let Err(error) = parts.start(&context, platform, timing, stop)
+                    {
+                        let cause = format!("failed to start the node: {error}; restart the agent");
+                        auto_join::report_not_joined(&context, cause);
+                    }
+                })?;
+            }
+            Self::Joined(parts) => parts.start(context, platform, timing, stop)?,
+        }
+        Ok(())
+    }
+}
+
+impl NodeParts {
+    fn start(
+        self,
+        context: &AgentContext,
+        platform: Arc<dyn Platform>,
+        timing: ClusterTiming,
+        stop: Receiver<()>,
+    ) -> std::io::Result<()> {
+        let Self { identity, dialer, open_stream } = self;
+        node::start(context, Box::new(dialer), identity, open_stream, platform, timing, stop)
     }
 }
 
 impl RoleThreads {
     /// Returns a channel that disconnects when the coordinator's thread exits.
     pub fn coordinator_exited(&self) -> Receiver<()> {
-        self.coordinator_exited.clone().unwrap_or_else(never)
+        self.coordinator.as_ref().map_or_else(never, |(_, exited)| exited.clone())
     }
 
-    /// Stops the threads. Waits for a bounded time while a coordinator unregisters, resigns and
-    /// finishes its requests.
+    /// Stops the threads. Waits for a bounded time while a coordinator lets its streams finish,
+    /// unregisters, resigns and finishes its requests.
     pub fn stop(self) {
+        let Some((listener, exited)) = self.coordinator else { return };
+        listener.stop(self.stream_drain_timeout);
         drop(self.stop);
-        let Some(exited) = self.coordinator_exited else { return };
         let timeout = Duration::from_millis(limits::COORDINATOR_STOP_MS);
         if exited.recv_timeout(timeout).is_err_and(|error| error.is_timeout()) {
             log::warn!("timed out unregistering the coordinator; its registration will expire");
@@ -133,15 +296,19 @@ impl RoleThreads {
     }
 }
 
-/// Fails if the cluster store's credentials or certificates cannot be loaded. Does not contact the
-/// store.
-pub fn check_files(cluster: &ClusterConfig) -> Result<(), AgentError> {
-    let Some(options) = store_options(cluster)? else { return Ok(()) };
-    store::connect(&options).map(drop).map_err(config_error)
+/// Fails if a coordinator's credentials or certificates for etcd or Redis cannot be loaded. Does
+/// not contact the store.
+pub fn check_files(config: &Config) -> Result<(), AgentError> {
+    if !is_coordinator(config) {
+        return Ok(());
+    }
+    let options = coordinator::store_options(&config.cluster).map_err(config_error)?;
+    options.map_or(Ok(()), |options| store::connect(&options).map(drop).map_err(config_error))
 }
 
 /// Returns a warning if other users can access the cluster store's credentials file.
-pub fn credentials_warning(cluster: &ClusterConfig) -> Option<String> {
+pub fn credentials_warning(config: &Config) -> Option<String> {
+    let cluster = &config.cluster;
     let path = cluster.store.value.as_ref().and(cluster.credentials_file.value.as_ref())?;
     let mode = fs::metadata(path).ok()?.mode() & 0o777;
     (mode & 0o077 != 0).then(|| {
@@ -153,36 +320,8 @@ pub fn credentials_warning(cluster: &ClusterConfig) -> Option<String> {
     })
 }
 
-fn store_options(cluster: &ClusterConfig) -> Result<Option<StoreOptions>, AgentError> {
-    let Some(url) = cluster.store.value.clone() else { return Ok(None) };
-    let credentials = cluster.credentials_file.value.as_deref().map(Credentials::read);
-    Ok(Some(StoreOptions {
-        url,
-        prefix: cluster.prefix.value.clone(),
-        credentials: credentials.transpose().map_err(config_error)?,
-        tls: tls::ClientOptions {
-            ca_file: cluster.ca_file.value.clone(),
-            ca_pem: None,
-            cert_file: cluster.cert_file.value.clone(),
-            key_file: cluster.key_file.value.clone(),
-        },
-    }))
-}
-
 fn config_error(cause: impl std::fmt::Display) -> AgentError {
     AgentError::Config(format!("failed to set up cluster mode: {cause}"))
-}
-
-/// Returns the address at which other machines reach the API: `cluster.advertise`, or else the
-/// address that the listener is `bound` to. An address without a scheme means plain HTTP.
-fn advertised_address(
-    advertise: Option<&str>,
-    bound: Option<SocketAddr>,
-    uses_tls: bool,
-) -> Option<String> {
-    let bound = bound.filter(|bound| !bound.ip().is_unspecified()).map(|bound| bound.to_string());
-    let address = advertise.map(str::to_owned).or(bound)?;
-    Some(if uses_tls && !address.contains("://") { format!("https://{address}") } else { address })
 }
 
 /// Returns the intervals and timeouts of cluster mode. Only a debug build for tests can override
@@ -193,22 +332,4 @@ fn timing() -> Result<ClusterTiming, AgentError> {
         return crate::testkit::timing::decode_cluster(&text).map_err(AgentError::Config);
     }
     Ok(ClusterTiming::DEFAULT)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advertised_address_defaults_to_a_specific_listener() {
-        for (advertise, bound, uses_tls, expected) in [
-            (None, "10.0.0.7:1", false, Some("10.0.0.7:1")),
-            (None, "[::]:1", false, None),
-            (Some("a:2"), "10.0.0.7:1", true, Some("https://a:2")),
-            (Some("http://a:2"), "[::]:1", true, Some("http://a:2")),
-        ] {
-            let address = advertised_address(advertise, bound.parse().ok(), uses_tls);
-            assert_eq!(address.as_deref(), expected);
-        }
-    }
 }

@@ -85,9 +85,10 @@ pub fn trigger(event: &Event) -> &'static str {
         | Event::PullDone(..) => "pull",
         Event::Catalog(_) => "catalog",
         Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
-        Event::Assignments(_) | Event::HeartbeatRenewed(_) | Event::ClusterConnection(_) => {
-            "cluster"
-        }
+        Event::Assignments(_)
+        | Event::HeartbeatRenewed(_)
+        | Event::ClusterConnection(_)
+        | Event::ClusterJoin(_) => "cluster",
         Event::Managed(_) | Event::ControllerConnection(_) => "iofog",
         Event::Identity { .. } | Event::Migration(_) | Event::EngineRecoveryDone(..) => "engine",
         Event::ProcessGone(..) => "lost-process",

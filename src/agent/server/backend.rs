@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::outdated;
 use super::tokens::Tokens;
+use crate::agent::cluster::Setup;
 use crate::agent::iofog::ControllerLink;
 use crate::agent::sources::directory::random_uid;
 use crate::agent::stats::stale_mounts;
@@ -21,10 +22,10 @@ use crate::api::backend::role::Role;
 use crate::api::backend::usage_history::UsageHistory;
 use crate::api::backend::{
     ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
-    LogRequest, ManifestFile, NumberedTransition, PendingAttach, ProvisionRequest, StatusReader,
-    Streams, Usage,
+    LogRequest, ManifestFile, NumberedTransition, PendingAttach, ProvisionRequest, SetupRequest,
+    StatusReader, Streams, Usage,
 };
-use crate::api::wire::{Accepted, MessageResponse, Settings};
+use crate::api::wire::{Accepted, MessageResponse, Settings, SetupResult};
 use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
 use crate::domain::protocol::catalog::CatalogRequest;
@@ -55,6 +56,7 @@ pub struct AgentBackend {
     pub context: AgentContext,
     pub usage_samples: UsageSamples,
     pub controller: Arc<ControllerLink>,
+    pub setup: Arc<Setup>,
 }
 
 impl AgentBackend {
@@ -338,6 +340,14 @@ impl Commands for AgentBackend {
 
     fn deprovision(&self) -> BackendResult<String> {
         self.controller.deprovision()
+    }
+
+    fn set_up_cluster(&self, request: SetupRequest<'_>) -> BackendResult<SetupResult> {
+        self.setup.execute(request)
+    }
+
+    fn restart_after_setup(&self) {
+        self.setup.restart_if_changed();
     }
 
     fn rotate_token(&self, role: Role) -> BackendResult<String> {

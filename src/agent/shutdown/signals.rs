@@ -32,6 +32,8 @@ pub enum ExitReason {
     EngineMigrated,
     /// The engine migration failed. The agent re-executes itself and continues on the old engine.
     MigrationFailed,
+    /// The agent re-executes itself, because its cluster roles have changed.
+    RolesChanged,
 }
 
 /// Returns `Shutdown` if a stop signal is pending, and `exit_reason` otherwise. A user who told the
@@ -61,6 +63,8 @@ pub struct ShutdownSignals<'a> {
     pub engine_switch: &'a Receiver<MigrationDecision>,
     /// Disconnects when the coordinator's thread exits.
     pub coordinator_exited: &'a Receiver<()>,
+    /// Receives a message when the agent must restart, because its cluster roles have changed.
+    pub roles_changed: &'a Receiver<()>,
     pub inbox: &'a Sender<Message>,
     pub service_manager: &'a ServiceManager,
 }
@@ -83,6 +87,10 @@ impl ShutdownSignals<'_> {
                 // dropped the sender.
                 recv(self.drained) -> _ => return Err(AgentError::MonitorExited),
                 recv(self.coordinator_exited) -> _ => return Err(AgentError::CoordinatorExited),
+                recv(self.roles_changed) -> _ => {
+                    log::info!("restarting with the new cluster roles; workloads keep running");
+                    return Ok(ExitReason::RolesChanged);
+                }
                 recv(self.engine_switch) -> decision => return match decision {
                     Ok(MigrationDecision::SwitchWithoutDrain) => Ok(ExitReason::EngineMigrated),
                     Ok(_) => self.drain_for_migration(config),

@@ -15,7 +15,7 @@ use crossbeam_channel::Receiver;
 use self::counters::Counters;
 use self::role::Role;
 use self::usage_history::UsageHistory;
-use super::wire::{Accepted, MessageResponse, Settings};
+use super::wire::{Accepted, JoinErrorReason, MessageResponse, Settings, SetupResult};
 use crate::domain::ids::{ContainerId, TaskId, Uid};
 use crate::domain::protocol::{
     Applied, AppliedItem, AppliedRegistry, Found, ImageChoice, Rejection, Request,
@@ -122,9 +122,26 @@ pub trait Commands {
     /// Controller, and returns a message for the user. Also succeeds if the node has no Controller
     /// or cannot reach it.
     fn deprovision(&self) -> BackendResult<String>;
+    /// Changes the agent's place in a cluster. A join waits for a coordinator. Call
+    /// [`Self::restart_after_setup`] after responding, also if this fails.
+    fn set_up_cluster(&self, request: SetupRequest<'_>) -> BackendResult<SetupResult>;
+    /// Restarts the agent if [`Self::set_up_cluster`] has changed its roles.
+    fn restart_after_setup(&self);
     /// Generates a new API token that replaces all existing tokens of the access level `role`.
     /// Fails if no listener uses tokens or the token file cannot be written.
     fn rotate_token(&self, role: Role) -> BackendResult<String>;
+}
+
+/// A change of the agent's place in a cluster.
+pub enum SetupRequest<'a> {
+    /// Create a cluster with these public addresses, and become its coordinator.
+    Init(Vec<String>),
+    /// Load this backup into the cluster store, and become the cluster's coordinator.
+    Restore(&'a mut dyn Read),
+    /// Join a cluster with this token.
+    Join(String),
+    /// Delete the node's identity, and make the cluster's workloads local.
+    Leave,
 }
 
 /// Manages the images and volumes on the device. Every call waits for the container engine.
@@ -355,6 +372,10 @@ pub enum BackendError {
     Engine(EngineError),
     /// A request to the ioFog Controller failed.
     Controller(ControllerError),
+    /// The device failed to join a cluster. Holds the reason and the message.
+    Join(JoinErrorReason, String),
+    /// The request's body is invalid, for the given reason.
+    InvalidBody(String),
     /// The agent did not respond in time. The request may still take effect.
     Timeout,
     /// The agent cannot serve the request, for example because it is starting or stopping.

@@ -9,7 +9,7 @@ use crate::api::wire;
 use crate::domain::record::Quiesce;
 use crate::domain::runtime::Capabilities;
 use crate::domain::status::{
-    ClusterConnection, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
+    ClusterConnection, ConditionType, ManifestDirStatus, NodeStatus, RegistryStatus, ReplayProgress,
 };
 use crate::domain::time::Now;
 
@@ -97,12 +97,22 @@ fn membership(cluster: &ClusterOptions, status: &NodeStatus) -> wire::ClusterMem
         Some(ClusterConnection::Rejected(cause)) => Some(format!("requests are rejected: {cause}")),
         None => cluster.is_node.then(|| "the node has not connected yet".into()),
     };
-    let error =
-        node_error.or_else(|| Some(coordinator.as_ref()?.not_serving.as_ref()?.to_string()));
+    // The node of an agent with both roles cannot connect while its coordinator is not serving.
+    let not_serving = coordinator.as_ref().and_then(|it| it.not_serving.as_ref());
+    let not_joined = status.conditions.iter().find(|it| it.kind == ConditionType::ClusterNotJoined);
+    let error = not_serving
+        .map(ToString::to_string)
+        .or(not_joined.map(|condition| visible_text(&condition.message, Role::ReadOnly)))
+        .or(node_error);
+    let enrollment = cluster.identity.as_ref().and_then(|identity| identity.enrollment());
+    let (node, addresses) = enrollment.map(|it| (it.name.to_string(), it.addresses)).unzip();
     wire::ClusterMembership {
         roles: roles.into_iter().flatten().collect(),
+        node: node.unwrap_or_default(),
+        addresses: addresses.unwrap_or_default(),
         store: cluster.store.clone(),
-        identifier: cluster.identifier.clone(),
+        identifier: cluster.container_label(),
+        pending_approval: status.cluster.connection == Some(ClusterConnection::PendingApproval),
         connected: error.is_none(),
         error: error.unwrap_or_default(),
         leader: coordinator.is_some_and(|coordinator| coordinator.is_leader),

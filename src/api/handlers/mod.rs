@@ -18,6 +18,7 @@ pub mod node;
 pub mod output;
 pub mod provision;
 pub mod registries;
+pub mod setup;
 pub mod system;
 #[cfg(feature = "dashboard")]
 pub mod ui;

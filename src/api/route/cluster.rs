@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use super::Route::{Streaming, Unary};
 use super::coordinator::{ClusterRoute::*, ClusterStream::*, MembershipRoute::*, Target};
-use super::{Route, StreamingRoute, UnaryRoute, not_found, number, query as parameters};
+use super::{
+    Route, SetupRoute, StreamingRoute, UnaryRoute, not_found, number, query as parameters,
+};
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
 use crate::domain::cluster::desired::{Deletion, Placement, check_label};
 use crate::domain::coordinator::admission::ClusterAction;
 use crate::domain::ids::{DnsLabel, NodeName};
-use crate::domain::protocol::Request;
 use crate::limits;
 
 /// The states that only the instances of cluster workloads have.
@@ -108,9 +109,16 @@ pub(super) fn route(
         ["export"] => ("GET", unary(Export)),
         ["confirm"] if method == "POST" => ("POST", unary(Confirm)),
         ["confirm"] => ("GET, POST", unary(PreviewConfirm)),
-        ["leave"] => ("POST", Unary(UnaryRoute::Submit(Request::LeaveCluster))),
+        ["init"] => setup(SetupRoute::Init),
+        ["restore"] => setup(SetupRoute::Restore),
+        ["join"] => setup(SetupRoute::Join),
+        ["leave"] => setup(SetupRoute::Leave),
         _ => return Err(not_found(url)),
     })
+}
+
+fn setup(route: SetupRoute) -> (&'static str, Route) {
+    ("POST", Streaming(StreamingRoute::Setup(route)))
 }
 
 fn parse_action(action: &str) -> ApiResult<ClusterAction> {

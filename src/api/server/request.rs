@@ -20,7 +20,6 @@ use crate::api::quota::Permits;
 use crate::api::route::parse::parse_route;
 use crate::api::route::{Route, UnaryRoute};
 use crate::api::state::ApiState;
-use crate::domain::protocol::Request;
 use crate::domain::status::ReplayProgress;
 use crate::limits;
 use crate::os::log_context;
@@ -135,15 +134,14 @@ fn complete(outcome: Outcome, head: &RequestHead, client: &mut PendingConnection
 /// replaying its journal of unfinished container operations and `route` has to wait for that.
 pub(super) fn require_available(state: &ApiState, route: &Route) -> ApiResult<()> {
     if route.needs_node_role() && !has_node_role(state.cluster.as_ref()) {
-        let advice = match route {
-            Route::Unary(UnaryRoute::Submit(Request::LeaveCluster)) => {
-                "to take it out of the cluster, stop it"
-            }
-            _ => "use --cluster, or send the request to a node",
-        };
-        return Err(ApiError::conflict(format!(
-            "this agent has only the coordinator role and runs no workloads; {advice}"
-        )));
+        return Err(ApiError::conflict(
+            "this agent has only the coordinator role and runs no workloads; use --cluster, or \
+             send the request to a node",
+        ));
+    }
+    // A client that waits for the agent to restart must not take the old process for the new one.
+    if matches!(route, Route::Unary(UnaryRoute::Status)) && state.backend.is_stopping() {
+        return Err(ApiError::unavailable("the agent is stopping"));
     }
     match state.backend.status().recovering {
         Some(ReplayProgress { done, total }) if !route.is_allowed_during_recovery() => {

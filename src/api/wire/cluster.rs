@@ -10,21 +10,30 @@ use super::enums::{ClusterRole, DrainPhase, NodeState};
 use super::membership::ClusterCa;
 use super::node::NodeResources;
 
-/// An agent's roles in its cluster, and its connection to the cluster store.
+/// An agent's roles in its cluster, and whether they are connected.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterMembership {
     /// The agent's roles. An agent without the `node` role has no engine and no workloads.
     pub roles: Vec<ClusterRole>,
-    /// The URL of the cluster store, without credentials.
+    /// The node's name in the cluster. Omitted until the node has joined.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub node: String,
+    /// The cluster's addresses, as the node knows them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<String>,
+    /// The URL of a coordinator's store without credentials, or `embedded`. Omitted on a node.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub store: String,
-    /// The SHA-256 of the cluster store's address and key prefix, which cluster containers carry as
-    /// a label.
+    /// The value of the cluster label on the containers of the cluster's workloads.
     pub identifier: String,
-    /// Whether each of the agent's roles is connected to the cluster store.
+    /// Whether the node is connected to a coordinator, and the coordinator to its store.
     pub connected: bool,
-    /// Why the agent is not connected to the cluster store.
+    /// Whether the node waits for `bargee node approve`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub pending_approval: bool,
+    /// Why the agent is not connected.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
     /// Whether the agent is the coordinator that currently leads the cluster.

@@ -46,8 +46,8 @@ pub struct ErrorDetail {
     /// Human-readable error message.
     pub message: String,
     /// All validation errors of the manifests, all workloads that match an ambiguous name, the
-    /// progress of the recovery, why a request to the ioFog Controller failed, or the rejected
-    /// microservice that a name refers to.
+    /// progress of the recovery, why a join or a request to the ioFog Controller failed, or the
+    /// rejected microservice that a name refers to.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     #[cfg_attr(test, schemars(schema_with = "details_schema"))]
     pub details: serde_json::Value,
@@ -60,6 +60,7 @@ fn details_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema
         generator.subschema_for::<Vec<NameMatch>>(),
         generator.subschema_for::<super::system::RecoveryProgress>(),
         generator.subschema_for::<super::controller::ControllerFailure>(),
+        generator.subschema_for::<super::setup::JoinFailure>(),
         generator.subschema_for::<super::controller::RejectedMicroservice>(),
     ];
     schemars::json_schema!({ "anyOf": shapes })

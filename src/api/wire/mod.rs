@@ -25,6 +25,7 @@ mod node;
 mod openapi;
 mod output;
 mod rollout;
+mod setup;
 mod summary;
 mod system;
 mod task;
@@ -59,6 +60,7 @@ pub use membership::{ClusterCa, ClusterPatch, CreatedJoinToken, JoinTokenBody, J
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
 pub use rollout::{ClusterRollout, RolloutFailure};
+pub use setup::{InitBody, JoinBody, JoinErrorReason, JoinFailure, SetupResult};
 pub use summary::{Severity, StatusSummary, plain_state};
 pub use system::{
     Condition, Engine, HealthResponse, JournalCounts, ManifestsDirectory, Problem, QuiescePeriod,

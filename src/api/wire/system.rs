@@ -86,7 +86,7 @@ pub struct Status {
     /// Status of the manifests directory. Omitted if the directory does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifests: Option<ManifestsDirectory>,
-    /// The agent's roles in a cluster. Omitted unless `cluster.store` is configured.
+    /// The agent's roles in a cluster. Omitted for a standalone agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterMembership>,
     /// The node's connection to its ioFog Controller. Omitted unless it is provisioned with one.

@@ -1,8 +1,9 @@
-//! Implements `bargee cluster`, which shows, backs up and recovers a cluster as a whole.
+//! Implements `bargee cluster`, which creates, shows, backs up and recovers a cluster as a whole.
 
 mod backup;
 mod settings;
 
+use super::setup;
 use crate::api::wire::{ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
@@ -27,12 +28,14 @@ without an assignment, and gives replicas to those nodes first. A node can claim
 check the list with --dry-run, and cordon a node to have its claims ignored.";
 
 const LEAVE_HELP: &str = "\
-Run this on the node, after removing cluster.store from its configuration and restarting its \
-agent. Then run 'bargee node rm --force NODE' on a coordinator.";
+Deletes this device's cluster identity, and turns its cluster workloads into local ones, which \
+keep running. Then run 'bargee node rm --force NODE' on a coordinator, which revokes the identity.";
 
 /// Manage the cluster
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
+    /// Create a cluster, with this agent as its coordinator
+    Init(setup::InitArgs),
     /// Show the cluster's store, coordinators and conditions
     Info,
     /// Change the cluster's public addresses or heartbeat interval
@@ -57,6 +60,8 @@ pub(crate) enum Command {
         dry_run: bool,
     },
     Backup(backup::Args),
+    /// Load a backup into an empty cluster store
+    Restore(setup::RestoreArgs),
     /// Take this device out of its cluster
     #[command(after_help = LEAVE_HELP)]
     Leave,
@@ -66,8 +71,10 @@ impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
             // Every build can take over the workloads that a cluster has left on the device.
-            Self::Leave => cx.post_and_print("/v1/cluster/leave"),
+            Self::Leave => setup::leave(cx),
             _ if !Feature::Cluster.is_enabled() => Err(NotCompiledIn(Feature::Cluster).into()),
+            Self::Init(args) => args.run(cx),
+            Self::Restore(args) => args.run(cx),
             Self::Info => {
                 let info: ClusterInfo = cx.get("/v1/cluster")?;
                 cx.print_data_or_fields(&info, rows(&info))

@@ -33,6 +33,7 @@ pub(crate) mod registry;
 pub(crate) mod rollout;
 pub(crate) mod run;
 pub(crate) mod set;
+pub(crate) mod setup;
 pub(crate) mod stats;
 pub(crate) mod status;
 pub(crate) mod token;

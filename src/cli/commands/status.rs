@@ -88,7 +88,7 @@ fn rows(status: &Status) -> Vec<(&'static str, String)> {
     } else {
         rows.push(ready_row(status));
     }
-    rows.extend(cluster.into_iter().flat_map(cluster_rows));
+    rows.extend(cluster.into_iter().flat_map(|cluster| cluster_rows(cluster, status)));
     rows.extend(status.controller.iter().flat_map(controller_rows));
     // The `rejected` rows already list what the `MicroservicesRejected` condition says.
     let is_listed = status.controller.as_ref().is_some_and(|one| !one.rejected.is_empty());
@@ -106,17 +106,26 @@ fn ready_row(status: &Status) -> (&'static str, String) {
     ("ready", if status.ready { "yes" } else { "no" }.to_owned())
 }
 
-fn cluster_rows(cluster: &ClusterMembership) -> [(&'static str, String); 2] {
+/// Returns the `bargee status` rows for the cluster. They omit an error that a condition shows.
+fn cluster_rows(cluster: &ClusterMembership, status: &Status) -> Vec<(&'static str, String)> {
     let roles = cluster.roles.iter().map(|role| match role {
         ClusterRole::Coordinator if cluster.leader => format!("{role} (leader)"),
         role => role.to_string(),
     });
     let connection = if cluster.connected { "connected" } else { "not connected" };
-    let store = format!("{}, {connection}", cluster.store);
-    [
+    let node =
+        if cluster.node.is_empty() { String::new() } else { format!("node {}", cluster.node) };
+    let summary = text::join_nonempty(&[&cluster.addresses.join(" "), &node, connection], ", ");
+    let is_shown = status.conditions.iter().any(|condition| condition.message == cluster.error);
+    let error = if is_shown { "" } else { &cluster.error };
+    let mut rows = vec![
         ("roles", roles.collect::<Vec<_>>().join(", ")),
-        ("cluster", text::join_nonempty(&[&store, &cluster.error], ": ")),
-    ]
+        ("cluster", text::join_nonempty(&[&summary, error], ": ")),
+    ];
+    if !cluster.store.is_empty() {
+        rows.push(("cluster store", cluster.store.clone()));
+    }
+    rows
 }
 
 /// Returns the `bargee status` rows for the ioFog Controller. They omit the message of a connection

@@ -49,7 +49,7 @@ impl Backup {
     }
 
     /// Reads a whole backup file, and verifies its checksum.
-    pub(super) fn read(file: impl Read) -> Result<Self, RestoreError> {
+    pub fn read(file: impl Read) -> Result<Self, RestoreError> {
         let invalid = |problem: &str| RestoreError::Invalid(problem.to_owned());
         let mut file = BufReader::new(file.take(CLUSTER_BACKUP_BYTES));
         let mut hasher = Sha256::new();

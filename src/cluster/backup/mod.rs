@@ -6,7 +6,7 @@
 mod file;
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io;
 
 use serde::de::DeserializeOwned;
 
@@ -91,21 +91,26 @@ impl Backup {
         Ok(Some(Self { values, retired_ms }))
     }
 
+    /// Returns the cluster's settings at the time of the backup.
+    pub fn settings(&self) -> ClusterSettings {
+        decode(&self.values, &Key::Settings).unwrap_or_default()
+    }
+
     /// Returns true if the store that the backup was taken from accepts no more changes.
     pub fn is_final(&self) -> bool {
         self.retired_ms.is_some()
     }
 }
 
-/// Loads a backup file into a store that is empty apart from what running coordinators have put
+/// Loads a backup into a store that is empty apart from what running coordinators have put
 /// there. Coordinators do not serve the store until this has succeeded. After an interruption, call
 /// it again.
 pub fn restore(
     store: &dyn ClusterStore,
     platform: &dyn Platform,
-    file: impl Read,
+    backup: Backup,
 ) -> Result<Restored, RestoreError> {
-    let Backup { values: mut wanted, retired_ms } = Backup::read(file)?;
+    let Backup { values: mut wanted, retired_ms } = backup;
     if decode(&wanted, &Key::Meta).is_none_or(|meta: Meta| meta.schema > SCHEMA_VERSION) {
         return Err(RestoreError::Invalid("a newer version of bargee wrote it".to_owned()));
     }

@@ -414,7 +414,7 @@ fn cluster_advice(cx: &Cx) -> &'static str {
     match cx.env.cluster_store {
         Some(_) => "repeat the command with `--cluster`",
         None => {
-            "this node has no cluster.store, so run `bargee cluster leave` to manage it locally"
+            "this device is not in a cluster, so run `bargee cluster leave` to manage it locally"
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, MountCheck, ProbeResult};
 use crate::domain::status::{
-    ClusterConnection, ControllerConnection, PullProgress, TransitionReason,
+    ClusterConnection, ControllerConnection, JoinStatus, PullProgress, TransitionReason,
 };
 use crate::domain::time::{BootInstant, Millis};
 
@@ -113,6 +113,8 @@ pub enum Event {
     HeartbeatRenewed(HeartbeatLease),
     /// The state of the node's connection to the cluster store has changed.
     ClusterConnection(ClusterConnection),
+    /// The agent has joined its cluster, or has failed to.
+    ClusterJoin(JoinStatus),
     /// The node has read everything that its ioFog Controller defines for it.
     Managed(Box<ManagedSnapshot>),
     /// The state of the node's connection to its ioFog Controller has changed. `None` means that

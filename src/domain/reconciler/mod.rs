@@ -277,6 +277,7 @@ impl Reconciler {
             Event::Assignments(snapshot) => self.on_assignments(*snapshot),
             Event::HeartbeatRenewed(lease) => self.sources.cluster.on_renewal(cx, lease),
             Event::ClusterConnection(state) => self.sources.cluster.on_connection(cx, state),
+            Event::ClusterJoin(status) => ClusterSource::on_join(cx, status),
             Event::Managed(snapshot) => self.sources.managed.on_snapshot(snapshot),
             Event::ControllerConnection(state) => self.sources.managed.on_connection(cx, state),
         }

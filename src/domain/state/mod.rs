@@ -27,7 +27,8 @@ pub(crate) struct Env {
     /// The name of this node.
     pub node: String,
     pub store: StoreId,
-    /// The identifier of the configured cluster store, if there is one.
+    /// The identifier of the cluster that the node has joined. `ClusterSource` sets it if the node
+    /// joins after the agent's start.
     pub cluster_store: Option<String>,
     pub boot: BootId,
     /// The time of the event that the reconciler is handling.

@@ -26,6 +26,17 @@ pub enum ClusterConnection {
     NameInUse,
 }
 
+/// The progress of an agent that is meant to be a node, and has started without an identity.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum JoinStatus {
+    /// The agent has not joined. Holds the cause, with advice for the user.
+    NotJoined(String),
+    /// The agent is standalone until `cluster.joinTokenFile` exists.
+    NoToken,
+    /// The agent has joined the cluster with this identifier.
+    Joined(String),
+}
+
 /// Why a workload with `stopAfterDisconnect` may not run on its node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum LeaseProblem {
@@ -36,7 +47,7 @@ pub enum LeaseProblem {
     StoreChanged,
     /// The node's assignments do not include the workload.
     Unassigned,
-    /// The agent has no cluster store configured.
+    /// The agent is not in a cluster.
     NotConfigured,
 }
 
@@ -52,8 +63,8 @@ impl fmt::Display for LeaseProblem {
             }
             Self::Unassigned => "no longer assigned to this node (stopAfterDisconnect)",
             Self::NotConfigured => {
-                "cluster.store is not set (stopAfterDisconnect); set it, or run `bargee cluster \
-                 leave` to run the workload without the cluster"
+                "this device is not in a cluster (stopAfterDisconnect); run `bargee join`, or run \
+                 `bargee cluster leave` to run the workload without the cluster"
             }
         })
     }

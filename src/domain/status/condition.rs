@@ -42,6 +42,8 @@ pub enum ConditionType {
     ImageGcFailed,
     /// The cluster store is unreachable, denies this node access, or rejects its requests.
     ClusterStoreUnavailable,
+    /// The agent is set up to be a node of a cluster, but has not joined it.
+    ClusterNotJoined,
     /// The cluster store was wiped, restored or replaced, so the node ignores its assignments.
     ClusterStoreChanged,
     /// Another agent in the cluster has this node's name.

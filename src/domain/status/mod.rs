@@ -17,8 +17,8 @@ pub mod workload;
 pub use blocker::{Blocker, BlockingDependents, PortWait, SnapshotWait};
 pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
 pub use cluster::{
-    AssignmentRejection, ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, LeaseProblem,
-    UpdateState,
+    AssignmentRejection, ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, JoinStatus,
+    LeaseProblem, UpdateState,
 };
 pub use condition::{ConditionType, Conditions};
 pub use managed::{

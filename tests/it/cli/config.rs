@@ -31,7 +31,8 @@ fn check_and_show() {
 fn check_reads_the_credentials_file() {
     let directory = tempfile::tempdir().unwrap();
     let (file, credentials) = (directory.path().join("c.yaml"), directory.path().join("secret"));
-    let cluster = format!("{{store: 'etcd://a:1', credentialsFile: '{}'}}", credentials.display());
+    let path = credentials.display();
+    let cluster = format!("{{roles: coordinator, store: 'etcd://a:1', credentialsFile: '{path}'}}");
     write_file(&file, format!("node: a\ncluster: {cluster}").as_bytes());
     let (config, _) = config::load(Some(&file), std::iter::empty(), &Flags::default()).unwrap();
     let count_problems = |text: &str, mode| {

@@ -18,6 +18,8 @@ fn every_response_is_documented_and_none_is_5xx() {
     let mut agent = Agent::new(&engine, &engine.url());
     agent.set_env("BARGEE_API_LISTEN", "127.0.0.1:0");
     agent.set_env("BARGEE_LOG_LEVEL", "info");
+    // With this setting, a generated `cluster init` is refused and cannot restart the agent.
+    agent.set_env("BARGEE_CLUSTER_ROLES", "node");
     agent.start();
     agent.deploy(&[Manifest::service("web"), Manifest::job("job"), Manifest::service("spare")]);
     agent.until_running(&["web", "spare"]);

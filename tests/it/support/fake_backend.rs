@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bargee::api::auth::AccessControl;
+use bargee::api::backend::SetupRequest;
 use bargee::api::backend::counters::Counters;
 use bargee::api::backend::role::Role;
 use bargee::api::backend::usage_history::UsageHistory;
@@ -20,6 +21,7 @@ use bargee::api::backend::{
     Identity, Inventory, LogEntries, LogRequest, ManifestFile, NumberedTransition, PendingAttach,
     PruneResult, StatusReader, Streams, Usage, WithUsers,
 };
+use bargee::api::wire::SetupResult;
 use bargee::api::wire::{Accepted, MessageResponse, Settings};
 use bargee::api::{self, ClusterOptions, Server, ServerOptions};
 use bargee::domain::ids::{ContainerId, TaskId, Uid};
@@ -468,6 +470,19 @@ impl Commands for FakeBackend {
     fn deprovision(&self) -> BackendResult<String> {
         Ok("deprovisioned".to_owned())
     }
+
+    fn set_up_cluster(&self, request: SetupRequest<'_>) -> BackendResult<SetupResult> {
+        let message = match request {
+            SetupRequest::Init(addresses) => format!("init {}", addresses.join(" ")),
+            SetupRequest::Restore(_) => "restore".to_owned(),
+            SetupRequest::Join(token) => format!("join with {} bytes", token.trim().len()),
+            SetupRequest::Leave => "leave".to_owned(),
+        };
+        let done = SetupResult { message, node: "n1".to_owned(), ..SetupResult::default() };
+        self.state.lock().request_error.clone().map_or(Ok(done), Err)
+    }
+
+    fn restart_after_setup(&self) {}
 
     fn rotate_token(&self, role: Role) -> Result<String, BackendError> {
         Ok(if role == Role::ReadOnly { "new-read" } else { "new-full" }.to_owned())

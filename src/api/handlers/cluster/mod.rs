@@ -132,14 +132,14 @@ pub fn streaming(
 pub(super) fn require_coordinator(
     cluster: Option<&ClusterOptions>,
 ) -> ApiResult<(&ClusterOptions, &Coordinator)> {
-    let problem = match cluster {
+    let advice = match cluster {
         Some(options @ ClusterOptions { coordinator: Some(coordinator), .. }) => {
             return Ok((options, coordinator));
         }
-        Some(_) => "cluster.roles does not include coordinator",
-        None => "cluster.store is not set",
+        Some(_) => "use --host to reach a coordinator",
+        None => {
+            "run `bargee cluster init` to create a cluster, or use --host to reach a coordinator"
+        }
     };
-    Err(ApiError::conflict(format!(
-        "this agent is not a cluster coordinator: {problem}; use --host to reach a coordinator"
-    )))
+    Err(ApiError::conflict(format!("this agent is not a cluster coordinator; {advice}")))
 }

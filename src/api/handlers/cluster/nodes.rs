@@ -15,10 +15,10 @@ use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
 
 pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiResult<Reply> {
-    let status = coordinator.status();
+    let (status, identifier) = (coordinator.status(), options.container_label());
     let info = coordinator.read(|view| wire::ClusterInfo {
         id: status.cluster.map(|id| id.to_string()).unwrap_or_default(),
-        identifier: options.identifier.clone(),
+        identifier,
         store: options.store.clone(),
         leader: status.leader.unwrap_or_default(),
         addresses: view.cluster_settings().addresses,

@@ -16,12 +16,14 @@ use crate::domain::cluster::assignment::{
     AssignmentSnapshot, Head, HeartbeatLease, RemoteDependency,
 };
 use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
-use crate::domain::protocol::{Rejection, Response};
+use crate::domain::protocol::Response;
 use crate::domain::record::AppliedChange;
 use crate::domain::resources::{Capacity, ResourceManager};
 use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
-use crate::domain::status::{ClusterConnection, ClusterNodeStatus, ConditionType, LeaseProblem};
+use crate::domain::status::{
+    ClusterConnection, ClusterNodeStatus, ConditionType, JoinStatus, LeaseProblem,
+};
 use crate::domain::time::BootInstant;
 use crate::util::feature::Feature;
 use crate::util::text::count_of;
@@ -36,6 +38,9 @@ pub(crate) struct ClusterSource {
     snapshot: Option<AssignmentSnapshot>,
     schedule: SyncSchedule,
     status: ClusterNodeStatus,
+    /// True if the node has left while its connection is open, which lasts until the agent has
+    /// restarted. The assignments must not be applied again in that time.
+    has_left: bool,
 }
 
 impl ClusterSource {
@@ -44,7 +49,7 @@ impl ClusterSource {
         let cpus = u32::try_from(capacity.cpus.len()).unwrap_or(u32::MAX);
         let memory_bytes = capacity.memory_bytes;
         let status = ClusterNodeStatus { applied, cpus, memory_bytes, ..Default::default() };
-        Self { snapshot: None, schedule: SyncSchedule::default(), status }
+        Self { snapshot: None, schedule: SyncSchedule::default(), status, has_left: false }
     }
 
     pub fn status(&self) -> ClusterNodeStatus {
@@ -144,6 +149,23 @@ impl ClusterSource {
         self.status.connection = Some(connection);
     }
 
+    /// Sets or clears the condition of an agent that is meant to join a cluster.
+    pub fn on_join(cx: &mut Cx, status: JoinStatus) {
+        match status {
+            JoinStatus::NotJoined(cause) => {
+                cx.warn_condition(ConditionType::ClusterNotJoined, cause);
+            }
+            JoinStatus::NoToken => {
+                cx.out.conditions.clear(ConditionType::ClusterNotJoined);
+            }
+            JoinStatus::Joined(identifier) => {
+                cx.out.conditions.clear(ConditionType::ClusterNotJoined);
+                cx.env.cluster_store = Some(identifier);
+                mark_lease_users(cx);
+            }
+        }
+    }
+
     /// Records that the node's local store has committed `applied` as the last applied change.
     pub fn on_change_applied(&mut self, applied: Option<AppliedChange>) {
         self.status.applied = applied;
@@ -177,7 +199,7 @@ impl ClusterSource {
         registries: &Registries,
         resources: &ResourceManager,
     ) -> Option<ChangeSet> {
-        if !self.schedule.take_due(cx.now()) || !Feature::Cluster.is_enabled() {
+        if !self.schedule.take_due(cx.now()) || self.has_left || !Feature::Cluster.is_enabled() {
             return None;
         }
         let snapshot = self.snapshot.as_ref()?;
@@ -244,18 +266,14 @@ impl ClusterSource {
 
     /// Handles `bargee cluster leave`: turns the cluster's workloads and registries into local ones
     /// and forgets the last applied change.
-    pub fn leave(&self, cx: &Cx, registries: &Registries) -> Verdict {
-        if cx.env.cluster_store.is_some() {
-            let text = "this node is configured to be in a cluster; remove cluster.store from its \
-                        configuration and restart the agent first";
-            return Err(Rejection::Conflict(text.to_owned()));
-        }
+    pub fn leave(&mut self, cx: &Cx, registries: &Registries) -> Verdict {
+        self.has_left = cx.env.cluster_store.is_some();
         let workloads = cx.workloads.iter().filter(|workload| workload.is_from_cluster());
         let mut changes: Vec<_> =
             workloads.map(|workload| PendingChange::MakeLocal(workload.uid().clone())).collect();
         let count = count_of(changes.len(), "workload", "workloads");
         changes.extend(registries::make_local(registries));
-        if changes.is_empty() && self.status.applied.is_none() {
+        if changes.is_empty() && self.status.applied.is_none() && !self.has_left {
             return Ok(Response::Done("this node is not in a cluster".to_owned()).into());
         }
         changes.push(PendingChange::SetAppliedChange(None));

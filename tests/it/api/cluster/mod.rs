@@ -72,8 +72,7 @@ fn options() -> ClusterOptions {
         store: "etcd://store:2379".into(),
         identifier: "1d".into(),
         is_node: true,
-        coordinator: None,
-        streams: None,
+        ..ClusterOptions::default()
     }
 }
 

@@ -5,7 +5,6 @@ use bargee::domain::cluster::assignment::Allocation;
 use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::Token;
-use bargee::domain::protocol::Request;
 use bargee::domain::report::ReportedCondition;
 use bargee::domain::status::ClusterConnection;
 use serde_json::json;
@@ -143,14 +142,13 @@ fn node_is_ready_without_its_cluster_and_serves_no_cluster_routes() {
     let status = get(&node.socket, "/v1/system/status").json();
     assert_eq!((&status["ready"], &status["cluster"]["roles"]), (&json!(true), &json!(["node"])));
     assert_eq!(status["cluster"]["connected"], false);
-    assert_eq!(status["cluster"]["error"], "timed out");
-    assert!(get(&node.socket, "/v1/cluster/ms").message().contains("cluster.roles"));
+    assert!(status["cluster"]["error"].as_str().unwrap().ends_with(": timed out"));
+    assert!(get(&node.socket, "/v1/cluster/ms").message().contains("--host"));
 }
 
 #[test]
-fn agent_outside_a_cluster_can_only_leave() {
+fn agent_outside_a_cluster_serves_only_the_setup_routes() {
     let agent = serve(FakeBackend::new());
-    assert!(get(&agent.socket, "/v1/cluster").message().contains("cluster.store"));
+    assert!(get(&agent.socket, "/v1/cluster").message().contains("cluster init"));
     assert_eq!(call(&agent.socket, "POST", "/v1/cluster/leave").status, 200);
-    assert_eq!(agent.fake.set(|state| state.requests.clone()), [Request::LeaveCluster]);
 }

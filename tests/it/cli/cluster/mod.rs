@@ -4,6 +4,7 @@
 mod members;
 mod nodes;
 mod rollouts;
+mod setup;
 mod workloads;
 
 use bargee::domain::report::{InstanceReport, UpdateState};

@@ -7,7 +7,7 @@ use bargee::domain::ids::{NodeName, Token};
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 
-use bargee::cluster::backup::restore;
+use bargee::cluster::backup::{Backup, restore};
 use bargee::domain::report::ReportedCondition;
 use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 use insta::assert_snapshot;
@@ -131,7 +131,8 @@ fn backup_is_a_private_file_and_a_wrong_path_stops_no_coordinator() {
     let file = File::open(directory.path().join("file")).unwrap();
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let platform = FakePlatform::new(2);
-    let restored = restore(&MemoryStore::new(&platform), &platform, file).unwrap();
+    let backup = Backup::read(file).unwrap();
+    let restored = restore(&MemoryStore::new(&platform), &platform, backup).unwrap();
     assert_eq!((restored.workloads, restored.needs_confirm), (1, false));
 }
 

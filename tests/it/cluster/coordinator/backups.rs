@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bargee::cluster::backup::{RestoreError, Restored, restore};
+use bargee::cluster::backup::{Backup, RestoreError, Restored, restore};
 use bargee::cluster::coordinator::{ClusterError, NotServing};
 use bargee::cluster::store::{ClusterStore, ClusterStoreError};
 use bargee::domain::cluster::keys::Key;
@@ -53,7 +53,7 @@ fn backup(from: &Member, is_final: bool) -> Vec<u8> {
 }
 
 fn load(into: &Cluster, file: &[u8]) -> Result<Restored, RestoreError> {
-    restore(&*into.store, &*into.platform, file)
+    restore(&*into.store, &*into.platform, Backup::read(file)?)
 }
 
 fn holds(cluster: &Cluster, entry: &Entry) -> bool {
@@ -129,7 +129,7 @@ fn interrupted_restore_is_not_served_and_is_finished_by_repeating_it() {
                 false => Ok(()),
             }
         });
-        if restore(&store, &*new.platform, &file[..]).is_ok() {
+        if restore(&store, &*new.platform, Backup::read(&file[..]).unwrap()).is_ok() {
             return assert!(last_write >= 4, "only {last_write} writes were interrupted");
         }
         let b = new.member("b");

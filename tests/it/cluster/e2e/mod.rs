@@ -17,5 +17,6 @@ mod partition;
 mod relay;
 mod replicas;
 mod rollouts;
+mod setup;
 mod store_faults;
 mod streams;

@@ -4,6 +4,7 @@ use super::*;
 use crate::domain::operations::create_request;
 use crate::domain::protocol::ClusterConnection;
 use crate::domain::runtime::container::label;
+use crate::domain::status::JoinStatus;
 
 fn conditions(world: &World) -> Vec<ConditionType> {
     world.status.conditions.iter().map(|condition| condition.kind).collect()
@@ -74,11 +75,13 @@ fn connection_state_sets_one_condition_that_is_not_reported() {
 }
 
 #[test]
-fn configured_store_labels_cluster_containers_and_prevents_leaving() {
+fn join_clears_its_condition_and_labels_cluster_containers() {
     let (mut world, _) = node_with(&[&plain("web")]);
     world.apply(&[&plain("local")]);
-    world.cluster_store = Some("identifier".to_owned());
-    world.crash_and_restart();
+    world.feed(Event::ClusterJoin(JoinStatus::NotJoined("no network".to_owned())));
+    assert_eq!(conditions(&world), [ConditionType::ClusterNotJoined]);
+    world.feed(Event::ClusterJoin(JoinStatus::Joined("identifier".to_owned())));
+    assert_eq!(conditions(&world), []);
     assert_eq!(world.call_count("create"), 2);
     for (name, expected) in [("web", Some("identifier")), ("local", None)] {
         let cx = &world.reconciler.cx;
@@ -86,6 +89,14 @@ fn configured_store_labels_cluster_containers_and_prevents_leaving() {
         let new = create_request(cx, workload, workload.record().current.clone().unwrap(), None);
         assert_eq!(new.build().labels.get(label::CLUSTER).map(String::as_str), expected);
     }
-    let response = world.send_request(Request::LeaveCluster);
-    assert!(matches!(response, Response::Rejected(Rejection::Conflict(_))), "{response:?}");
+}
+
+#[test]
+fn node_that_has_left_ignores_its_open_connection() {
+    let (mut world, mut cluster) = node_with(&[&plain("web")]);
+    world.feed(Event::ClusterJoin(JoinStatus::Joined("identifier".to_owned())));
+    assert!(matches!(world.send_request(Request::LeaveCluster), Response::Done(_)));
+    cluster.assign(&plain("db")).send(&mut world);
+    assert_eq!((world.stored_record("web").source, world.container_count()), (Source::Local, 1));
+    assert_eq!(world.store.durable.applied_change, None);
 }
