@@ -35,6 +35,8 @@ pub struct AgentLauncher {
 pub struct Agent {
     process: Child,
     http: ureq::Agent,
+    program: PathBuf,
+    socket: PathBuf,
 }
 
 /// A reader of the agent's stream of workload state transitions.
@@ -73,7 +75,8 @@ impl AgentLauncher {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()?;
-        let agent = Agent { process, http: unix::agent(&socket, TIMEOUT) };
+        let http = unix::agent(&socket, TIMEOUT);
+        let agent = Agent { process, http, program: self.program.clone(), socket };
         let started = now();
         while agent.get("/health/ready").is_err() {
             if started.elapsed() > TIMEOUT {
@@ -109,6 +112,18 @@ impl Agent {
 
     pub fn pid(&self) -> u32 {
         self.process.id()
+    }
+
+    /// Runs a `bargee` command against the agent and returns its output.
+    pub fn run(&self, arguments: &[&str]) -> Result<String> {
+        let mut command = Command::new(&self.program);
+        command.args(arguments).env_clear().env("BARGEE_API_SOCKET", &self.socket);
+        let output = command.output()?;
+        if !output.status.success() {
+            let error = String::from_utf8_lossy(&output.stderr);
+            return Err(format!("bargee {} failed: {error}", arguments[0]).into());
+        }
+        Ok(String::from_utf8(output.stdout)?)
     }
 
     /// Sends a GET request to the agent and returns the JSON response.

@@ -2,15 +2,11 @@
 //! of being idle. The cluster stores are real, and the engine is simulated, so that its own delays
 //! do not hide the difference.
 
-use std::fs::File;
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use bargee::domain::ids::EngineKind;
 use bargee::limits;
-use tempfile::TempDir;
 
 use crate::agent::{Agent, AgentLauncher, manifests};
 use crate::engine::TargetEngine;
@@ -18,34 +14,26 @@ use crate::proxy::Proxy;
 use crate::report::{Report, median};
 use crate::scripted::ScriptedEngine;
 use crate::stopwatch::{now, pause};
+use crate::stores::Cluster;
 use crate::{Result, process};
 
 const ROUNDS: u64 = 25;
 const IDLE_MINUTES: u32 = 2;
 const CLUSTER_APPLY: &str = "/v1/cluster/deploy/microservices:apply?node=bench";
 
-/// Runs the cluster benchmarks on etcd and Redis and prints the results.
-pub fn measure(report: &mut Report, program: &Path, quick: bool) -> Result<()> {
-    for kind in ["etcd", "redis"] {
-        report.prefix = format!("{kind}: ");
-        let store = StoreServer::start(kind)?;
-        let url = format!("{kind}://{}", store.address);
-        let engine = ScriptedEngine::start()?;
-        let proxy =
-            Proxy::start(&TargetEngine { name: EngineKind::Docker, socket: engine.socket() })?;
-        let target = TargetEngine { name: EngineKind::Docker, socket: proxy.socket() };
-        let launchers =
-            [AgentLauncher::new(program, &target)?, AgentLauncher::new(program, &target)?];
-        let store_setting = ("BARGEE_CLUSTER_STORE", url.as_str());
-        let coordinator =
-            launchers[0].start_with(&[store_setting, ("BARGEE_CLUSTER_ROLES", "coordinator")])?;
-        let node = launchers[1].start_with(&[store_setting])?;
-        measure_apply(report, &coordinator, &node, &proxy)?;
-        if !quick {
-            // Stop the coordinator, so that the store's request counters count only the node.
-            drop(coordinator);
-            measure_idle(report, &node, (kind == "etcd").then_some(&store))?;
-        }
+/// Runs the cluster benchmarks on a store of this `kind` and prints the results.
+pub fn measure(report: &mut Report, program: &Path, kind: &str, quick: bool) -> Result<()> {
+    report.prefix = format!("{kind}: ");
+    let engine = ScriptedEngine::start()?;
+    let proxy = Proxy::start(&TargetEngine { name: EngineKind::Docker, socket: engine.socket() })?;
+    let target = TargetEngine { name: EngineKind::Docker, socket: proxy.socket() };
+    let (_cluster, coordinator) = Cluster::init(program, &target, kind, "coordinator")?;
+    let launcher = AgentLauncher::new(program, &target)?;
+    let node = launcher.start()?;
+    node.run(&["join", coordinator.run(&["node", "token", "create"])?.trim()])?;
+    measure_apply(report, &coordinator, &node, &proxy)?;
+    if !quick {
+        measure_idle(report, &coordinator, &node)?;
     }
     report.prefix.clear();
     Ok(())
@@ -91,20 +79,15 @@ fn measure_apply(
     Ok(())
 }
 
-/// Measures an idle node's CPU, disk and memory use. Its requests to the cluster store are counted
-/// only if `etcd` is given, because etcd's metrics count each type of request.
-fn measure_idle(report: &mut Report, node: &Agent, etcd: Option<&StoreServer>) -> Result<()> {
+/// Measures an idle node's CPU, disk and memory use, and its coordinator's disk use.
+fn measure_idle(report: &mut Report, coordinator: &Agent, node: &Agent) -> Result<()> {
     // The agent writes once more when a new container has run long enough to count as stable.
     pause(Duration::from_millis(limits::MIN_STABLE_MS + 2 * limits::ROW_WRITE_INTERVAL_MS));
-    let requests = || etcd.map(StoreServer::etcd_requests).transpose();
-    let (usage, before) = (process::usage(node.pid())?, requests()?);
+    let (usage, before) = (process::usage(node.pid())?, process::usage(coordinator.pid())?);
     pause(Duration::from_secs(60) * IDLE_MINUTES);
     let usage = process::usage(node.pid())?.since(&usage);
-    if let Some((before, after)) = before.zip(requests()?) {
-        let per_minute = |index: usize| (after[index] - before[index]) / f64::from(IDLE_MINUTES);
-        report.figure("idle node, keep-alives", per_minute(0), "/min", Some(6.0));
-        report.figure("idle node, other requests", per_minute(1), "/min", Some(1.0));
-    }
+    let written = process::usage(coordinator.pid())?.since(&before).bytes_written;
+    report.figure("idle coordinator, written to disk", written as f64, "bytes", Some(0.0));
     let cpu_percent = usage.cpu_ns.values().sum::<u64>() as f64 / 6e8 / f64::from(IDLE_MINUTES);
     report.figure("idle node, CPU", cpu_percent, "%", Some(0.1));
     report.figure("idle node, written to disk", usage.bytes_written as f64, "bytes", Some(0.0));
@@ -116,68 +99,4 @@ fn measure_idle(report: &mut Report, node: &Agent, etcd: Option<&StoreServer>) -
         None,
     );
     Ok(())
-}
-
-/// An etcd or Redis server on loopback that syncs each write to disk. Dropping it kills the server.
-pub struct StoreServer {
-    command: Command,
-    process: Child,
-    pub address: String,
-    _directory: TempDir,
-}
-
-impl StoreServer {
-    /// Starts a server of the `kind` `etcd` or `redis`.
-    pub fn start(kind: &str) -> Result<Self> {
-        let directory = tempfile::tempdir()?;
-        let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
-        let (client, peer) = (listeners[0].local_addr()?, listeners[1].local_addr()?);
-        drop(listeners);
-        let line = match kind {
-            "etcd" => format!(
-                "etcd --listen-client-urls http://{client} --advertise-client-urls http://{client} \
-                 --listen-peer-urls http://{peer}"
-            ),
-            _ => format!(
-                "redis-server --bind 127.0.0.1 --port {} --appendonly yes --appendfsync always",
-                client.port()
-            ),
-        };
-        let words: Vec<&str> = line.split(' ').collect();
-        let log = File::create(directory.path().join("log"))?;
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]).current_dir(directory.path()).stdin(Stdio::null());
-        let process = command.stdout(log.try_clone()?).stderr(log).spawn()?;
-        Ok(Self { command, process, address: client.to_string(), _directory: directory })
-    }
-
-    /// Kills the server and starts it again with its data.
-    pub fn restart(&mut self) -> Result<()> {
-        self.process.kill()?;
-        self.process.wait()?;
-        self.process = self.command.spawn()?;
-        Ok(())
-    }
-
-    /// Returns how many lease keep-alives, and how many other requests, etcd has received.
-    fn etcd_requests(&self) -> Result<[f64; 2]> {
-        let http = ureq::Agent::new_with_config(ureq::Agent::config_builder().proxy(None).build());
-        let response = http.get(format!("http://{}/metrics", self.address)).call()?;
-        let mut counts = [0.0; 2];
-        for line in response.into_body().read_to_string()?.lines() {
-            if let Some((series, count)) = line.rsplit_once(' ')
-                && series.starts_with("grpc_server_started_total{")
-            {
-                counts[usize::from(!series.contains("LeaseKeepAlive"))] += count.parse::<f64>()?;
-            }
-        }
-        Ok(counts)
-    }
-}
-
-impl Drop for StoreServer {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }

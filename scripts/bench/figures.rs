@@ -13,7 +13,9 @@ use clap::Parser;
 use engine::TargetEngine;
 
 mod agent;
+mod bare_store;
 mod cluster;
+mod connections;
 mod deploy;
 mod engine;
 mod fleet;
@@ -26,6 +28,7 @@ mod scripted;
 mod simulated;
 mod step;
 mod stopwatch;
+mod stores;
 
 /// The result type of the benchmarks. Any error aborts the run.
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -45,7 +48,13 @@ struct Options {
     /// Number of simulated nodes in the fleet benchmark
     #[arg(long, default_value_t = 1_000)]
     nodes: usize,
-    /// Run one benchmark: size, step, scripted, engine, deploy, cluster or fleet (a part of cluster)
+    /// Number of simulated nodes in the connections benchmark
+    #[arg(long, default_value_t = 5_000)]
+    connections: usize,
+    /// Cluster store for the cluster and fleet benchmarks (repeatable)
+    #[arg(long = "store", value_parser = stores::KINDS, default_values = stores::KINDS)]
+    stores: Vec<String>,
+    /// Run one benchmark: size, step, scripted, engine, deploy, cluster, fleet or connections
     #[arg(long)]
     only: Option<String>,
     /// A flag that `cargo bench` passes and the benchmark runner ignores
@@ -69,11 +78,16 @@ fn main() -> Result<()> {
         if is_selected("scripted") {
             simulated::measure(&mut report, program)?;
         }
-        if is_selected("cluster") {
-            cluster::measure(&mut report, program, options.quick)?;
+        for kind in &options.stores {
+            if is_selected("cluster") {
+                cluster::measure(&mut report, program, kind, options.quick)?;
+            }
+            if is_selected("fleet") {
+                fleet::measure(&mut report, program, kind, options.nodes, options.quick)?;
+            }
         }
-        if is_selected("cluster") || is_selected("fleet") {
-            fleet::measure(&mut report, program, options.nodes, options.quick)?;
+        if is_selected("connections") {
+            connections::measure(&mut report, program, options.connections, options.quick)?;
         }
         for engine in &options.engines {
             report.prefix = format!("{}: ", engine.name.as_str());

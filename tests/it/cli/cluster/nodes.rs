@@ -1,13 +1,13 @@
 //! Tests of `bargee node`, `pool` and `cluster`, and of `status` and `registry` in a cluster.
 
-use bargee::domain::cluster::keys::Key;
-use bargee::domain::cluster::membership::{Challenge, Member};
-use bargee::domain::cluster::transaction::Entry;
-use bargee::domain::ids::{NodeName, Token};
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 
 use bargee::cluster::backup::{Backup, restore};
+use bargee::domain::cluster::keys::Key;
+use bargee::domain::cluster::membership::{Challenge, Member};
+use bargee::domain::cluster::transaction::Entry;
+use bargee::domain::ids::{NodeName, Token};
 use bargee::domain::report::ReportedCondition;
 use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 use insta::assert_snapshot;
