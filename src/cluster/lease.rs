@@ -1,7 +1,5 @@
-//! Keeps a leased key alive: a node's heartbeat, or a coordinator's registration, leadership or
-//! lock for replaying a journal.
-
-use std::ops::Range;
+//! Keeps a coordinator's leased key alive: its registration, its leadership, or its lock for
+//! replaying a journal.
 
 use super::Platform;
 use super::store::{ClusterStore, Lease, StoreResult};
@@ -12,7 +10,6 @@ use crate::domain::time::{BootInstant, Millis};
 #[derive(Debug)]
 pub struct HeldLease {
     lease: Lease,
-    renewed_at: BootInstant,
     renew_at: BootInstant,
     /// When the lease expires. Counted from when the last acknowledged renewal was sent, so it is
     /// never later than the expiry in the cluster store.
@@ -48,7 +45,7 @@ impl HeldLease {
 
     fn renewed(lease: Lease, sent_at: BootInstant) -> Self {
         let (renew_at, expires_at) = (sent_at + Millis(lease.ttl.0 / 3), sent_at + lease.ttl);
-        Self { lease, renewed_at: sent_at, renew_at, expires_at }
+        Self { lease, renew_at, expires_at }
     }
 
     /// Renews the lease if that is due. Returns false if the store says that the lease is gone.
@@ -73,11 +70,6 @@ impl HeldLease {
     /// Returns when [`Self::renew`] must next be called.
     pub fn renew_at(&self) -> BootInstant {
         self.renew_at
-    }
-
-    /// Returns when the last acknowledged renewal was sent, and when the lease expires.
-    pub fn validity(&self) -> Range<BootInstant> {
-        self.renewed_at..self.expires_at
     }
 
     /// Returns true if the TTL has run out since the last acknowledged renewal.

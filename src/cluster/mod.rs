@@ -1,9 +1,10 @@
-//! Cluster mode: the clients of the cluster store, and the node and coordinator roles that use it.
+//! Cluster mode: the node and coordinator roles, the connection between them, and the cluster store.
 //! The stored values are in `domain::cluster` and `domain::report`, and the decisions in
 //! `domain::coordinator` and `domain::sources::cluster`.
 //!
-//! The roles reach the outside world only through [`store::ClusterStore`] and [`Platform`], and do
-//! their work in `tick` methods. The simulator therefore runs the same code as the agent's threads.
+//! The roles reach the outside world only through [`store::ClusterStore`], [`node::Dialer`] and
+//! [`Platform`], and do their work in `tick` methods. The simulator therefore runs the same code as
+//! the agent's threads.
 
 use crate::domain::ids::Token;
 use crate::domain::time::{Millis, Now};
@@ -16,6 +17,8 @@ pub mod lease;
 pub mod net;
 pub mod node;
 pub mod pki;
+pub mod protocol;
+pub mod session;
 pub mod store;
 mod streams;
 

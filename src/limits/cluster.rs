@@ -110,8 +110,42 @@ pub const STREAM_DRAIN_DEFAULT_MS: u64 = 10_000;
 pub const STREAM_DRAIN_MAX_MS: u64 = 3_600_000;
 /// How long a stopping agent waits for its coordinator role to unregister and finish its requests.
 pub const COORDINATOR_STOP_MS: u64 = 3_000;
-/// The delay before a node first tries to reconnect to the cluster store. It doubles each time.
+/// The delay before a node first tries to reconnect to a coordinator. It doubles each time.
 pub const CLUSTER_RECONNECT_MS: u64 = 200;
+/// Maximum size of one message on a node's connection.
+pub const CLUSTER_MESSAGE_BYTES: usize = 64 << 10;
+/// Maximum size of one message after decompression. Escaping can double the size of a report.
+pub const CLUSTER_DECODED_MESSAGE_BYTES: usize = 3 * CLUSTER_REPORT_BYTES;
+/// Size of the pieces into which a large assignment is split for a transfer.
+pub const CLUSTER_PIECE_BYTES: usize = 4_000;
+/// Maximum size of the pieces in one message before compression, unless there is only one.
+pub const CLUSTER_UPDATE_BYTES: usize = 8_400;
+/// Maximum number of changes in one message, all of which fit in one transaction.
+pub const CLUSTER_UPDATE_CHANGES: usize = CLUSTER_TRANSACTION_OPERATIONS / 2;
+/// Maximum size of the unacknowledged assignments or reports on a node's connection.
+pub const CLUSTER_WINDOW_BYTES: usize = 16_000;
+/// Maximum number of unacknowledged messages with assignments or reports on a node's connection.
+pub const CLUSTER_WINDOW_MESSAGES: usize = 8;
+/// Maximum number of pieces that one end of a connection remembers from the other's inventory.
+pub const CLUSTER_INVENTORY_PIECES: usize = 32 << 10;
+/// Maximum length of an instance ID or boot ID that a node sends.
+pub const CLUSTER_ID_BYTES: usize = 64;
+/// Number of earlier boots by which a rebooted node recognizes its own lease.
+pub const CLUSTER_EARLIER_BOOTS: usize = 8;
+/// The longest time that one end of a node's connection waits for an answer without any progress.
+pub const CLUSTER_STALL_MAX_MS: u64 = 30_000;
+/// The smallest change of a node's wall clock that it tells its coordinator about.
+pub const CLUSTER_CLOCK_STEP_MS: u64 = 5_000;
+/// Total size of the reports that a node may store, plus [`CLUSTER_QUOTA_INSTANCE_BYTES`] for each
+/// instance that is assigned to it.
+pub const CLUSTER_QUOTA_BYTES: usize = 2 << 20;
+/// How much each assigned instance adds to a node's [`CLUSTER_QUOTA_BYTES`].
+pub const CLUSTER_QUOTA_INSTANCE_BYTES: usize = 8 << 10;
+/// The smallest size that one report or write counts for in a node's quota.
+pub const CLUSTER_QUOTA_MIN_BYTES: usize = 512;
+/// The period in which a node may write as much as its quota. etcd keeps every write until it is
+/// compacted. A node that has been quiet may use two periods' worth at once.
+pub const CLUSTER_QUOTA_PERIOD_MS: u64 = 600_000;
 /// Maximum number of streams for `logs`, `exec` and `run` that a coordinator requests or forwards.
 pub const CLUSTER_STREAMS: usize = 128;
 /// Maximum number of one node's streams on a coordinator. Also the maximum number that a node is
@@ -165,8 +199,8 @@ pub const NODE_CONDITIONS_SHOWN: usize = 32;
 pub const NODE_REPORTED_NAME_BYTES: usize = 64;
 /// Maximum value of `spec.placement.replicas`.
 pub const MAX_REPLICAS: u32 = 10_000;
-/// Minimum value of `spec.placement.stopAfterDisconnect`. It spans two heartbeat renewals, so that
-/// one slow renewal does not stop the workload.
+/// Minimum value of `spec.placement.stopAfterDisconnect`. The node sends a heartbeat every third
+/// of it, so that one slow renewal does not stop the workload.
 pub const STOP_AFTER_DISCONNECT_MIN_MS: u64 = 20_000;
 /// Minimum value of `spec.rollout.progressDeadline`. A node needs 30 s to verify an update, plus the
 /// time to start it.

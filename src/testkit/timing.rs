@@ -59,9 +59,13 @@ fn periods(timing: &mut Timing) -> [(&'static str, &mut Millis); 19] {
     ]
 }
 
-fn cluster_periods(timing: &mut ClusterTiming) -> [(&'static str, &mut Millis); 8] {
+fn cluster_periods(timing: &mut ClusterTiming) -> [(&'static str, &mut Millis); 12] {
     let ClusterTiming {
-        heartbeat_ttl,
+        heartbeat,
+        min_heartbeat_ttl,
+        max_reconnect,
+        refused_retry,
+        challenge_wait,
         service_ttl,
         leader_ttl,
         replay_lock_ttl,
@@ -71,7 +75,11 @@ fn cluster_periods(timing: &mut ClusterTiming) -> [(&'static str, &mut Millis); 
         max_retry,
     } = timing;
     [
-        ("heartbeat_ttl", heartbeat_ttl),
+        ("heartbeat", heartbeat),
+        ("min_heartbeat_ttl", min_heartbeat_ttl),
+        ("max_reconnect", max_reconnect),
+        ("refused_retry", refused_retry),
+        ("challenge_wait", challenge_wait),
         ("service_ttl", service_ttl),
         ("leader_ttl", leader_ttl),
         ("replay_lock_ttl", replay_lock_ttl),

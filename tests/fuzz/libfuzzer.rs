@@ -22,6 +22,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         "docker" => targets::docker(bytes),
         "cri-log" => targets::cri_log(bytes),
         "iofog-sync" => targets::iofog_sync(bytes),
+        "node-message" => targets::node_message(bytes),
         other => panic!("unknown fuzz target {other}"),
     }
 });

@@ -11,11 +11,13 @@ use bargee::api::auth::{AccessControl, Listener};
 use bargee::api::http::body::BodyReader;
 use bargee::api::http::head::{self, BodyLength};
 use bargee::api::parse_route;
+use bargee::cluster::protocol::Message;
 use bargee::domain::ids::Uid;
 use bargee::domain::iofog::{
     ControllerDefinitions, ControllerRegistry, ControllerResponse, ControllerSync, Microservice,
     SyncEffect, SyncEvent,
 };
+use bargee::domain::report::{InstanceReport, NodeReport};
 use bargee::engine::fuzzing;
 use bargee::{compose, config, manifest};
 
@@ -136,5 +138,19 @@ pub fn iofog_sync(bytes: &[u8]) {
             _ => SyncEvent::Stored,
         };
         now = sync.next_deadline().map_or(now, |deadline| deadline.max(now));
+    }
+}
+
+/// Checks that a message on a node's connection is either rejected or survives another encoding,
+/// and that no report in it makes a coordinator's decoders panic.
+pub fn node_message(bytes: &[u8]) {
+    let Ok(message) = Message::decode(bytes) else { return };
+    let json = serde_json::to_vec(&message).unwrap();
+    assert_eq!(serde_json::from_slice::<Message>(&json).unwrap(), message);
+    let Message::Update(update) = message else { return };
+    for piece in update.put {
+        let _ = serde_json::from_slice::<NodeReport>(&piece.bytes);
+        let report = serde_json::from_slice::<InstanceReport>(&piece.bytes).ok();
+        let _ = report.and_then(|report| Some(report.status?.details.decode()));
     }
 }

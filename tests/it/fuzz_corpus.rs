@@ -66,3 +66,8 @@ fn cri_log() {
 fn iofog_sync() {
     replay("tests/fuzz/corpus/iofog-sync", targets::iofog_sync);
 }
+
+#[test]
+fn node_message() {
+    replay("tests/fuzz/corpus/node-message", targets::node_message);
+}

@@ -1,32 +1,51 @@
-//! The thread of the node role, which connects the reconciler to the cluster store.
+//! The thread of the node role, which connects the reconciler to a coordinator.
 
-use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
+use std::{fs, io};
 
 use crossbeam_channel::{Receiver, Select};
 
 use crate::agent::{AgentContext, now};
 use crate::api;
-use crate::cluster::node::{LocalNode, NodeLink, Reports};
+use crate::cluster::Platform;
+use crate::cluster::identity::IdentityFile;
+use crate::cluster::node::{Dialer, LocalNode, NodeIdentity, NodeLink, Reports};
 use crate::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
+use crate::domain::cluster::membership::{Enrollment, EnrollmentVersion};
+use crate::domain::cluster::timing::ClusterTiming;
+use crate::domain::cluster::transaction::encode;
 use crate::domain::deploy_result::min_uptime_at;
 use crate::domain::protocol::Event;
-use crate::domain::report::NodeApi;
 use crate::domain::report::build::{instance_reports, node_report};
 use crate::domain::status::{ClusterConnection, State};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
+use crate::os::{atomic_file, boot};
+
+/// The file in the node's directory that holds its copy of its assignments.
+const ASSIGNMENTS_FILE: &str = "assignments.json";
+/// The file in the node's directory that holds the IDs of its last boots, newest first.
+const BOOTS_FILE: &str = "boots.json";
 
 /// Starts the node role's thread, which exits when `stop` disconnects. The thread is not joined,
-/// because it may be waiting for the cluster store and has nothing to save.
+/// because it may be waiting for a coordinator and has nothing to save.
 pub fn start(
     context: &AgentContext,
-    mut link: NodeLink,
-    api: Option<NodeApi>,
+    dialer: Box<dyn Dialer>,
+    identity: Arc<IdentityFile>,
+    open_stream: Box<dyn Fn(String) + Send>,
+    platform: Arc<dyn Platform>,
+    timing: ClusterTiming,
     stop: Receiver<()>,
 ) -> io::Result<()> {
+    let (boot_id, data_dir_inode) = (boot::boot_id()?, data_dir_inode(identity.directory())?);
     let run = move |context: AgentContext| {
-        let mut agent = LocalAgent { context: &context, api, next_change: None };
+        let earlier_boots = record_boot(identity.directory(), &boot_id);
+        let machine = NodeIdentity { boot_id, data_dir_inode, earlier_boots };
+        let mut link = NodeLink::new(dialer, platform, machine, timing);
+        let mut agent = LocalAgent { context: &context, identity, open_stream, next_change: None };
         let status_changes = &context.status_cache.subscribe();
         loop {
             let _ = status_changes.try_recv();
@@ -45,7 +64,38 @@ pub fn start(
     context.spawn("cluster-node", run).map(drop)
 }
 
-/// Blocks until `deadline`, or until the watch on the node's assignments or `signal` is ready.
+/// Returns the inode number of the data directory, given its subdirectory `cluster/node`.
+fn data_dir_inode(directory: &Path) -> io::Result<u64> {
+    Ok(fs::metadata(directory.ancestors().nth(2).unwrap_or(directory))?.ino())
+}
+
+/// Adds `boot_id` to the node's list of boots, and returns the earlier ones. Without the list, a
+/// rebooted node has to wait until its old lease expires.
+fn record_boot(directory: &Path, boot_id: &str) -> Vec<String> {
+    let saved = fs::read(directory.join(BOOTS_FILE)).unwrap_or_default();
+    let saved: Vec<String> = serde_json::from_slice(&saved).unwrap_or_default();
+    let is_earlier = |id: &&String| {
+        id.as_str() != boot_id
+            && id.len() <= limits::CLUSTER_ID_BYTES
+            && !id.contains(char::is_control)
+    };
+    let earlier: Vec<String> =
+        saved.iter().filter(is_earlier).take(limits::CLUSTER_EARLIER_BOOTS).cloned().collect();
+    if saved.first().map(String::as_str) != Some(boot_id) {
+        let all = [vec![boot_id.to_owned()], earlier.clone()].concat();
+        save(&directory.join(BOOTS_FILE), &encode(&all));
+    }
+    earlier
+}
+
+/// Replaces a file that the node can do without.
+fn save(path: &Path, bytes: &[u8]) {
+    if let Err(error) = atomic_file::replace(path, 0o600, &mut |file| file.write_all(bytes)) {
+        log::warn!("cluster: failed to write {}: {error}", path.display());
+    }
+}
+
+/// Blocks until `deadline`, a message from the coordinator, or until `signal` is ready.
 /// Returns false if the agent is stopping.
 fn wait(
     link: &NodeLink,
@@ -55,8 +105,8 @@ fn wait(
 ) -> bool {
     let mut select = Select::new();
     select.recv(stop);
-    if let Some(changes) = link.changes() {
-        select.recv(changes);
+    if let Some(incoming) = link.incoming() {
+        select.recv(incoming);
     }
     if let Some(signal) = signal {
         select.recv(signal);
@@ -67,7 +117,8 @@ fn wait(
 
 struct LocalAgent<'a> {
     context: &'a AgentContext,
-    api: Option<NodeApi>,
+    identity: Arc<IdentityFile>,
+    open_stream: Box<dyn Fn(String) + Send>,
     /// When the last reports become outdated, even if no status changes.
     next_change: Option<BootInstant>,
 }
@@ -84,7 +135,7 @@ impl LocalNode for LocalAgent<'_> {
         let running = workloads.iter().filter(|it| it.state == State::RunningOk);
         self.next_change = running.map(|it| min_uptime_at(it)).filter(|at| *at > now.instant).min();
         let version = env!("CARGO_PKG_VERSION");
-        let node = node_report(&status, &workloads, version, architecture(), self.api.clone());
+        let node = node_report(&status, &workloads, version, architecture());
         Some(Reports { node, instances })
     }
 
@@ -113,6 +164,29 @@ impl LocalNode for LocalAgent<'_> {
 
     fn set_connection(&mut self, connection: ClusterConnection) {
         self.context.send(Event::ClusterConnection(connection));
+    }
+
+    fn load_assignments(&mut self) -> Option<Vec<u8>> {
+        fs::read(self.identity.directory().join(ASSIGNMENTS_FILE)).ok()
+    }
+
+    fn save_assignments(&mut self, copy: &[u8]) {
+        save(&self.identity.directory().join(ASSIGNMENTS_FILE), copy);
+    }
+
+    fn enrollment_version(&mut self) -> EnrollmentVersion {
+        self.identity.enrollment().map(|enrollment| enrollment.version).unwrap_or_default()
+    }
+
+    fn save_enrollment(&mut self, enrollment: &Enrollment) -> bool {
+        let log_failure = |error| {
+            log::warn!("cluster: failed to store the cluster's new CAs and addresses: {error}");
+        };
+        self.identity.set_enrollment(enrollment.clone()).map_err(log_failure).is_ok()
+    }
+
+    fn open_stream(&mut self, ticket: String) {
+        (self.open_stream)(ticket);
     }
 }
 

@@ -87,14 +87,7 @@ fn membership(cluster: &ClusterOptions, status: &NodeStatus) -> wire::ClusterMem
         coordinator.as_ref().map(|_| wire::ClusterRole::Coordinator),
     ];
     let node_error = match &status.cluster.connection {
-        Some(ClusterConnection::Connected) => None,
-        Some(ClusterConnection::Unreachable(cause) | ClusterConnection::AccessDenied(cause)) => {
-            Some(cause.clone())
-        }
-        Some(ClusterConnection::NameInUse) => {
-            Some("node name is in use; normal for up to 40s after a reboot".into())
-        }
-        Some(ClusterConnection::Rejected(cause)) => Some(format!("requests are rejected: {cause}")),
+        Some(connection) => connection.problem().map(|(_, message)| message),
         None => cluster.is_node.then(|| "the node has not connected yet".into()),
     };
     // The node of an agent with both roles cannot connect while its coordinator is not serving.

@@ -205,6 +205,7 @@ impl CoordinatorLoop {
         if previous.is_none_or(|previous| discriminant(&previous) != discriminant(&reason)) {
             let level = if is_permanent { log::Level::Error } else { log::Level::Warn };
             log::log!(level, "cluster: not serving requests: {reason}");
+            shared.nodes.lock().change_all();
         }
         match reason {
             NotServing::Store(_) | NotServing::Behind(_) => self.mirror.close(shared),

@@ -16,6 +16,7 @@ mod journal;
 mod leases;
 mod membership;
 mod mirror;
+mod nodes;
 mod shared;
 mod term;
 mod trust;
@@ -24,6 +25,8 @@ pub use control_loop::CoordinatorLoop;
 pub use error::{ClusterError, NotServing};
 pub use handle::{Coordinator, CoordinatorStatus};
 pub use membership::{Admission, InitError, initialize};
+pub use nodes::NodeChanges;
+pub(crate) use nodes::NodeSignals;
 pub use shared::Counters;
 
 pub use crate::domain::coordinator::events::{ClusterEvent, ClusterEventKind};

@@ -8,6 +8,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::error::{NotServing, WriteError};
 use super::halt::HaltableStore;
+use super::nodes::NodeTracker;
 use super::trust::TrustFile;
 use crate::cluster::Platform;
 use crate::cluster::store::{ClusterStore, StoreResult};
@@ -33,6 +34,7 @@ pub(super) struct Shared {
     pub trust_file: Mutex<Option<TrustFile>>,
     /// Held during a join. Joins would otherwise conflict with each other at `apply/head`.
     pub joining: Mutex<()>,
+    pub nodes: Mutex<NodeTracker>,
     state: Mutex<State>,
     wake: Sender<()>,
 }
@@ -109,8 +111,19 @@ impl Shared {
             counters: Counters::default(),
             subscribers: Vec::new(),
         });
-        let (view_changed, trust_file, joining) = Default::default();
-        Self { store, platform, address, timing, view_changed, trust_file, joining, state, wake }
+        let (view_changed, trust_file, joining, nodes) = Default::default();
+        Self {
+            store,
+            platform,
+            address,
+            timing,
+            view_changed,
+            trust_file,
+            joining,
+            nodes,
+            state,
+            wake,
+        }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
@@ -155,6 +168,7 @@ impl Shared {
             Arc::make_mut(&mut state.trust).learn(&state.view);
             state.is_trust_due = true;
         }
+        self.nodes.lock().observe(&state.view, &changed);
         state.events.observe(&state.view, &changed, self.platform.now().wall_ms);
         if let Some(leader) = &mut state.leader {
             leader.observe(&state.view, &changed);

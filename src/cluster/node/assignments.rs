@@ -1,90 +1,109 @@
-//! A node's copy of its assignments, which a watch keeps up to date.
+//! A node's copy of its assignments. It outlasts connections and agent restarts, so that only
+//! changes cross the link.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crossbeam_channel::{Receiver, TryRecvError};
 use serde::de::DeserializeOwned;
 
-use super::LinkError;
-use crate::cluster::store::{ClusterStore, StoreResult, Watch};
+use crate::cluster::protocol::{Piece, PieceHash, Update};
 use crate::domain::cluster::assignment::{
     AssignmentSnapshot, Head, Instance, ParsedAssignment, digest,
 };
-use crate::domain::cluster::keys::{Key, assignments_prefix};
-use crate::domain::cluster::transaction::{Entry, Value};
-use crate::domain::ids::NodeName;
+use crate::domain::cluster::keys::Key;
+use crate::domain::cluster::transaction::{Value, encode};
+use crate::domain::time::Millis;
 use crate::manifest;
 
-/// A node's cached copy of its `assign/{node}/` keys in the cluster store. The leader writes the
-/// `head` key last, with a digest of the other keys.
-pub(super) struct Mirror {
-    watch: Watch,
-    head: Entry,
-    /// The raw values of the node's assignment keys, except for the `head` key.
-    values: BTreeMap<String, Value>,
-    /// The decoded form of `values`. A value that cannot be decoded is left out, which removes
-    /// nothing from the node, because only a tombstone does.
+/// A node's copy of its `assign/{node}/` keys in the cluster store. The node never acts on the copy
+/// until a coordinator has confirmed it.
+#[derive(Default)]
+pub(super) struct AssignmentCopy {
+    /// The pieces of the values, by key and index.
+    pieces: BTreeMap<(String, usize), (PieceHash, Piece)>,
+    /// The keys whose pieces have changed since they were last decoded.
+    changed: BTreeSet<String>,
+    /// The decoded values. A value that cannot be decoded is left out, which removes nothing from
+    /// the node, because only a tombstone does.
     decoded: AssignmentSnapshot,
-    /// The `head` key as of the last snapshot that [`Self::next_snapshot`] returned.
-    taken: Option<Entry>,
+    is_unsaved: bool,
 }
 
-impl Mirror {
-    /// Lists and watches the assignments of `node`.
-    pub fn open(store: &dyn ClusterStore, node: &NodeName) -> StoreResult<Self> {
-        let mut watch = store.watch(&assignments_prefix(node))?;
-        let initial = std::mem::take(&mut watch.initial);
-        let head = Entry::absent(&Key::Head(node.clone()));
-        let (values, decoded) = Default::default();
-        let mut mirror = Self { watch, head, values, decoded, taken: None };
-        initial.into_iter().for_each(|entry| mirror.apply(entry));
-        Ok(mirror)
+impl AssignmentCopy {
+    /// Restores the copy from the result of [`Self::take_unsaved`]. A damaged one starts empty.
+    pub fn load(saved: Option<Vec<u8>>) -> Self {
+        let put = saved.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        let mut copy = Self::default();
+        copy.apply(Update { put, ..Update::default() });
+        copy.snapshot();
+        copy.is_unsaved = false;
+        copy
     }
 
-    pub fn changes(&self) -> &Receiver<Vec<Entry>> {
-        &self.watch.changes
+    pub fn hashes(&self) -> BTreeSet<PieceHash> {
+        self.pieces.values().map(|(hash, _)| *hash).collect()
     }
 
-    /// Applies the changes that the watch has delivered. Returns a snapshot of the assignments if
-    /// the `head` key has changed and its digest matches the other keys, so never half of a change.
-    pub fn next_snapshot(&mut self) -> Result<Option<AssignmentSnapshot>, LinkError> {
-        loop {
-            match self.watch.changes.try_recv() {
-                Ok(changes) => changes.into_iter().for_each(|entry| self.apply(entry)),
-                Err(TryRecvError::Empty) => break,
-                Err(TryRecvError::Disconnected) => return Err(LinkError::OutOfSync),
+    /// Returns the shortest `stopAfterDisconnect` in the last snapshot.
+    pub fn shortest_stop(&self) -> Option<Millis> {
+        self.decoded.assignments.values().filter_map(|it| it.stored.stop_after_disconnect).min()
+    }
+
+    pub fn apply(&mut self, update: Update) {
+        for piece in update.put {
+            self.changed.insert(piece.key.clone());
+            self.pieces.insert((piece.key.clone(), piece.index), (piece.hash(), piece));
+        }
+        let removed: BTreeSet<PieceHash> = update.remove.into_iter().collect();
+        self.pieces.retain(|(key, _), (hash, _)| {
+            let is_removed = removed.contains(&*hash);
+            if is_removed {
+                self.changed.insert(key.clone());
             }
-        }
-        if self.taken.as_ref() == Some(&self.head) {
-            return Ok(None);
-        }
-        let snapshot = match &self.head.value {
-            None => AssignmentSnapshot::default(),
-            Some(value) => match serde_json::from_slice::<Head>(value) {
-                Ok(head) if head.digest == digest(&self.values) => {
-                    AssignmentSnapshot { head: Some(head), ..self.decoded.clone() }
-                }
-                _ => return Ok(None),
-            },
-        };
-        self.taken = Some(self.head.clone());
-        Ok(Some(snapshot))
+            !is_removed
+        });
     }
 
-    /// Returns the `head` key as of the last snapshot of the assignments, or `None` before the
-    /// first.
-    pub fn taken_head(&self) -> Option<&Entry> {
-        self.taken.as_ref()
+    /// Returns the assignments at the end of a transfer. If they do not match the digest in their
+    /// `head` key, returns `None` and empties the copy, so that everything is sent again.
+    pub fn snapshot(&mut self) -> Option<AssignmentSnapshot> {
+        let mut joined: BTreeMap<&String, Vec<u8>> = BTreeMap::new();
+        for ((key, _), (_, piece)) in &self.pieces {
+            joined.entry(key).or_default().extend_from_slice(&piece.bytes);
+        }
+        let mut values: BTreeMap<String, Value> =
+            joined.into_iter().map(|(key, bytes)| (key.clone(), Value::from(bytes))).collect();
+        let head_key = values.keys().find(|key| matches!(Key::parse(key), Some(Key::Head(_))));
+        let head_key = head_key.cloned().unwrap_or_default();
+        let head: Option<Head> = decode(&head_key, values.remove(&head_key).as_ref());
+        if !head.as_ref().map_or(self.pieces.is_empty(), |head| head.digest == digest(&values)) {
+            *self = Self::default();
+            return None;
+        }
+        let changed = std::mem::take(&mut self.changed);
+        let keys: Vec<Key> = changed.iter().filter_map(|key| Key::parse(key)).collect();
+        // The states of remote dependencies are small and can change often, so they are not worth a
+        // write to flash memory.
+        self.is_unsaved |= keys.iter().any(|key| matches!(key, Key::Instance(..)))
+            || !(keys.is_empty() || keys.iter().any(|it| matches!(it, Key::RemoteDependency(..))));
+        for key in &changed {
+            self.decode_value(key, values.get(key));
+        }
+        Some(AssignmentSnapshot { head, ..self.decoded.clone() })
     }
 
-    fn apply(&mut self, entry: Entry) {
-        match Key::parse(&entry.key) {
-            Some(Key::Head(_)) => return self.head = entry,
+    /// Returns the bytes to save, if the last snapshot has changed the assignments.
+    pub fn take_unsaved(&mut self) -> Option<Value> {
+        let pieces = self.pieces.values().map(|(_, piece)| piece);
+        std::mem::take(&mut self.is_unsaved).then(|| encode(&pieces.collect::<Vec<_>>()))
+    }
+
+    fn decode_value(&mut self, key: &str, value: Option<&Value>) {
+        match Key::parse(key) {
             Some(Key::Instance(_, id)) => {
                 self.decoded.assignments.remove(&id);
                 self.decoded.tombstones.remove(&id);
-                match decode(&entry) {
+                match decode(key, value) {
                     Some(Instance::Assignment(assignment)) => {
                         let manifest = manifest::parse_stored(&assignment.manifest).map(Arc::new);
                         let stored = Arc::unwrap_or_clone(assignment);
@@ -99,19 +118,14 @@ impl Mirror {
             }
             Some(Key::RemoteDependency(_, workload)) => {
                 self.decoded.remote.remove(&workload);
-                self.decoded.remote.extend(decode(&entry).map(|remote| (workload, remote)));
+                self.decoded.remote.extend(decode(key, value).map(|remote| (workload, remote)));
             }
             _ => {}
         }
-        match entry.value {
-            Some(value) => self.values.insert(entry.key, value),
-            None => self.values.remove(&entry.key),
-        };
     }
 }
 
-fn decode<T: DeserializeOwned>(entry: &Entry) -> Option<T> {
-    let log_failure =
-        |error| log::warn!("ignoring undecodable cluster store key {}: {error}", entry.key);
-    serde_json::from_slice(entry.value.as_ref()?).map_err(log_failure).ok()
+fn decode<T: DeserializeOwned>(key: &str, value: Option<&Value>) -> Option<T> {
+    let log_failure = |error| log::warn!("ignoring undecodable cluster store key {key}: {error}");
+    serde_json::from_slice(value?).map_err(log_failure).ok()
 }

@@ -1,16 +1,15 @@
-//! Works out which writes make the reports in the cluster store match a node's current state.
+//! Encodes a node's reports within the limits that coordinators enforce.
 
 use std::collections::BTreeMap;
 
-use crate::cluster::store::{ClusterStore, StoreResult};
-use crate::domain::cluster::keys::{Key, reports_prefix};
-use crate::domain::cluster::transaction::{Entry, Value, encode};
-use crate::domain::ids::{InstanceId, NodeName};
-use crate::domain::report::{InstanceReport, NodeReport};
+use crate::cluster::protocol::{INSTANCE_REPORT_PREFIX, NODE_REPORT_KEY, Piece, is_valid_report};
+use crate::domain::cluster::transaction::{Value, encode};
+use crate::domain::ids::InstanceId;
+use crate::domain::report::{InstanceReport, NodeReport, UpdateState};
 use crate::limits::{CLUSTER_REPORT_BYTES, CLUSTER_REPORT_MESSAGE_BYTES};
 use crate::util::text::truncate;
 
-/// The status that a node writes to the cluster store, about itself and its instances.
+/// The status that a node sends to its cluster, about itself and its instances.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Reports {
     /// The node's description of itself.
@@ -19,64 +18,26 @@ pub struct Reports {
     pub instances: BTreeMap<InstanceId, InstanceReport>,
 }
 
-/// The reports that the cluster store holds for a node.
-pub(super) struct StoredReports {
-    node: NodeName,
-    node_report: Entry,
-    others: BTreeMap<String, Value>,
-    /// The index in `others` of the instance report that was last sampled.
-    sampled: usize,
-}
-
-impl StoredReports {
-    /// Lists the reports of `node`.
-    pub fn list(store: &dyn ClusterStore, node: &NodeName) -> StoreResult<Self> {
-        let entries = store.list(&reports_prefix(node))?.into_iter();
-        let mut others: BTreeMap<_, _> =
-            entries.filter_map(|entry| Some((entry.key, entry.value?))).collect();
-        others.remove(&Key::Heartbeat(node.clone()).to_string());
-        let key = Key::NodeReport(node.clone()).to_string();
-        let node_report = Entry { value: others.remove(&key), key };
-        Ok(Self { node: node.clone(), node_report, others, sampled: 0 })
-    }
-
-    /// Returns reports to compare with the cluster store: the node report, and one instance report
-    /// after another. Comparing all reports every time would cost too much traffic.
-    pub fn next_sample(&mut self) -> impl Iterator<Item = Entry> {
-        self.sampled = (self.sampled + 1) % self.others.len().max(1);
-        let instance = self.others.iter().nth(self.sampled);
-        let instance =
-            instance.map(|(key, value)| Entry { key: key.clone(), value: Some(value.clone()) });
-        std::iter::once(self.node_report.clone()).chain(instance)
-    }
-
-    /// Records `reports` as stored, and returns the writes that store them. The node report comes
-    /// last, because it acknowledges the change that the instance reports describe.
-    pub fn replace(&mut self, reports: Reports) -> Vec<Entry> {
-        let instances = reports.instances.into_iter().map(|(id, report)| {
-            (Key::InstanceReport(self.node.clone(), id).to_string(), encode_instance(report))
+impl Reports {
+    /// Encodes the reports for a transfer. The node report comes last, because it acknowledges the
+    /// change that the instance reports describe.
+    pub(super) fn into_pieces(self) -> Vec<Piece> {
+        let instances = self.instances.into_iter().map(|(id, report)| {
+            Piece::whole(format!("{INSTANCE_REPORT_PREFIX}{id}"), encode_instance(report))
         });
-        let wanted: BTreeMap<String, Value> = instances.collect();
-        let stale = self.others.keys().filter(|key| !wanted.contains_key(*key));
-        let changed = wanted.iter().filter(|(key, value)| self.others.get(*key) != Some(*value));
-        let mut writes: Vec<Entry> = stale
-            .chain(changed.map(|(key, _)| key))
-            .map(|key| Entry { key: key.clone(), value: wanted.get(key).cloned() })
-            .collect();
-        self.others = wanted;
-        let node_report = Some(encode_node(reports.node));
-        if self.node_report.value != node_report {
-            self.node_report.value = node_report;
-            writes.push(self.node_report.clone());
-        }
-        writes
+        let node = Piece::whole(NODE_REPORT_KEY.to_owned(), encode_node(self.node));
+        let all = instances.chain([node]);
+        all.filter(|piece| is_valid_report(&piece.key, piece.bytes.len())).collect()
     }
 }
 
-/// Encodes an instance report, without its details if coordinators would ignore it as too large.
+/// Encodes an instance report, without its details if coordinators would refuse it as too large.
 fn encode_instance(mut report: InstanceReport) -> Value {
     if let Some(rejection) = &mut report.rejection {
         shorten(&mut rejection.message);
+    }
+    if let Some(UpdateState::Failed(message)) = report.status.as_mut().map(|it| &mut it.update) {
+        shorten(message);
     }
     let value = encode(&report);
     match &mut report.status {

@@ -379,6 +379,9 @@ pub struct Challenge {
     pub newcomer_address: String,
     /// True if the holder has renewed its lease since, which shows that both machines run.
     pub answered: bool,
+    /// Set, to a random value, while the newcomer waits for an answer. A clone that tries again
+    /// keeps `answered`, so that the condition `DuplicateNode` does not flap.
+    pub probe: Option<Token>,
 }
 
 #[cfg(test)]

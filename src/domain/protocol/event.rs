@@ -106,12 +106,12 @@ pub enum Event {
     /// The config now names a different manifests directory. It is treated like a directory found
     /// at agent startup.
     DirectoryMoved(ManifestDirPath),
-    /// The node has read a consistent snapshot of its assignments from the cluster store.
+    /// The node has received a consistent snapshot of its assignments from a coordinator.
     Assignments(Box<AssignmentSnapshot>),
     /// The node has renewed the heartbeat lease under which it read its latest assignments. Sent
     /// only while one of them has `stopAfterDisconnect`.
     HeartbeatRenewed(HeartbeatLease),
-    /// The state of the node's connection to the cluster store has changed.
+    /// The state of the node's connection to a coordinator has changed.
     ClusterConnection(ClusterConnection),
     /// The agent has joined its cluster, or has failed to.
     ClusterJoin(JoinStatus),

@@ -1,4 +1,4 @@
-//! Builds the reports that a node writes to the cluster store, from the status that its reconciler
+//! Builds the reports that a node sends to its coordinator, from the status that its reconciler
 //! has published.
 //!
 //! The reconciler publishes a workload's status before the node status that acknowledges the change
@@ -12,7 +12,7 @@ use super::{Details, InstanceReport, InstanceStatus, NodeReport, ReportedConditi
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::ids::{InstanceId, Source, WorkloadKey};
 use crate::domain::record::Desired;
-use crate::domain::status::{ConditionType, NodeStatus, State, StatusReason, WorkloadStatus};
+use crate::domain::status::{ClusterConnection, NodeStatus, State, StatusReason, WorkloadStatus};
 
 /// Returns a report for each instance that the node has, rejects or has removed. `details` supplies
 /// [`InstanceStatus::details`].
@@ -75,12 +75,9 @@ pub fn node_report(
     version: &str,
     architecture: &str,
 ) -> NodeReport {
-    // Omit conditions about the cluster store connection: if the report can be written, they no
-    // longer apply.
-    let conditions = node.conditions.iter().filter(|condition| {
-        use ConditionType::{ClusterStoreUnavailable, NodeNameInUse};
-        !matches!(condition.kind, ClusterStoreUnavailable | NodeNameInUse)
-    });
+    // Omit conditions about the connection: if the report can be written, they no longer apply.
+    let conditions =
+        node.conditions.iter().filter(|it| !ClusterConnection::CONDITIONS.contains(&it.kind));
     let conditions = conditions.map(|condition| ReportedCondition {
         kind: condition.kind.to_string(),
         message: condition.message.redacted(),

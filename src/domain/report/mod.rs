@@ -1,4 +1,4 @@
-//! The values that a node writes to the cluster store about itself. A coordinator treats them as
+//! The values that a node has its coordinator store about it. A coordinator treats them as
 //! untrusted input.
 
 use std::collections::BTreeSet;
@@ -10,6 +10,7 @@ use crate::domain::cluster::desired::Controls;
 use crate::domain::ids::{EngineKind, Token, WorkloadKey};
 use crate::domain::spec::Condition;
 pub use crate::domain::status::{AssignmentRejection, UpdateState};
+use crate::domain::time::Millis;
 
 pub mod build;
 mod details;
@@ -30,6 +31,26 @@ pub struct Heartbeat {
     /// Differs each time the heartbeat is acquired. The node's report writes succeed only while the
     /// stored heartbeat has this token.
     pub token: Token,
+    /// How long the lease lasts without a renewal.
+    #[serde(default)]
+    pub ttl: Millis,
+    /// The registered address of the coordinator that holds the node's connection.
+    #[serde(default)]
+    pub coordinator: String,
+    /// The IP address and port from which the node connected.
+    #[serde(default)]
+    pub address: String,
+    /// How far the node's wall clock is ahead of the coordinator's.
+    #[serde(default)]
+    pub clock_offset_ms: i64,
+}
+
+impl Default for Heartbeat {
+    fn default() -> Self {
+        let (boot_id, data_dir_inode, ttl, coordinator, address) = Default::default();
+        let token = Token::new("");
+        Self { boot_id, data_dir_inode, token, ttl, coordinator, address, clock_offset_ms: 0 }
+    }
 }
 
 /// A node's report to the cluster about its version, capacity and conditions.

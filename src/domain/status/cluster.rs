@@ -6,24 +6,77 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::ConditionType;
 use crate::domain::cluster::assignment::RemoteDependency;
+use crate::domain::cluster::membership::Refusal;
 use crate::domain::ids::{InstanceId, WorkloadKey};
 use crate::domain::record::{AppliedAssignment, AppliedChange};
 use crate::domain::spec::Condition;
 
-/// The state of a node's connection to the cluster store.
+/// The state of a node's connection to a coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClusterConnection {
-    /// The node holds its heartbeat and follows its assignments.
+    /// The node holds its lease and follows its assignments.
     Connected,
-    /// Requests to the cluster store fail, for the given reason.
+    /// No coordinator can be reached, for the given reason.
     Unreachable(String),
-    /// The cluster store rejects the node's credentials or permissions, with the given message.
-    AccessDenied(String),
-    /// The cluster store rejects the node's requests for the given reason, such as being full.
+    /// The coordinator cannot serve the node for the given reason, usually an outage of its store.
+    Unavailable(String),
+    /// The node is connected, but the cluster store rejects its reports for the given reason, such
+    /// as being full.
     Rejected(String),
-    /// Another agent keeps renewing the heartbeat of this node's name.
+    /// The node waits for `bargee node approve`.
+    PendingApproval,
+    /// Another machine with this node's identity holds its lease.
     NameInUse,
+    /// The coordinator has refused the node, for example after `bargee node rm`.
+    Refused(Refusal),
+}
+
+impl ClusterConnection {
+    /// The conditions that describe the connection. At most one is active.
+    pub const CONDITIONS: [ConditionType; 5] = [
+        ConditionType::CoordinatorUnreachable,
+        ConditionType::ClusterStoreUnavailable,
+        ConditionType::NodePendingApproval,
+        ConditionType::NodeNameInUse,
+        ConditionType::NodeRefused,
+    ];
+
+    /// Returns the condition that this state raises and its message, or `None` if all is well.
+    pub fn problem(&self) -> Option<(ConditionType, String)> {
+        Some(match self {
+            Self::Connected => return None,
+            Self::Unreachable(cause) => (
+                ConditionType::CoordinatorUnreachable,
+                format!("no coordinator is reachable; workloads keep running: {cause}"),
+            ),
+            Self::Unavailable(cause) => (
+                ConditionType::ClusterStoreUnavailable,
+                format!("the coordinator cannot serve this node; workloads keep running: {cause}"),
+            ),
+            Self::Rejected(cause) => (
+                ConditionType::ClusterStoreUnavailable,
+                format!("the cluster store rejects reports; workloads keep running: {cause}"),
+            ),
+            Self::PendingApproval => (
+                ConditionType::NodePendingApproval,
+                "this node waits for approval; run `bargee node approve` on a coordinator"
+                    .to_owned(),
+            ),
+            Self::NameInUse => (
+                ConditionType::NodeNameInUse,
+                "another machine with this node's identity holds its lease, so this agent keeps \
+                 its workloads as they are; if this device is a clone, run `bargee cluster leave` \
+                 and join it under another name"
+                    .to_owned(),
+            ),
+            Self::Refused(Refusal { message, .. }) => (
+                ConditionType::NodeRefused,
+                format!("the cluster refuses this node; workloads keep running: {message}"),
+            ),
+        })
+    }
 }
 
 /// The progress of an agent that is meant to be a node, and has started without an identity.
@@ -54,9 +107,7 @@ pub enum LeaseProblem {
 impl fmt::Display for LeaseProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Disconnected => {
-                "waiting for a connection to the cluster store (stopAfterDisconnect)"
-            }
+            Self::Disconnected => "waiting for a connection to the cluster (stopAfterDisconnect)",
             Self::StoreChanged => {
                 "waiting for `bargee cluster confirm`, because the cluster store has lost data \
                  (stopAfterDisconnect)"
@@ -73,7 +124,7 @@ impl fmt::Display for LeaseProblem {
 /// A node's progress in applying its cluster assignments, and its CPU and memory capacity.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterNodeStatus {
-    /// The connection to the cluster store, or `None` before the first attempt has finished.
+    /// The connection to a coordinator, or `None` before the first attempt has finished.
     pub connection: Option<ClusterConnection>,
     /// The last change to the node's assignments that is committed to its local store.
     pub applied: Option<AppliedChange>,

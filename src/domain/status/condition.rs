@@ -40,14 +40,20 @@ pub enum ConditionType {
     DiskPressure,
     /// Image garbage collection could not free enough disk space.
     ImageGcFailed,
-    /// The cluster store is unreachable, denies this node access, or rejects its requests.
+    /// The node cannot reach a coordinator of its cluster.
+    CoordinatorUnreachable,
+    /// The node's coordinator cannot use the cluster store, or the store rejects the node's reports.
     ClusterStoreUnavailable,
     /// The agent is set up to be a node of a cluster, but has not joined it.
     ClusterNotJoined,
     /// The cluster store was wiped, restored or replaced, so the node ignores its assignments.
     ClusterStoreChanged,
-    /// Another agent in the cluster has this node's name.
+    /// Another machine with this node's identity is connected to the cluster.
     NodeNameInUse,
+    /// The node receives nothing from its cluster until an operator approves it.
+    NodePendingApproval,
+    /// The cluster refuses the node, usually because an operator has removed it.
+    NodeRefused,
     /// The ioFog Controller is unreachable, is not trusted, or sends unusable responses.
     ControllerUnavailable,
     /// The ioFog Controller rejects the node's credential.

@@ -100,7 +100,8 @@ impl Fleet {
 }
 
 fn heartbeat(node: &NodeName) -> Entry {
-    let value = Heartbeat { boot_id: "boot".to_owned(), data_dir_inode: 1, token: Token::new("t") };
+    let value =
+        Heartbeat { boot_id: "boot".to_owned(), token: Token::new("t"), ..Default::default() };
     Entry::json(&Key::Heartbeat(node.clone()), &value)
 }
 

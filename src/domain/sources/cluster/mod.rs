@@ -105,38 +105,10 @@ impl ClusterSource {
         }
     }
 
-    /// Sets or clears the conditions that describe the connection to the cluster store.
+    /// Sets or clears the conditions that describe the connection to the coordinator.
     pub fn on_connection(&mut self, cx: &mut Cx, connection: ClusterConnection) {
-        use ConditionType::{ClusterStoreUnavailable, NodeNameInUse};
-        let problem = match &connection {
-            ClusterConnection::Connected => None,
-            ClusterConnection::Unreachable(cause) => Some((
-                ClusterStoreUnavailable,
-                format!("the cluster store is unavailable; workloads keep running: {cause}"),
-            )),
-            ClusterConnection::AccessDenied(cause) => Some((
-                ClusterStoreUnavailable,
-                format!(
-                    "the cluster store denied access; check that cluster.credentialsFile holds the \
-                     current credentials of node {}: {cause}",
-                    cx.env.node
-                ),
-            )),
-            ClusterConnection::Rejected(cause) => Some((
-                ClusterStoreUnavailable,
-                format!("the cluster store rejects requests; workloads keep running: {cause}"),
-            )),
-            ClusterConnection::NameInUse => Some((
-                NodeNameInUse,
-                format!(
-                    "the node name {} is in use in the cluster, so this agent keeps its workloads \
-                     as they are; this is normal for up to 40 seconds after a reboot; if it lasts, \
-                     another device has the same name",
-                    cx.env.node
-                ),
-            )),
-        };
-        for kind in [ClusterStoreUnavailable, NodeNameInUse] {
+        let problem = connection.problem();
+        for kind in ClusterConnection::CONDITIONS {
             if problem.as_ref().is_none_or(|(active, _)| *active != kind) {
                 cx.out.conditions.clear(kind);
             }
@@ -144,7 +116,7 @@ impl ClusterSource {
         match problem {
             Some((kind, message)) => cx.warn_condition(kind, message),
             None if self.status.connection.as_ref() == Some(&connection) => {}
-            None => cx.out.info("connected to the cluster store"),
+            None => cx.out.info("connected to the cluster"),
         }
         self.status.connection = Some(connection);
     }

@@ -192,10 +192,10 @@ impl Cluster {
         let writes = vec![Entry::json(&Key::NodeReport(node(name)), &report)];
         assert!(self.store.commit(&Transaction { expected: Vec::new(), writes }).unwrap());
         let (key, token) = (Key::Heartbeat(node(name)), self.platform.token());
-        let heartbeat = Heartbeat { boot_id: "boot".to_owned(), data_dir_inode: 1, token };
+        let heartbeat = Heartbeat { boot_id: "boot".to_owned(), token, ..Default::default() };
         let value = Entry::json(&key, &heartbeat).value.unwrap();
         self.store
-            .acquire(&Entry::absent(&key), value, self.timing.heartbeat_ttl)
+            .acquire(&Entry::absent(&key), value, self.timing.min_heartbeat_ttl)
             .unwrap()
             .unwrap();
     }

@@ -1,6 +1,7 @@
 //! Tests a node's relation to its cluster store: the connection, and a store that has lost data.
 
 use super::*;
+use crate::domain::cluster::membership::{Refusal, RefusalReason};
 use crate::domain::operations::create_request;
 use crate::domain::protocol::ClusterConnection;
 use crate::domain::runtime::container::label;
@@ -60,12 +61,15 @@ fn confirmed_store_of_another_cluster_is_followed() {
 
 #[test]
 fn connection_state_sets_one_condition_that_is_not_reported() {
-    use ConditionType::{ClusterStoreUnavailable, NodeNameInUse};
+    use ConditionType::*;
+    let revoked = Refusal { reason: RefusalReason::Revoked, message: "removed".into() };
     let mut world = World::new();
     for (connection, expected) in [
-        (ClusterConnection::Unreachable("refused".into()), vec![ClusterStoreUnavailable]),
+        (ClusterConnection::Unreachable("refused".into()), vec![CoordinatorUnreachable]),
         (ClusterConnection::NameInUse, vec![NodeNameInUse]),
-        (ClusterConnection::AccessDenied("wrong password".into()), vec![ClusterStoreUnavailable]),
+        (ClusterConnection::Unavailable("no store".into()), vec![ClusterStoreUnavailable]),
+        (ClusterConnection::PendingApproval, vec![NodePendingApproval]),
+        (ClusterConnection::Refused(revoked), vec![NodeRefused]),
         (ClusterConnection::Connected, vec![]),
     ] {
         world.feed(Event::ClusterConnection(connection));
