@@ -1,0 +1,112 @@
+//! Approval, revocation, reboots and clones.
+
+use super::*;
+use crate::domain::cluster::membership::Challenge;
+use crate::domain::status::ClusterConnection::{NameInUse, PendingApproval, Refused};
+
+fn challenge(fixture: &Fixture) -> Option<Challenge> {
+    fixture.memory.json(&Key::Challenge(node()))
+}
+
+#[test]
+fn pending_node_gets_nothing_and_learns_of_its_approval_at_once() {
+    let mut fixture = Fixture::new();
+    fixture.put_member(false);
+    fixture.assign("a", assignment());
+    fixture.start_agent("boot", &[], 1);
+    fixture.run_for(200);
+    assert_eq!(fixture.memory.keys("report/"), [""; 0]);
+    assert_eq!(fixture.local().snapshots, []);
+
+    fixture.put_member(true);
+    fixture.settle();
+    assert_eq!(fixture.local().connections, [PendingApproval, Connected]);
+    assert_eq!((fixture.local().snapshots.len(), fixture.device().dials), (1, 1));
+}
+
+#[test]
+fn revoked_node_is_told_so_writes_nothing_and_waits_five_minutes() {
+    for is_lagging in [false, true] {
+        let mut fixture = Fixture::connected();
+        fixture.is_lagging = is_lagging;
+        fixture.memory.put(Entry::json(&Key::Revoked(peer(0).key.fingerprint()), &node()));
+        fixture.memory.put(Entry::absent(&Key::Member(node())));
+        if is_lagging {
+            fixture.set_state("b", "Running(Ok)");
+        }
+        fixture.settle();
+        let [Refused(refusal)] = &fixture.local().connections[..] else { panic!("not refused") };
+        assert_eq!(refusal.reason, RefusalReason::Revoked);
+        assert_eq!(fixture.stored_state("b"), None);
+        fixture.is_lagging = false;
+        fixture.run_for(299);
+        assert_eq!(fixture.device().dials, 1);
+        fixture.run_for(10);
+        assert_eq!(fixture.device().dials, 2);
+    }
+}
+
+#[test]
+fn node_needs_approval_after_a_wipe_and_then_reports_again() {
+    let mut fixture = Fixture::connected();
+    fixture.memory.wipe();
+    fixture.run_for(10);
+    assert_eq!(fixture.local().connections.last(), Some(&PendingApproval));
+    fixture.put_member(true);
+    fixture.settle();
+    assert_eq!(fixture.stored_state("a").unwrap(), "Running(Ok)");
+}
+
+#[test]
+fn rebooted_node_takes_its_lease_after_a_few_seconds() {
+    let mut fixture = Fixture::connected();
+    fixture.devices.clear();
+    fixture.start_agent("next", &["crashed", "boot"], 1);
+    fixture.run_for(TIMING.challenge_wait.0 / 1_000);
+    assert_eq!(fixture.local().connections, [Connected]);
+    assert_eq!(
+        (fixture.heartbeat().unwrap().boot_id.as_str(), challenge(&fixture)),
+        ("next", None)
+    );
+}
+
+#[test]
+fn holder_keeps_its_lease_against_a_clone() {
+    // A copy of a running system has the holder's boot among its own.
+    for (boot, earlier, inode) in [("other", "old", 1), ("other", "boot", 1), ("boot", "boot", 2)] {
+        let mut fixture = Fixture::connected();
+        let heartbeat = fixture.heartbeat();
+        fixture.start_agent(boot, &[earlier], inode);
+        // The clone tries again, and the answered challenge never disappears.
+        for _ in 0..62 {
+            fixture.run_for(10);
+            assert!(challenge(&fixture).unwrap().answered);
+        }
+        let Challenge { holder_address, newcomer_address, .. } = challenge(&fixture).unwrap();
+        assert_eq!([holder_address, newcomer_address], [0, 1].map(|it| peer(it).address));
+        assert_eq!(fixture.heartbeat(), heartbeat);
+        assert_eq!(fixture.local().connections, [NameInUse]);
+        assert_eq!((fixture.local().snapshots.len(), fixture.device().dials), (0, 3));
+    }
+}
+
+#[test]
+fn other_machine_gets_the_lease_only_when_it_has_expired() {
+    let mut fixture = Fixture::connected();
+    fixture.devices.clear();
+    fixture.start_agent("other", &["old"], 1);
+    fixture.run_for(89);
+    assert_eq!(fixture.local().connections, [NameInUse]);
+    assert!(!challenge(&fixture).unwrap().answered);
+    fixture.run_for(1);
+    assert_eq!(fixture.local().connections, [NameInUse, Connected]);
+}
+
+#[test]
+fn undecodable_heartbeat_is_replaced() {
+    let mut fixture = Fixture::new();
+    fixture.memory.put(Entry::json(&Key::Heartbeat(node()), &"garbage"));
+    fixture.start_agent("boot", &[], 1);
+    fixture.settle();
+    assert_eq!(fixture.local().connections, [Connected]);
+}
