@@ -1,21 +1,28 @@
-//! The simulated nodes and coordinators (the actors). Runs the real `NodeLink` and
+//! The simulated nodes and coordinators (the actors). Runs the real `NodeLink`, `Session` and
 //! `CoordinatorLoop`, and restarts them after they are killed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use bargee::cluster::coordinator::{Coordinator, CoordinatorLoop};
+use bargee::cluster::coordinator::{Coordinator, CoordinatorLoop, NodeChanges};
 use bargee::cluster::node::{LocalNode, NodeIdentity, NodeLink, Reports};
 use bargee::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
+use bargee::domain::cluster::keys::Key;
+use bargee::domain::cluster::membership::{
+    Der, Enrollment, EnrollmentVersion, Member, RefusalReason,
+};
 use bargee::domain::cluster::timing::ClusterTiming;
+use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::NodeName;
 use bargee::domain::protocol::{ClusterConnection, Event};
 use bargee::domain::report::build::{instance_reports, node_report};
 use bargee::domain::time::BootInstant;
+use bargee::limits;
 use parking_lot::Mutex;
 
 use super::connection::{Connection, Process};
 use super::invariants::NodeHistory;
+use super::network::{ServedNode, SimDialer, Socket};
 use super::operator::ANCHOR;
 use super::{Cluster, Scenario};
 use crate::script::{CommitFault, EngineProfile, Script};
@@ -25,7 +32,7 @@ const ENGINES: [EngineProfile; 3] =
     [EngineProfile::Docker, EngineProfile::Podman, EngineProfile::Cri];
 /// How many ticks in a row may return a deadline that has already passed before the simulator
 /// reports a busy loop.
-const MAX_OVERDUE_TICKS: u32 = 20;
+pub const MAX_OVERDUE_TICKS: u32 = 20;
 
 /// The simulated thread of a node or coordinator role. Like the agent's real threads, it ticks only
 /// at its deadline or when it is woken, so a missing deadline or wake-up stalls the cluster.
@@ -65,6 +72,14 @@ pub struct SimNode {
     pub connection: Connection,
     pub world: Mutex<World>,
     pub history: Mutex<NodeHistory>,
+    /// The public key with which the node has last joined.
+    pub key: Mutex<Der>,
+    /// The node's latest connection to a coordinator.
+    pub socket: Mutex<Option<Arc<Socket>>>,
+    index: usize,
+    /// The IDs of the boots in which the agent has run, newest first.
+    boots: Mutex<Vec<String>>,
+    saved_assignments: Mutex<Option<Vec<u8>>>,
     link: Mutex<Option<Thread<NodeLink>>>,
     /// The reconciler's step count when the `NodeLink` was last woken to report status changes.
     seen_steps: AtomicU64,
@@ -88,6 +103,11 @@ impl SimNode {
             connection: Connection::new(name),
             world: Mutex::new(world),
             history: Mutex::default(),
+            key: Mutex::new(Der(vec![index as u8])),
+            socket: Mutex::default(),
+            index,
+            boots: Mutex::default(),
+            saved_assignments: Mutex::default(),
             link: Mutex::default(),
             seen_steps: AtomicU64::new(0),
         }
@@ -104,28 +124,60 @@ impl SimNode {
             world.kill_agent(cluster.below(2) == 0);
         }
         if link.is_none() {
-            let store = cluster.store.node_user(&self.name);
-            let Some(process) = self.connection.start_process(cluster, store) else { return };
+            let Some(process) = self.connection.start_process(cluster) else { return };
             world.start_agent();
-            let boot_id = world.boot_id().to_string();
-            let identity = NodeIdentity { name: self.name.clone(), boot_id, data_dir_inode: 1 };
-            let (store, platform) = (process.clone(), process.clone());
-            let role = NodeLink::new(store, platform, identity, ClusterTiming::DEFAULT);
+            let identity = self.record_boot(world.boot_id().to_string());
+            let dialer = Box::new(SimDialer(Arc::downgrade(cluster), self.index));
+            let role = NodeLink::new(dialer, process.clone(), identity, ClusterTiming::DEFAULT);
             *link = Some(Thread::new(process, role));
         }
         if self.seen_steps.swap(world.steps, Relaxed) != world.steps {
             self.connection.wake();
         }
         drop(world);
+        self.socket.lock().iter().for_each(|socket| socket.deliver_to_node(cluster));
         link.as_mut().unwrap().tick_if_due(cluster, &self.connection, |link, process| {
-            link.tick(&mut LocalAgent { world: &self.world, process, scenario: cluster.scenario })
+            link.tick(&mut LocalAgent { cluster, node: self, world: &self.world, process })
         });
+    }
+
+    fn record_boot(&self, boot_id: String) -> NodeIdentity {
+        let mut boots = self.boots.lock();
+        boots.retain(|other| *other != boot_id);
+        boots.truncate(limits::CLUSTER_EARLIER_BOOTS);
+        let earlier_boots = boots.clone();
+        boots.insert(0, boot_id.clone());
+        NodeIdentity { boot_id, data_dir_inode: 1, earlier_boots }
+    }
+
+    /// Lists the node with a new key, and restarts its agent, as `bargee join` does.
+    pub fn join(&self, cluster: &Cluster) {
+        let mut key = self.key.lock();
+        key.0.push(0);
+        let member = Member { key: key.fingerprint(), approved: true, token: None };
+        cluster.store.put(Entry::json(&Key::Member(self.name.clone()), &member));
+        self.connection.kill_until(cluster.now_ms());
+        cluster.log(format!("{} joins", self.name));
+    }
+
+    /// Returns true if the node knows that the cluster refuses it.
+    pub fn is_refused(&self) -> bool {
+        let world = self.world.lock();
+        let connection = world.agent.as_ref().and_then(|it| it.status.cluster.connection.as_ref());
+        matches!(connection, Some(ClusterConnection::Refused(_)))
+    }
+
+    /// Breaks the node's connection, if it has one.
+    pub fn fail_connection(&self, cluster: &Cluster) -> String {
+        let failed = self.socket.lock().as_ref().map(|socket| socket.fail(cluster));
+        failed.unwrap_or_else(|| format!("{} has never connected", self.name))
     }
 
     /// Cuts the device's power. It boots again after a random time.
     pub fn cut_power(&self, cluster: &Cluster) -> String {
         let (off_ms, mut world) = (cluster.random_duration_ms(), self.world.lock());
         self.connection.kill_until(cluster.now_ms() + off_ms);
+        self.socket.lock().iter().for_each(|socket| socket.go_silent());
         world.cut_power(cluster.below(2) == 0, off_ms, off_ms);
         self.history.lock().on_power_cut();
         format!("{} loses power for {off_ms} ms", self.name)
@@ -159,9 +211,10 @@ impl SimNode {
 
 /// Connects a `NodeLink` to the simulated reconciler of the same agent process.
 struct LocalAgent<'a> {
+    cluster: &'a Cluster,
+    node: &'a SimNode,
     world: &'a Mutex<World>,
     process: &'a Process,
-    scenario: Scenario,
 }
 
 impl LocalAgent<'_> {
@@ -189,15 +242,12 @@ impl LocalNode for LocalAgent<'_> {
         let agent = world.agent.as_ref()?;
         let workloads: Vec<_> = agent.statuses.values().cloned().collect();
         let instances = instance_reports(&agent.status, &workloads, |_| Default::default())?;
-        Some(Reports {
-            node: node_report(&agent.status, &workloads, "1", "amd64", None),
-            instances,
-        })
+        Some(Reports { node: node_report(&agent.status, &workloads, "1", "amd64"), instances })
     }
 
     fn assign(&mut self, mut snapshot: AssignmentSnapshot) {
         snapshot.lease = self.on_boot_clock(snapshot.lease);
-        if self.scenario.ignores_disconnect {
+        if self.cluster.scenario.ignores_disconnect {
             let assignments = snapshot.assignments.values_mut();
             assignments.for_each(|assignment| assignment.stored.stop_after_disconnect = None);
         }
@@ -210,40 +260,93 @@ impl LocalNode for LocalAgent<'_> {
     }
 
     fn set_connection(&mut self, connection: ClusterConnection) {
+        let is_bug = match &connection {
+            ClusterConnection::Refused(refusal) => refusal.reason == RefusalReason::Protocol,
+            ClusterConnection::Unreachable(cause) => cause.contains("protocol"),
+            _ => false,
+        };
+        assert!(!is_bug, "{}: {connection:?}", self.node.name);
         self.send(Event::ClusterConnection(connection));
+    }
+
+    fn load_assignments(&mut self) -> Option<Vec<u8>> {
+        self.node.saved_assignments.lock().clone()
+    }
+
+    fn save_assignments(&mut self, copy: &[u8]) {
+        if !self.cluster.has_fault(5) {
+            *self.node.saved_assignments.lock() = Some(copy.to_vec());
+        }
+    }
+
+    fn enrollment_version(&mut self) -> EnrollmentVersion {
+        EnrollmentVersion::default()
+    }
+
+    fn save_enrollment(&mut self, _: &Enrollment) -> bool {
+        unreachable!("the simulated cluster has no CA")
+    }
+
+    fn open_stream(&mut self, _: String) {
+        unreachable!("the simulator requests no streams")
     }
 }
 
 /// An agent with only the coordinator role.
 pub struct SimCoordinator {
     pub connection: Connection,
+    pub sessions: Mutex<Vec<Arc<ServedNode>>>,
     thread: Mutex<Option<Thread<CoordinatorLoop>>>,
-    handle: Mutex<Option<Coordinator>>,
+    handle: Mutex<Option<(Arc<Process>, Coordinator)>>,
 }
 
 impl SimCoordinator {
     pub fn new(index: usize) -> Self {
         let connection = Connection::new(format!("c{index}"));
-        Self { connection, thread: Mutex::default(), handle: Mutex::default() }
+        let (sessions, thread, handle) = Default::default();
+        Self { connection, sessions, thread, handle }
     }
 
     /// Returns the coordinator's API, or `None` while the coordinator is down.
     pub fn api(&self) -> Option<Coordinator> {
-        self.handle.lock().clone()
+        self.handle.lock().clone().map(|(_, api)| api)
+    }
+
+    /// Returns the coordinator's process and API, unless that process was killed.
+    pub fn running(&self) -> Option<(Arc<Process>, Coordinator)> {
+        self.handle.lock().clone().filter(|(process, _)| process.is_alive())
     }
 
     pub fn run(&self, cluster: &Arc<Cluster>) {
+        self.run_loop(cluster);
+        let sessions = self.sessions.lock().clone();
+        let changes = self.running().map(|(_, api)| api.take_node_changes());
+        for session in &sessions {
+            let is_changed = changes.as_ref().is_some_and(|changes| match changes {
+                NodeChanges::All => true,
+                NodeChanges::Nodes(names) => names.contains(&session.name),
+            });
+            session.is_woken.fetch_or(is_changed, Relaxed);
+        }
+        for session in &sessions {
+            // A real coordinator's loop is woken when a session consumes changes from its watch.
+            if session.run(cluster) {
+                self.connection.wake();
+            }
+        }
+        self.sessions.lock().retain(|session| !session.is_closed.load(Relaxed));
+    }
+
+    fn run_loop(&self, cluster: &Arc<Cluster>) {
         let Some(mut thread) = self.thread.try_lock() else { return };
         if thread.as_ref().is_none_or(|thread| !thread.process.is_alive()) {
-            *thread =
-                self.connection.start_process(cluster, cluster.store.clone()).map(|process| {
-                    let (store, platform) = (process.clone(), process.clone());
-                    let address = self.connection.name().to_owned();
-                    let role =
-                        CoordinatorLoop::new(store, platform, address, ClusterTiming::DEFAULT);
-                    Thread::new(process, role)
-                });
-            *self.handle.lock() = thread.as_ref().map(|thread| thread.role.handle());
+            *thread = self.connection.start_process(cluster).map(|process| {
+                let (store, platform) = (process.clone(), process.clone());
+                let address = self.connection.name().to_owned();
+                let role = CoordinatorLoop::new(store, platform, address, ClusterTiming::DEFAULT);
+                Thread::new(process, role)
+            });
+            *self.handle.lock() = thread.as_ref().map(|it| (it.process.clone(), it.role.handle()));
         }
         let Some(thread) = &mut *thread else { return };
         thread.tick_if_due(cluster, &self.connection, |role, _| {

@@ -1,5 +1,5 @@
-//! The connection of one actor (a simulated node or coordinator) to the cluster store. Most faults
-//! are injected here.
+//! The process of one actor (a simulated node or coordinator), and a coordinator's connection to
+//! the cluster store. Most faults are injected here.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -8,7 +8,6 @@ use std::sync::{Arc, Weak};
 use bargee::cluster::Platform;
 use bargee::cluster::store::{ClusterStore, ClusterStoreError, Lease, StoreResult, Watch};
 use bargee::domain::cluster::transaction::{Entry, Transaction, Value};
-use bargee::domain::ids::NodeName;
 use bargee::domain::time::{Millis, Now};
 use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 use crossbeam_channel::{Sender, unbounded};
@@ -58,13 +57,6 @@ impl RelayedWatch {
         while !self.in_transit.is_empty() && !cluster.has_fault(8) {
             batches.extend(self.in_transit.pop_front());
         }
-        // On Redis, the reports of nodes may overtake other changes.
-        if !self.in_transit.is_empty() && cluster.has_fault(2) {
-            for late in &mut self.in_transit {
-                batches.push(late.extract_if(.., |it| it.key.starts_with("report/")).collect());
-            }
-        }
-        batches.retain(|batch| !batch.is_empty());
         batches.into_iter().all(|batch| self.sink.send(batch).is_ok()) && !has_ended
     }
 }
@@ -91,7 +83,11 @@ impl Connection {
         Self(Arc::new(State { name, ..State::default() }))
     }
 
-    /// Returns the number of calls that this node or coordinator has made to the cluster store.
+    pub fn count_call(&self) {
+        self.0.calls.fetch_add(1, Relaxed);
+    }
+
+    /// Returns the number of a coordinator's calls to the cluster store, or of a node's messages.
     pub fn calls(&self) -> u64 {
         self.0.calls.load(Relaxed)
     }
@@ -116,8 +112,8 @@ impl Connection {
         &self.0.name
     }
 
-    /// Simulates a network partition until the time `ms`: store calls fail and watch changes are
-    /// delayed. Returns a line for the simulation trace, like the other fault methods.
+    /// Simulates a network partition until the time `ms`, of a node from the coordinators or of a
+    /// coordinator from the store. Returns a line for the trace, like the other fault methods.
     pub fn partition_until(&self, ms: u64) -> String {
         self.0.partitioned_until_ms.fetch_max(ms, Relaxed);
         format!("{} is partitioned until {ms} ms", self.name())
@@ -138,8 +134,7 @@ impl Connection {
         format!("the watches of {} go silent", self.name())
     }
 
-    /// Closes the watches that [`Self::silence_watches`] has silenced. A node notices a silent
-    /// watch on its own only after it has missed a change.
+    /// Closes the watches that [`Self::silence_watches`] has silenced.
     pub fn end_silent_watches(&self) {
         self.0.watches.lock().retain(|watch| !watch.is_silent);
         self.wake();
@@ -147,23 +142,19 @@ impl Connection {
 
     /// Starts a new process for this node or coordinator, or returns `None` before its restart
     /// time.
-    pub fn start_process(
-        &self,
-        cluster: &Arc<Cluster>,
-        store: MemoryStore,
-    ) -> Option<Arc<Process>> {
+    pub fn start_process(&self, cluster: &Arc<Cluster>) -> Option<Arc<Process>> {
         (cluster.now_ms() >= self.0.restart_at_ms.load(Relaxed)).then(|| {
             Arc::new(Process {
                 cluster: Arc::downgrade(cluster),
                 connection: self.clone(),
                 platform: cluster.clock.fork(cluster.below(u64::MAX)),
                 id: self.0.kills.load(Relaxed),
-                store,
+                store: cluster.store.clone(),
             })
         })
     }
 
-    fn is_partitioned(&self, cluster: &Cluster) -> bool {
+    pub fn is_partitioned(&self, cluster: &Cluster) -> bool {
         cluster.now_ms() < self.0.partitioned_until_ms.load(Relaxed)
     }
 
@@ -212,7 +203,7 @@ impl Process {
         send: impl FnOnce(&Cluster) -> StoreResult<T>,
     ) -> StoreResult<T> {
         let cluster = self.cluster();
-        self.connection.0.calls.fetch_add(1, Relaxed);
+        self.connection.count_call();
         self.transmit(&cluster, odds)?;
         let reply = send(&cluster);
         self.transmit(&cluster, odds)?;
@@ -295,9 +286,15 @@ impl ClusterStore for Process {
         })
     }
 
-    fn acquire(&self, expected: &Entry, value: Value, ttl: Millis) -> StoreResult<Option<Lease>> {
+    fn acquire_if(
+        &self,
+        conditions: &[Entry],
+        expected: &Entry,
+        value: Value,
+        ttl: Millis,
+    ) -> StoreResult<Option<Lease>> {
         self.call(|cluster| {
-            let lease = self.store.acquire(expected, value, ttl)?;
+            let lease = self.store.acquire_if(conditions, expected, value, ttl)?;
             if lease.is_some() {
                 cluster.log(format!("  {} leases {}", self.connection.name(), expected.key));
             }
@@ -309,19 +306,15 @@ impl ClusterStore for Process {
         self.call(|_| self.store.keep_alive(lease))
     }
 
-    fn watch(&self, prefix: &str) -> StoreResult<Watch> {
+    fn watch(&self) -> StoreResult<Watch> {
         self.call(|_| {
-            let mut source = self.store.watch(prefix)?;
+            let mut source = self.store.watch()?;
             let (initial, (sink, changes)) = (std::mem::take(&mut source.initial), unbounded());
             let watch =
                 RelayedWatch { source, sink, in_transit: VecDeque::new(), is_silent: false };
             self.connection.0.watches.lock().push(watch);
             Ok(Watch { initial, changes, guard: Box::new(()) })
         })
-    }
-
-    fn create_node_user(&self, node: &NodeName, password: &str) -> StoreResult<String> {
-        self.call(|_| self.store.create_node_user(node, password))
     }
 }
 

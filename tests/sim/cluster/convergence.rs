@@ -17,9 +17,8 @@ use super::operator::{CHAIN, key, version};
 
 /// How long the simulator runs a converged cluster to check that it stays idle.
 const IDLE_MS: u64 = 120_000;
-/// The number of cluster store calls that a node may make in [`IDLE_MS`]: a heartbeat keep-alive
-/// every 10 s, and a read every minute that checks its watch.
-const MAX_IDLE_CALLS: u64 = 12 + 2;
+/// The number of messages that a node may send in [`IDLE_MS`]: a heartbeat every 30 s.
+const MAX_IDLE_MESSAGES: u64 = 4;
 
 impl Cluster {
     /// Returns the current contents of the cluster store.
@@ -128,8 +127,7 @@ impl Cluster {
         assert_eq!(stored.allocation.clone().unwrap_or_default(), allocation, "on {name}");
     }
 
-    /// Checks that the nodes of a converged cluster write nothing, and only renew their heartbeats
-    /// and check their watches.
+    /// Checks that the nodes of a converged cluster write nothing, and only send heartbeats.
     pub(super) fn check_idle(self: &Arc<Self>) {
         let writes = || {
             let disks = self.nodes.iter().map(|node| node.world.lock().checkers.commits);
@@ -147,7 +145,7 @@ impl Cluster {
         assert!(writes() == before, "the cluster is not idle");
         for (node, before) in self.nodes.iter().zip(calls) {
             let calls = node.connection.calls() - before;
-            assert!(calls <= MAX_IDLE_CALLS, "{} made {calls} calls while idle", node.name);
+            assert!(calls <= MAX_IDLE_MESSAGES, "{} sent {calls} messages while idle", node.name);
         }
     }
 

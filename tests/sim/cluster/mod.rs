@@ -1,14 +1,15 @@
 //! Simulates a cluster on one in-memory cluster store: two coordinators, and three devices of the
 //! single-node simulator that each run the node role.
 //!
-//! Everything runs on one thread. Nodes and coordinators make blocking calls to the cluster store,
-//! so they are interleaved by running the rest of the cluster from inside such a call. Doing that
-//! for a long time simulates a paused process.
+//! Everything runs on one thread. Coordinators and their sessions make blocking calls to the cluster
+//! store, so they are interleaved by running the rest of the cluster from inside such a call. Doing
+//! that for a long time simulates a paused thread.
 
 mod actors;
 mod connection;
 mod convergence;
 mod invariants;
+mod network;
 mod operator;
 mod replicas;
 mod rollouts;
@@ -33,6 +34,10 @@ const NODES: usize = 3;
 const COORDINATORS: usize = 2;
 /// The number of steps to simulate when `BARGEE_SIM_STEPS` is not set.
 const DEFAULT_STEPS: u64 = 11_000;
+
+/// How long a cluster may need after its last fault began: the fault lasts up to 100 s, a watch that
+/// has died silently is noticed after a minute, and a node retries after another minute.
+const RECOVERY_MS: u64 = 240_000;
 
 /// The options of one simulation run, most of which are derived from its seed.
 #[derive(Clone, Copy)]
@@ -81,7 +86,7 @@ struct Cluster {
 impl Cluster {
     fn new(scenario: Scenario) -> Arc<Self> {
         let clock = FakePlatform::new(scenario.seed);
-        Arc::new(Self {
+        let cluster = Arc::new(Self {
             scenario,
             store: MemoryStore::new(&clock),
             clock,
@@ -95,7 +100,9 @@ impl Cluster {
             late_commits: Mutex::default(),
             store_writes: AtomicU64::new(0),
             trace: Mutex::default(),
-        })
+        });
+        cluster.nodes.iter().for_each(|node| node.join(&cluster));
+        cluster
     }
 
     fn now_ms(&self) -> u64 {
@@ -127,7 +134,8 @@ impl Cluster {
         let mut step_ms = 5;
         while self.now_ms() < end {
             let writes = self.store_writes.load(Relaxed);
-            self.clock.advance(Millis(step_ms.min(end - self.now_ms())));
+            let next_ms = self.next_arrival_ms().map_or(end, |at_ms| at_ms.min(end));
+            self.clock.advance(Millis(step_ms.min(next_ms - self.now_ms())));
             let now = self.now_ms();
             for commit in self.late_commits.lock().extract_if(.., |commit| commit.at_ms <= now) {
                 commit.arrive(self);
@@ -140,6 +148,12 @@ impl Cluster {
         }
     }
 
+    /// Returns when the next message between a node and a coordinator arrives.
+    fn next_arrival_ms(&self) -> Option<u64> {
+        let sockets = self.nodes.iter().filter_map(|node| node.socket.lock().clone());
+        sockets.filter_map(|socket| socket.next_arrival_ms(self)).min()
+    }
+
     /// Returns a random duration of up to 100 s, so that some faults outlast the lease TTLs and
     /// others do not.
     fn random_duration_ms(&self) -> u64 {
@@ -147,6 +161,9 @@ impl Cluster {
     }
 
     fn act_randomly(self: &Arc<Self>) {
+        if self.operator.lock().may_need_confirm() && self.below(4) == 0 {
+            self.readmit_nodes();
+        }
         match self.below(3) {
             0 => self.inject_fault(),
             // The simulation of rollouts sends its own requests.
@@ -165,10 +182,13 @@ impl Cluster {
             2 => node.connection.kill_until(until_ms),
             3 => coordinator.connection.kill_until(until_ms),
             4 => node.cut_power(self),
-            5 => self.pick(&[&node.connection, &coordinator.connection]).silence_watches(),
+            5 if self.below(2) == 0 => node.fail_connection(self),
+            5 => coordinator.connection.silence_watches(),
             6 => node.crash_container(self),
             7 => {
-                self.connections().for_each(|each| drop(each.partition_until(until_ms)));
+                for each in &self.coordinators {
+                    each.connection.partition_until(until_ms);
+                }
                 format!("the store is down until {until_ms} ms")
             }
             8 => node.fail_commit(self),
@@ -204,8 +224,7 @@ impl Cluster {
         self.has_faults.store(false, Relaxed);
         self.nodes.iter().for_each(|node| node.world.lock().store.commit_fault = None);
         self.log("=== the faults have ended".to_owned());
-        // A fault lasts up to 100 s, and a watch that has died silently is noticed after a minute.
-        self.run_for(180_000);
+        self.run_for(RECOVERY_MS);
         self.check_coordinators();
         self.wait_for_update_retries();
         self.clean_up();
@@ -229,7 +248,7 @@ impl Cluster {
         self.check_empty();
     }
 
-    /// Returns the number of reconciler steps and calls to the cluster store so far.
+    /// Returns the number of reconciler steps, nodes' messages and store calls so far.
     fn steps(&self) -> u64 {
         let reconcilers = self.nodes.iter().map(|node| node.world.lock().steps);
         reconcilers.chain(self.connections().map(Connection::calls)).sum()

@@ -210,6 +210,12 @@ impl Cluster {
         self.execute("confirm".to_owned(), ClusterRequest::Confirm)
     }
 
+    /// Joins the nodes again that were removed, and approves those that the store has lost.
+    pub(super) fn readmit_nodes(self: &Arc<Self>) {
+        self.nodes.iter().filter(|node| node.is_refused()).for_each(|node| node.join(self));
+        let _ = self.execute("approve".to_owned(), ClusterRequest::ApproveNodes(Vec::new()));
+    }
+
     pub(super) fn send_random_request(self: &Arc<Self>) {
         if self.scenario.has_batch && self.below(3) == 0 {
             return self.apply(&[BATCH]);
@@ -256,9 +262,13 @@ impl Cluster {
         }
     }
 
-    /// Uncordons all nodes and removes the jobs. After a loss of data, also confirms the store and
-    /// removes the instances that have no assignment.
+    /// Uncordons all nodes and removes the jobs. After a loss of data, also readmits the nodes,
+    /// confirms the store and removes the instances that have no assignment.
     pub(super) fn clean_up(self: &Arc<Self>) {
+        if self.operator.lock().may_need_confirm() {
+            self.readmit_nodes();
+            self.run_for(10_000);
+        }
         for node in &self.nodes {
             // With a second setting, the request also succeeds for a node that was removed.
             let edit = NodeEdit { bypass: Some(false), test: Some(false), ..NodeEdit::default() };

@@ -11,6 +11,7 @@ use bargee::domain::coordinator::admission::{
     ActionRequest, ClusterAction, ClusterApply, ClusterRequest, NodeEdit,
 };
 use bargee::domain::ids::WorkloadKey;
+use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 use bargee::limits;
 
@@ -77,7 +78,7 @@ impl Cluster {
         self.has_faults.store(false, Relaxed);
         self.nodes.iter().for_each(|node| node.world.lock().store.commit_fault = None);
         self.log("=== the faults have ended".to_owned());
-        self.run_for(180_000);
+        self.run_for(super::RECOVERY_MS);
         self.restore_replicas();
         self.run_for(180_000);
         self.check_replica_counts(None);
@@ -92,8 +93,8 @@ impl Cluster {
         self.check_empty();
     }
 
-    /// Returns the singletons' `stopAfterDisconnect`, which is shorter than the heartbeat's TTL for
-    /// some seeds and longer for others.
+    /// Returns the singletons' `stopAfterDisconnect`, which is shorter than the minimum TTL of a
+    /// heartbeat for some seeds and longer for others.
     fn stop_after_ms(&self) -> u64 {
         [limits::STOP_AFTER_DISCONNECT_MIN_MS, 70_000][(self.scenario.seed / 4 % 2) as usize]
     }
@@ -152,7 +153,7 @@ impl Cluster {
     /// A random partition rarely lasts that long. The node may reconnect briefly in between.
     fn partition_singleton(self: &Arc<Self>) {
         let connection = &self.node_of(SOLO).connection;
-        let ttl_ms = ClusterTiming::DEFAULT.heartbeat_ttl.0;
+        let ttl_ms = ClusterTiming::DEFAULT.heartbeat_ttl(Millis(self.stop_after_ms() / 3)).0;
         if self.below(3) == 0 {
             let duration_ms = ttl_ms + self.below(self.reschedule_after_ms());
             self.log(connection.partition_until(self.now_ms() + duration_ms));
@@ -174,7 +175,7 @@ impl Cluster {
                 cascade: false,
             }))
         };
-        match self.below(20) {
+        match self.below(22) {
             0..4 => self.deploy_replicas(&[name]),
             4..7 => self.edit_node(host, NodeEdit { drain: true, ..NodeEdit::default() }),
             7..9 => self.set_label(host, false),
@@ -186,6 +187,11 @@ impl Cluster {
                 act(ClusterAction::Remove(Deletion { force: true, volumes: false }));
                 self.run_for(self.random_duration_ms() / 4);
                 self.deploy_replicas(&[name]);
+            }
+            19 | 20 => {
+                let interval = *self.pick(&[None, Some(5), Some(45)]);
+                let heartbeat = Some(interval.map(Millis::seconds));
+                self.edit_node(host, NodeEdit { heartbeat, ..NodeEdit::default() });
             }
             _ if self.operator.lock().may_need_confirm() => drop(self.confirm()),
             _ => {}
@@ -227,5 +233,8 @@ impl Cluster {
 #[test]
 #[should_panic(expected = "sim/solo runs on")]
 fn singleton_invariant_detects_nodes_that_ignore_a_disconnect() {
-    Cluster::new(Scenario { ignores_disconnect: true, ..Scenario::new(1) }).simulate_replicas();
+    for seed in [1, 9, 13] {
+        let scenario = Scenario { ignores_disconnect: true, ..Scenario::new(seed) };
+        Cluster::new(scenario).simulate_replicas();
+    }
 }

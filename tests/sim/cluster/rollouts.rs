@@ -180,10 +180,10 @@ impl Cluster {
         self.has_faults.store(false, Relaxed);
         self.nodes.iter().for_each(|node| node.world.lock().store.commit_fault = None);
         self.log("=== the faults have ended".to_owned());
-        self.run_for(180_000);
+        self.run_for(super::RECOVERY_MS);
         assert!(self.deploy_canary(WORKING_IMAGE));
         // A working version needs no help, whatever came before it. Each of the three batches takes
-        // 30 s to verify, and up to a minute more if the node's watch has died silently.
+        // 30 s to verify, and up to a minute more if the coordinator's watch has died silently.
         self.run_for(300_000);
         let status = rollout::status(&self.view(), &key(CANARY)).unwrap();
         assert_eq!((status.phase, status.counts.updated), (Phase::Complete, 3), "{status:?}");
