@@ -55,7 +55,7 @@ impl DialError {
         Self { kind: DialErrorKind::Identity, message: cause.to_string() }
     }
 
-    fn at(address: &str, error: &io::Error) -> Self {
+    pub(super) fn at(address: &str, error: &io::Error) -> Self {
         use DialErrorKind::{Incompatible, Unreachable, WrongCa};
         use rustls::Error::{AlertReceived, InvalidCertificate};
         let text = error.to_string();

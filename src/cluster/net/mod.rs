@@ -1,6 +1,6 @@
 //! The TLS connections between nodes and coordinators, all of which use one port.
 //!
-//! The client chooses a [`Protocol`] through ALPN, and both sides then exchange length-prefixed
+//! The client chooses a protocol through ALPN, and both sides then exchange length-prefixed
 //! frames. This module authenticates the peers and bounds their traffic. The meaning of a node's
 //! messages is left to `cluster::node` and `cluster::session`.
 
@@ -8,6 +8,9 @@ mod channel;
 mod dial;
 mod proxy;
 mod server;
+pub mod streams;
+#[cfg(test)]
+mod tests;
 mod tls;
 
 pub use dial::{DialError, DialErrorKind, NodeDialer, dial_coordinator, join};
