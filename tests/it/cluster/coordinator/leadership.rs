@@ -197,7 +197,7 @@ fn outage_is_reported_and_marks_nodes_down_only_after_the_grace_period() {
     assert!(matches!(is_up(), Err(NotServing::Store(ClusterStoreError::Unreachable(_)))));
     assert!(!a.is_leader());
     a.store.set_unreachable(false);
-    cluster.run_for(&[&a], Millis::seconds(55));
+    cluster.run_for(&[&a], Millis::seconds(115));
     assert_eq!((is_up(), a.is_leader(), a.handle.last_event()), (Ok(true), true, before));
 
     cluster.run_until(&[&a], || is_up() == Ok(false));
