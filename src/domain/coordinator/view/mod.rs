@@ -58,6 +58,8 @@ pub struct ClusterView {
     grace_until: Option<BootInstant>,
     /// The time at which the current changes have arrived.
     now: BootInstant,
+    nodes_up: usize,
+    nodes_down: usize,
 }
 
 type Index<K, V> = BTreeMap<K, BTreeSet<V>>;
