@@ -51,7 +51,6 @@ fn list_shows_what_is_wrong_with_each_node() {
         newcomer_address: "192.0.2.2:40002".into(),
         answered: true,
         probe: None,
-        probe: None,
     };
     cluster.store.put(Entry::json(&Key::Challenge(name("cloned")), &challenge));
     let member = Member { key: "key".into(), approved: false, token: None };
