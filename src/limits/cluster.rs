@@ -57,7 +57,9 @@ pub const CLUSTER_TRANSIENT_CONNECTIONS: usize = 1_024;
 /// Maximum number of connections that one node's key may have to a coordinator, without streams.
 pub const CLUSTER_CONNECTIONS_PER_NODE: usize = 4;
 /// Number of connections that a coordinator accepts before it serves the open ones again.
-pub const CLUSTER_ACCEPTS_PER_ROUND: usize = 32;
+pub const CLUSTER_ACCEPTS_PER_ROUND: usize = 128;
+/// Number of handshakes from one source that a coordinator advances before it accepts again.
+pub const CLUSTER_TURNS_PER_SOURCE: usize = 8;
 /// How long a coordinator waits after it failed to accept a connection.
 pub const CLUSTER_ACCEPT_RETRY_MS: u64 = 100;
 /// Number of reads from one connection before a coordinator serves the other connections.

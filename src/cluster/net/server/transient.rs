@@ -49,11 +49,26 @@ pub(super) struct TransientSet {
     by_source: HashMap<IpAddr, Vec<Token>>,
     len: usize,
     limit: usize,
+    /// How many turns each source has had in the event loop's current round.
+    turns: HashMap<IpAddr, usize>,
 }
 
 impl TransientSet {
     pub fn new(limit: usize) -> Self {
-        Self { by_source: HashMap::new(), len: 0, limit }
+        Self { by_source: HashMap::new(), len: 0, limit, turns: HashMap::new() }
+    }
+
+    pub fn begin_round(&mut self) {
+        self.turns.clear();
+    }
+
+    /// Returns true if a connection from `ip` may have a turn in this round. A handshake costs far
+    /// more than accepting and evicting a connection. Without this limit, one source could slow the
+    /// loop down until the kernel's queue of new connections overflows for everyone.
+    pub fn take_turn(&mut self, ip: IpAddr) -> bool {
+        let turns = self.turns.entry(source(ip)).or_default();
+        *turns += 1;
+        *turns <= limits::CLUSTER_TURNS_PER_SOURCE
     }
 
     /// If the set is full, returns a connection of the source that has the most. The choice is
@@ -93,6 +108,17 @@ fn source(ip: IpAddr) -> IpAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn source_that_has_used_its_turns_waits_while_others_go_on() {
+        let mut set = TransientSet::new(4);
+        let (flood, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let turns = (0..100).filter(|_| set.take_turn(flood)).count();
+        assert_eq!(turns, limits::CLUSTER_TURNS_PER_SOURCE);
+        assert!(set.take_turn(other));
+        set.begin_round();
+        assert!(set.take_turn(flood));
+    }
 
     #[test]
     fn flood_from_one_network_evicts_only_its_own_connections() {

@@ -22,6 +22,9 @@ impl EventLoop {
         connection: &mut Connection,
         now: BootInstant,
     ) -> io::Result<Next> {
+        if !self.transient.take_turn(connection.address.ip()) {
+            return Ok(Next::Wait(Some(now)));
+        }
         for _ in 0..limits::CLUSTER_READS_PER_TURN {
             let State::Transient(transient) = &mut connection.state else { break };
             if transient.deadline <= now {

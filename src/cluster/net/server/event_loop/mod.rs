@@ -156,6 +156,7 @@ impl EventLoop {
             if self.accept_at.is_some_and(|at| at <= self.now()) {
                 self.accept();
             }
+            self.transient.begin_round();
             for token in mem::take(&mut self.ready) {
                 self.with_connection(token, Self::take_turn);
                 self.dispatch();
@@ -246,8 +247,8 @@ impl EventLoop {
         }
     }
 
-    /// Accepts a few connections. The others wait in the kernel until the next round, so that
-    /// handshakes cannot keep the loop from serving nodes.
+    /// Accepts some connections. The others wait in the kernel until the next round, so that a
+    /// flood cannot keep the loop from serving nodes.
     fn accept(&mut self) {
         self.update_authority();
         for _ in 0..limits::CLUSTER_ACCEPTS_PER_ROUND {
