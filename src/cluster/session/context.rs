@@ -12,7 +12,7 @@ use crate::domain::cluster::membership::{NodePeer, Refusal, RefusalReason};
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::Entry;
 use crate::domain::ids::{NodeName, Token};
-use crate::domain::time::{BootInstant, Millis};
+use crate::domain::time::{BootInstant, Millis, Now};
 use crate::limits;
 
 /// How far a node's writes may run ahead of its quota.
@@ -57,6 +57,8 @@ pub(super) struct Context {
     pub has_heartbeat: bool,
     /// How far the node's wall clock is ahead of the coordinator's.
     pub clock_offset_ms: i64,
+    /// The coordinator's clocks when `clock_offset_ms` was computed.
+    compared_at: Now,
     /// When the node last sent a message or was given a new interval.
     pub quiet_since: BootInstant,
     /// How long after `quiet_since` the session ends.
@@ -66,8 +68,9 @@ pub(super) struct Context {
 impl Context {
     pub fn new(coordinator: Coordinator, peer: NodePeer) -> Self {
         Self {
-            quiet_since: coordinator.session_platform().now().instant,
+            quiet_since: coordinator.now().instant,
             silence_limit: Millis(limits::CLUSTER_STALL_MAX_MS),
+            compared_at: Now::default(),
             coordinator,
             peer,
             messages: Vec::new(),
@@ -77,7 +80,7 @@ impl Context {
     }
 
     pub fn now(&self) -> BootInstant {
-        self.coordinator.session_platform().now().instant
+        self.coordinator.now().instant
     }
 
     pub fn token(&self) -> Token {
@@ -126,8 +129,18 @@ impl Context {
 
     pub fn set_node_clock(&mut self, wall_ms: u64) {
         let signed = |ms| i64::try_from(ms).unwrap_or(i64::MAX);
-        let own_ms = self.coordinator.session_platform().now().wall_ms;
-        self.clock_offset_ms = signed(wall_ms) - signed(own_ms);
+        self.compared_at = self.coordinator.now();
+        self.clock_offset_ms = signed(wall_ms) - signed(self.compared_at.wall_ms);
+    }
+
+    /// Corrects the node's clock offset if the coordinator's own clock was set.
+    pub fn follow_own_clock(&mut self) {
+        let now = self.coordinator.now();
+        let jump_ms = now.clock_jump_since(self.compared_at);
+        if jump_ms.unsigned_abs() >= limits::CLUSTER_CLOCK_STEP_MS {
+            self.clock_offset_ms = self.clock_offset_ms.saturating_sub(jump_ms);
+            self.compared_at = now;
+        }
     }
 
     /// Charges a write of `bytes` to the node's `quota`. The error is when the node may write again.

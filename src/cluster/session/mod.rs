@@ -121,6 +121,7 @@ impl Session {
 
     /// Does the work that is due, and returns when more is.
     fn advance(&mut self) -> Result<Option<BootInstant>, End> {
+        self.cx.follow_own_clock();
         let signals = self.cx.coordinator.node_signals(&self.cx.peer.name);
         if let Phase::Waiting(waiting) = &mut self.phase
             && let Some(active) = waiting.tick(&mut self.cx, &signals)?

@@ -24,6 +24,8 @@ pub struct FakePlatform {
 #[derive(Default)]
 struct Clock {
     now: BootInstant,
+    /// How far the wall clock has been set forward.
+    wall_jump: Millis,
     observers: Vec<Box<dyn Fn(BootInstant) + Send>>,
 }
 
@@ -52,6 +54,11 @@ impl FakePlatform {
         }
     }
 
+    /// Sets the wall clock forward by `jump`, and leaves the boot clock as it is.
+    pub fn jump_wall_clock(&self, jump: Millis) {
+        self.clock.lock().wall_jump.0 += jump.0;
+    }
+
     /// Calls `observer` with the time, now and whenever the clock advances. The clock is locked
     /// during the call.
     pub(super) fn observe(&self, observer: impl Fn(BootInstant) + Send + 'static) {
@@ -63,8 +70,8 @@ impl FakePlatform {
 
 impl Platform for FakePlatform {
     fn now(&self) -> Now {
-        let instant = self.clock.lock().now;
-        Now { instant, wall_ms: BOOT_WALL_MS.saturating_add(instant.0) }
+        let Clock { now: instant, wall_jump, .. } = *self.clock.lock();
+        Now { instant, wall_ms: (BOOT_WALL_MS + wall_jump.0).saturating_add(instant.0) }
     }
 
     fn random(&self) -> [u8; 16] {

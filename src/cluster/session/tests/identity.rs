@@ -1,7 +1,8 @@
-//! Approval, revocation, reboots and clones.
+//! Approval, enrollment, revocation, reboots and clones.
 
 use super::*;
-use crate::domain::cluster::membership::Challenge;
+use crate::cluster::coordinator::initialize;
+use crate::domain::cluster::membership::{Challenge, ClusterSettings};
 use crate::domain::status::ClusterConnection::{NameInUse, PendingApproval, Refused};
 
 fn challenge(fixture: &Fixture) -> Option<Challenge> {
@@ -22,6 +23,25 @@ fn pending_node_gets_nothing_and_learns_of_its_approval_at_once() {
     fixture.settle();
     assert_eq!(fixture.local().connections, [PendingApproval, Connected]);
     assert_eq!((fixture.local().snapshots.len(), fixture.device().dials), (1, 1));
+}
+
+#[test]
+fn enrollment_counts_only_once_the_node_has_stored_it() {
+    let mut fixture = Fixture::connected();
+    let at = |address: &str| ClusterSettings { addresses: vec![address.into()], heartbeat: None };
+    let revision = |fixture: &Fixture| fixture.memory.json::<u64>(&Key::Enrolled(node()));
+    fixture.local().is_disk_full = true;
+    initialize(&fixture.memory, &fixture.platform, at("a:1"), "id".into()).unwrap();
+    fixture.run_for(40);
+    assert_eq!(revision(&fixture), None);
+    fixture.local().is_disk_full = false;
+    fixture.run_for(30);
+    assert_eq!(revision(&fixture), Some(1));
+
+    fixture.memory.put(Entry::json(&Key::Settings, &at("b:1")));
+    fixture.settle();
+    assert_eq!(fixture.local().enrollment.as_ref().unwrap().addresses, ["b:1"]);
+    assert_eq!(fixture.device().dials, 1);
 }
 
 #[test]

@@ -138,8 +138,8 @@ fn retries_are_quick_while_the_lease_lives_and_then_back_off() {
 }
 
 #[test]
-fn heartbeat_shows_the_clock_offset_also_after_the_clock_is_set() {
-    let fixture = Fixture::new();
+fn heartbeat_shows_the_clock_offset_also_after_either_clock_is_set() {
+    let mut fixture = Fixture::new();
     let mut session = Session::new(fixture.coordinator.handle(), peer(0));
     let wall_ms = fixture.platform.now().wall_ms;
     let hello = Message::Hello(Default::default());
@@ -147,4 +147,13 @@ fn heartbeat_shows_the_clock_offset_also_after_the_clock_is_set() {
         session.tick(vec![Input::Message(message.encode())]);
         assert_eq!(fixture.heartbeat().unwrap().clock_offset_ms, offset);
     }
+    fixture.platform.jump_wall_clock(Millis(60_000));
+    session.tick(Vec::new());
+    assert_eq!(fixture.heartbeat().unwrap().clock_offset_ms, -60_000);
+
+    // A real node shares the coordinator's clock here, and must tell it of the same jump.
+    fixture = Fixture::connected();
+    fixture.platform.jump_wall_clock(Millis(60_000));
+    fixture.settle();
+    assert_eq!(fixture.heartbeat().unwrap().clock_offset_ms, 0);
 }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use serde_json::json;
 
 use super::{Input, Output, Session};
-use crate::cluster::Platform;
 use crate::cluster::coordinator::CoordinatorLoop;
 use crate::cluster::node::{Connection, Dialer, LocalNode, NodeIdentity, NodeLink, Reports};
 use crate::cluster::protocol::Message;
 use crate::cluster::store::{ClusterStore, ClusterStoreError};
+use crate::cluster::{Platform, pki};
 use crate::domain::cluster::assignment::{AssignmentSnapshot, Head, HeartbeatLease, digest};
 use crate::domain::cluster::coordination::Holder;
 use crate::domain::cluster::keys::Key;
@@ -44,6 +44,8 @@ struct Local {
     connections: Vec<ClusterConnection>,
     saved: Option<Vec<u8>>,
     saves: usize,
+    enrollment: Option<Enrollment>,
+    is_disk_full: bool,
 }
 
 impl LocalNode for Local {
@@ -72,11 +74,14 @@ impl LocalNode for Local {
     }
 
     fn enrollment_version(&mut self) -> EnrollmentVersion {
-        EnrollmentVersion::default()
+        self.enrollment.as_ref().map(|it| it.version.clone()).unwrap_or_default()
     }
 
-    fn save_enrollment(&mut self, _: &Enrollment) -> bool {
-        unreachable!("the cluster has no CA")
+    fn save_enrollment(&mut self, enrollment: &Enrollment) -> bool {
+        if !self.is_disk_full {
+            self.enrollment = Some(enrollment.clone());
+        }
+        !self.is_disk_full
     }
 
     fn open_stream(&mut self, _: String) {
@@ -126,7 +131,9 @@ fn node() -> NodeName {
 }
 
 fn peer(address: usize) -> NodePeer {
-    NodePeer { name: node(), key: Der(vec![1]), address: format!("192.0.2.{address}:1") }
+    static KEY: LazyLock<Der> =
+        LazyLock::new(|| pki::public_key(&pki::generate_key().unwrap()).unwrap());
+    NodePeer { name: node(), key: KEY.clone(), address: format!("192.0.2.{address}:1") }
 }
 
 fn report_key(id: &str) -> Key {
