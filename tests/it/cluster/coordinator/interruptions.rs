@@ -164,8 +164,9 @@ impl Platform for RealTime {
     }
 }
 
-fn kill_at_each_write_on(kind: StoreKind) {
-    let server = StoreServer::start(kind);
+/// Uses SQLite if there is no `server`.
+fn kill_at_each_write_on(server: Option<StoreServer>) {
+    let directory = tempfile::tempdir().unwrap();
     let platform: Arc<dyn Platform> = Arc::new(RealTime(FakePlatform::new(1)));
     let timing = ClusterTiming {
         service_ttl: Millis::seconds(2),
@@ -175,21 +176,33 @@ fn kill_at_each_write_on(kind: StoreKind) {
     };
     for scenario in [Scenario::apply(300), Scenario::set(), Scenario::run()] {
         interrupt_each_write(&scenario, Fault::Kill, || {
-            let prefix = format!("/{}", platform.token());
-            let store = store::connect(&StoreOptions { prefix, ..server.options() }).unwrap();
-            Cluster { store, platform: Arc::clone(&platform), timing, step: Millis(50) }
+            let name = platform.token().to_string();
+            let store = match &server {
+                Some(server) => {
+                    store::connect(&StoreOptions { prefix: format!("/{name}"), ..server.options() })
+                }
+                None => store::open_embedded(&directory.path().join(name), Arc::clone(&platform)),
+            };
+            let (store, platform) = (store.unwrap(), Arc::clone(&platform));
+            Cluster { store, platform, timing, step: Millis(50) }
         });
     }
 }
 
 #[test]
 #[ignore = "test.sh --full cluster-full"]
+fn requests_are_atomic_when_the_coordinator_is_killed_on_sqlite() {
+    kill_at_each_write_on(None);
+}
+
+#[test]
+#[ignore = "test.sh --full cluster-full"]
 fn requests_are_atomic_when_the_coordinator_is_killed_on_etcd() {
-    kill_at_each_write_on(StoreKind::Etcd);
+    kill_at_each_write_on(Some(StoreServer::start(StoreKind::Etcd)));
 }
 
 #[test]
 #[ignore = "test.sh --full cluster-full"]
 fn requests_are_atomic_when_the_coordinator_is_killed_on_redis() {
-    kill_at_each_write_on(StoreKind::Redis);
+    kill_at_each_write_on(Some(StoreServer::start(StoreKind::Redis)));
 }
