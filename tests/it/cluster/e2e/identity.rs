@@ -8,8 +8,8 @@ use bargee::domain::cluster::timing::ClusterTiming;
 use serde_json::json;
 
 use super::harness::{
-    RUNNING, STEADY, TestCluster, assert_untouched, cut_power, enrollment, fingerprint, until,
-    within,
+    RUNNING, STEADY, TestCluster, assert_untouched, cut_power, enrollment, fingerprint, service,
+    until, within,
 };
 use crate::support::agent::Agent;
 use crate::support::link::Link;
@@ -101,4 +101,29 @@ fn ca_rotation_waits_for_an_offline_node_and_touches_no_container() {
         coordinator.assert_reaches(node, workload);
         assert_untouched(node, &before);
     }
+}
+
+#[test]
+#[ignore = "test.sh --full cluster-full"]
+fn node_waits_for_approval_and_joins_again_after_a_forced_rotation() {
+    let cluster = TestCluster::start(STEADY);
+    let (coordinator, mut node) = (cluster.coordinator(), cluster.agent("node"));
+    node.start();
+    coordinator.deploy_to_cluster(&[service("web", &node)]);
+    node.ok(&["join", &cluster.token(&coordinator, &["--approve", "--name", node.node()])]);
+    coordinator.until_node(&node, NodeState::PendingApproval);
+    node.until_condition("NodePendingApproval", true);
+    assert!(node.containers().is_empty());
+    coordinator.ok(&["node", "approve", node.node()]);
+    coordinator.until_instance("web", RUNNING);
+    let before = fingerprint(&node);
+
+    node.kill9();
+    coordinator.ok(&["cluster", "rotate-ca"]);
+    coordinator.ok(&["cluster", "rotate-ca", "--force"]);
+    node.start();
+    node.until_condition("CoordinatorUnreachable", true);
+    node.ok(&["join", &cluster.token(&coordinator, &[])]);
+    coordinator.assert_reaches(&node, "other");
+    assert_untouched(&node, &before);
 }
