@@ -165,7 +165,7 @@ impl Shared {
             return;
         }
         if changed.iter().any(Trust::depends_on) {
-            Arc::make_mut(&mut state.trust).learn(&state.view);
+            Arc::make_mut(&mut state.trust).learn(&state.view, &changed);
             state.is_trust_due = true;
         }
         self.nodes.lock().observe(&state.view, &changed);

@@ -1,7 +1,7 @@
 //! What a coordinator remembers about its cluster apart from the cluster store. With it, the
 //! coordinator notices a store that was wiped or restored, and puts back what must never be lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,8 @@ pub struct Trust {
     settings: ClusterSettings,
     /// The names of the removed nodes, by the fingerprints of their keys.
     revoked: BTreeMap<String, NodeName>,
+    /// The names of the nodes that were approved and have not been removed.
+    names: BTreeSet<NodeName>,
     /// The ID in the store's `meta` key when `revision` was seen.
     cluster: Option<Token>,
     /// The highest revision of `apply/head`.
@@ -50,14 +52,19 @@ impl Trust {
         self.revoked.contains_key(key)
     }
 
+    /// Returns true if a node has this name, even if the store no longer lists it.
+    pub fn has_node(&self, name: &NodeName) -> bool {
+        self.names.contains(name)
+    }
+
     /// Returns true if the store has the CA of another cluster.
     pub fn is_foreign(&self, view: &ClusterView) -> bool {
         let both = self.authority.as_ref().zip(view.authority());
         both.is_some_and(|(known, stored)| known.id != stored.id)
     }
 
-    /// Adds what is new in `view`, and forgets nothing that the store has lost.
-    pub fn learn(&mut self, view: &ClusterView) {
+    /// Adds what is new in `view` after the keys `changed`, and forgets nothing that it has lost.
+    pub fn learn(&mut self, view: &ClusterView, changed: &BTreeSet<Key>) {
         if self.is_foreign(view) {
             return;
         }
@@ -72,7 +79,15 @@ impl Trust {
             if !self.is_revoked(key)
                 && let Ok(name) = serde_json::from_slice(value)
             {
+                self.names.remove(&name);
                 self.revoked.insert(key.to_owned(), name);
+            }
+        }
+        for key in changed {
+            if let Key::Member(name) = key
+                && view.member(name).is_some_and(|it| it.approved && !self.is_revoked(&it.key))
+            {
+                self.names.insert(name.clone());
             }
         }
         if !self.has_lost(view) {

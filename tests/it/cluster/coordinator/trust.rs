@@ -107,6 +107,9 @@ fn wiped_store_gets_the_ca_and_revocations_back_from_the_data_directory() {
 
     let a = cluster.start_with_cache("a", directory.path());
     assert!(is_unconfirmed(&a));
+    let token = a.token(|_| {});
+    assert_eq!(a.join(&token, &device("kept")), Err(NameReserved));
+    assert!(a.join(&token, &device("removed")).is_ok());
     let b = cluster.start("b");
     assert_eq!(b.handle.authority(), authority);
     assert_eq!(b.token(|_| {}).addresses, ["fleet:7443"]);
