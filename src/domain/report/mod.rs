@@ -32,16 +32,16 @@ pub struct Heartbeat {
     /// stored heartbeat has this token.
     pub token: Token,
     /// How long the lease lasts without a renewal.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "details::is_default")]
     pub ttl: Millis,
     /// The registered address of the coordinator that holds the node's connection.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "details::is_default")]
     pub coordinator: String,
     /// The IP address and port from which the node connected.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "details::is_default")]
     pub address: String,
     /// How far the node's wall clock is ahead of the coordinator's.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "details::is_default")]
     pub clock_offset_ms: i64,
 }
 

@@ -105,7 +105,8 @@ fn cluster_keys_and_values_round_trip() {
             Key::InstanceReport(..) => reencode::<InstanceReport>(value),
             other => panic!("{other:?} is not in the fixture"),
         };
-        assert_eq!(actual, value, "{text}");
+        // Nodes no longer advertise an API address.
+        assert_eq!(actual, value.replace(r#""api":null,"#, ""), "{text}");
     }
 }
 
