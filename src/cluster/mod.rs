@@ -1,4 +1,4 @@
-//! Cluster mode: the node and coordinator roles, the connection between them, and the cluster store.
+//! Cluster mode: the node and coordinator roles, their connection, and the cluster store.
 //! The stored values are in `domain::cluster` and `domain::report`, and the decisions in
 //! `domain::coordinator` and `domain::sources::cluster`.
 //!

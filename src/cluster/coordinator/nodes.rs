@@ -132,7 +132,7 @@ impl Coordinator {
     }
 
     /// Charges a write to `node`, at a `cost` in the time that its quota needs to pay for it. If
-    /// the node owes more than `credit` already, charges nothing and returns when it no longer does.
+    /// the node owes more than `credit` already, charges nothing and returns when to try again.
     pub(crate) fn charge(
         &self,
         node: &NodeName,

@@ -236,7 +236,10 @@ mod tests {
             r#"{"t":"reportsRejected","cause":null}"#,
             r#"{"t":"listAssignments"}"#,
             r#"{"t":"inventory","hashes":[1],"isLast":true}"#,
-            r#"{"t":"update","put":[{"key":"k","index":0,"bytes":"ÿ"}],"remove":[1],"isLast":true}"#,
+            concat!(
+                r#"{"t":"update","put":[{"key":"k","index":0,"bytes":"ÿ"}],"remove":[1],"#,
+                r#""isLast":true}"#,
+            ),
             r#"{"t":"ack","count":1}"#,
         ];
         for json in messages {

@@ -143,7 +143,7 @@ impl Context {
         }
     }
 
-    /// Charges a write of `bytes` to the node's `quota`. The error is when the node may write again.
+    /// Charges a write of `bytes` to the node's `quota`. The error is when to try again.
     pub fn charge_write(&self, bytes: usize, quota: usize) -> Result<(), BootInstant> {
         let bytes = bytes.max(limits::CLUSTER_QUOTA_MIN_BYTES) as u64;
         let cost = Millis((bytes * limits::CLUSTER_QUOTA_PERIOD_MS).div_ceil(quota as u64));

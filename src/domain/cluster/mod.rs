@@ -1,9 +1,9 @@
 //! The keys and values of the cluster store, which nodes and coordinators share.
 //!
 //! Three kinds of writers share the cluster store, and each owns its keys: coordinators write the
-//! [`desired`] state, the leader writes each node's [`assignment`]s, and a node's session writes its
-//! [`report`](super::report)s. Every value is JSON. Readers ignore unknown fields, so that versions
-//! can be mixed.
+//! [`desired`] state, the leader writes each node's [`assignment`]s, and a node's session writes
+//! its [`report`](super::report)s. Every value is JSON. Readers ignore unknown fields, so that
+//! versions can be mixed.
 
 pub mod assignment;
 pub mod coordination;

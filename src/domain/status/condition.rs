@@ -42,7 +42,7 @@ pub enum ConditionType {
     ImageGcFailed,
     /// The node cannot reach a coordinator of its cluster.
     CoordinatorUnreachable,
-    /// The node's coordinator cannot use the cluster store, or the store rejects the node's reports.
+    /// The node's coordinator cannot use the cluster store, or the store rejects its reports.
     ClusterStoreUnavailable,
     /// The agent is set up to be a node of a cluster, but has not joined it.
     ClusterNotJoined,

@@ -1,7 +1,7 @@
 //! Simulates a cluster on one in-memory cluster store: two coordinators, and three devices of the
 //! single-node simulator that each run the node role.
 //!
-//! Everything runs on one thread. Coordinators and their sessions make blocking calls to the cluster
+//! Everything runs on one thread. Coordinators and their sessions make blocking calls to the
 //! store, so they are interleaved by running the rest of the cluster from inside such a call. Doing
 //! that for a long time simulates a paused thread.
 
@@ -35,8 +35,8 @@ const COORDINATORS: usize = 2;
 /// The number of steps to simulate when `BARGEE_SIM_STEPS` is not set.
 const DEFAULT_STEPS: u64 = 11_000;
 
-/// How long a cluster may need after its last fault began: the fault lasts up to 100 s, a watch that
-/// has died silently is noticed after a minute, and a node retries after another minute.
+/// How long a cluster may need after its last fault began: the fault lasts up to 100 s, a silent
+/// watch is noticed after a minute, and a node retries after another minute.
 const RECOVERY_MS: u64 = 240_000;
 
 /// The options of one simulation run, most of which are derived from its seed.
