@@ -3706,6 +3706,24 @@ components:
         - key
         - uid
         - revision
+    ClusterCa:
+      description: The certificate authority of a cluster.
+      type: object
+      properties:
+        fingerprint:
+          description: The SHA-256 of the CA's certificate, in hex.
+          type: string
+        nextFingerprint:
+          description: The fingerprint of the new CA. Omitted unless a rotation is in progress.
+          type: string
+        waitingFor:
+          description: The nodes that do not have the new CA yet.
+          type: array
+          items:
+            type: string
+      additionalProperties: false
+      required:
+        - fingerprint
     ClusterCondition:
       description: A problem of a cluster or of one of its nodes.
       type: object
@@ -3723,6 +3741,27 @@ components:
       required:
         - type
         - message
+    ClusterConfirmation:
+      description: The effects of `bargee cluster confirm`.
+      type: object
+      properties:
+        claims:
+          description: The workloads that nodes claim to run without an assignment.
+          type: array
+          items:
+            $ref: "#/components/schemas/NodeClaim"
+        message:
+          description: A one-sentence summary.
+          type: string
+        warnings:
+          description: Risks that the operator should know of, such as nodes whose claims are unknown.
+          type: array
+          items:
+            type: string
+      additionalProperties: false
+      required:
+        - message
+        - claims
     ClusterExport:
       description: The desired state of a cluster, in a form that can be deployed again.
       type: object
@@ -3737,6 +3776,15 @@ components:
       description: The state of a cluster, as one coordinator sees it.
       type: object
       properties:
+        addresses:
+          description: The public addresses to which nodes connect.
+          type: array
+          items:
+            type: string
+        ca:
+          description: The cluster's CA. Omitted before `bargee cluster init`.
+          allOf:
+            - $ref: "#/components/schemas/ClusterCa"
         conditions:
           description: Problems of the cluster and of its nodes that need the operator's attention.
           type: array
@@ -3747,6 +3795,11 @@ components:
           type: array
           items:
             type: string
+        heartbeat:
+          description: >-
+            The heartbeat interval of nodes that have no setting of their own, such as
+            `30s`.
+          type: string
         id:
           description: The cluster's random ID, which changes if the cluster store is wiped.
           type: string
@@ -3800,6 +3853,7 @@ components:
         - id
         - identifier
         - store
+        - heartbeat
         - coordinators
         - revision
         - nodes
@@ -3843,22 +3897,33 @@ components:
           type: string
       additionalProperties: false
     ClusterMembership:
-      description: An agent's roles in its cluster, and its connection to the cluster store.
+      description: An agent's roles in its cluster, and whether they are connected.
       type: object
       properties:
+        addresses:
+          description: The cluster's addresses, as the node knows them.
+          type: array
+          items:
+            type: string
         connected:
-          description: Whether each of the agent's roles is connected to the cluster store.
+          description: >-
+            Whether the node is connected to a coordinator, and the coordinator to its
+            store.
           type: boolean
         error:
-          description: Why the agent is not connected to the cluster store.
+          description: Why the agent is not connected.
           type: string
         identifier:
-          description: >-
-            The SHA-256 of the cluster store's address and key prefix, which cluster
-            containers carry as a label.
+          description: The value of the cluster label on the containers of the cluster's workloads.
           type: string
         leader:
           description: Whether the agent is the coordinator that currently leads the cluster.
+          type: boolean
+        node:
+          description: The node's name in the cluster. Omitted until the node has joined.
+          type: string
+        pendingApproval:
+          description: Whether the node waits for `bargee node approve`.
           type: boolean
         roles:
           description: >-
@@ -3868,12 +3933,13 @@ components:
           items:
             $ref: "#/components/schemas/ClusterRole"
         store:
-          description: The URL of the cluster store, without credentials.
+          description: >-
+            The URL of a coordinator's store without credentials, or `embedded`. Omitted on
+            a node.
           type: string
       additionalProperties: false
       required:
         - roles
-        - store
         - identifier
         - connected
     ClusterNode:
@@ -3883,9 +3949,7 @@ components:
       type: object
       properties:
         address:
-          description: >-
-            The node's advertised API address. Without one, `logs` and `exec` cannot reach
-            the node.
+          description: The IP address and port from which the node is connected.
           type: string
         architecture:
           description: The node's CPU architecture, such as `arm64`.
@@ -3893,16 +3957,30 @@ components:
         bypass:
           description: "Whether the node is cordoned: it gets no new instances and keeps those it has."
           type: boolean
+        clockOffsetMs:
+          description: >-
+            How far the node's clock is ahead of its coordinator's, in milliseconds.
+            Negative if it is behind, and omitted if the difference is less than 30 seconds.
+          type: integer
+          format: int64
         conditions:
           description: The node's active conditions.
           type: array
           items:
             $ref: "#/components/schemas/ClusterCondition"
+        coordinator:
+          description: The address of the coordinator that holds the node's connection.
+          type: string
         draining:
           description: Whether the node's replicas are moved to other nodes.
           type: boolean
         engine:
           description: The node's container engine, such as `docker`.
+          type: string
+        heartbeat:
+          description: >-
+            The interval between the node's heartbeats, such as `2m`, if it differs from
+            the cluster's.
           type: string
         instances:
           description: Number of instances that are assigned to the node or are being removed from it.
@@ -3914,6 +3992,21 @@ components:
           type: object
           additionalProperties:
             type: string
+        lastSeenAt:
+          description: >-
+            When the node was last heard from, in Unix milliseconds. Omitted if this
+            coordinator does not know. A node that has a lease was then heard from within the last
+            `leaseMs`.
+          type: integer
+          format: uint64
+          minimum: 0
+        leaseMs:
+          description: >-
+            How long the node's lease lasts after each heartbeat, in milliseconds. Omitted
+            if the node has no lease.
+          type: integer
+          format: uint64
+          minimum: 0
         name:
           description: The node's name.
           type: string
@@ -3940,6 +4033,19 @@ components:
         - state
         - resources
         - instances
+    ClusterPatch:
+      description: A change to a cluster's settings. A field that is omitted keeps its value.
+      type: object
+      properties:
+        addresses:
+          description: All public addresses to which nodes connect, each as `host` or `host:port`.
+          type: array
+          items:
+            type: string
+        heartbeat:
+          description: The heartbeat interval of nodes that have no setting of their own, such as `2m`.
+          type: string
+      additionalProperties: false
     ClusterResources:
       description: The CPU and memory capacity of a node or pool, and how much of it is reserved.
       type: object
@@ -4163,9 +4269,13 @@ components:
         - `InsufficientCpu`: There are too few CPUs to give the workloads with `cpuBind` their exclusive CPUs.
         - `DiskPressure`: The file system that holds the engine's images has reached `imageGc.highThresholdPercent`.
         - `ImageGcFailed`: Image garbage collection could not free enough disk space.
-        - `ClusterStoreUnavailable`: The cluster store is unreachable, denies this node access, or rejects its requests.
+        - `CoordinatorUnreachable`: The node cannot reach a coordinator of its cluster.
+        - `ClusterStoreUnavailable`: The node's coordinator cannot use the cluster store, or the store rejects its reports.
+        - `ClusterNotJoined`: The agent is set up to be a node of a cluster, but has not joined it.
         - `ClusterStoreChanged`: The cluster store was wiped, restored or replaced, so the node ignores its assignments.
-        - `NodeNameInUse`: Another agent in the cluster has this node's name.
+        - `NodeNameInUse`: Another machine with this node's identity is connected to the cluster.
+        - `NodePendingApproval`: The node receives nothing from its cluster until an operator approves it.
+        - `NodeRefused`: The cluster refuses the node, usually because an operator has removed it.
         - `ControllerUnavailable`: The ioFog Controller is unreachable, is not trusted, or sends unusable responses.
         - `ControllerUnauthorized`: The ioFog Controller rejects the node's credential.
         - `MicroservicesRejected`: Some of the ioFog Controller's microservices are invalid or conflict with other workloads.
@@ -4186,9 +4296,13 @@ components:
         - InsufficientCpu
         - DiskPressure
         - ImageGcFailed
+        - CoordinatorUnreachable
         - ClusterStoreUnavailable
+        - ClusterNotJoined
         - ClusterStoreChanged
         - NodeNameInUse
+        - NodePendingApproval
+        - NodeRefused
         - ControllerUnavailable
         - ControllerUnauthorized
         - MicroservicesRejected
@@ -4271,6 +4385,20 @@ components:
       additionalProperties: false
       required:
         - state
+    CreatedJoinToken:
+      description: A new join token. The API returns the token only once.
+      type: object
+      properties:
+        id:
+          description: The ID by which the token is listed and removed.
+          type: string
+        token:
+          description: The argument of `bargee join`.
+          type: string
+      additionalProperties: false
+      required:
+        - id
+        - token
     Dependency:
       description: One dependency of a workload, with its current state.
       type: object
@@ -4473,8 +4601,8 @@ components:
         details:
           description: >-
             All validation errors of the manifests, all workloads that match an ambiguous
-            name, the progress of the recovery, why a request to the ioFog Controller failed,
-            or the rejected microservice that a name refers to.
+            name, the progress of the recovery, why a join or a request to the ioFog
+            Controller failed, or the rejected microservice that a name refers to.
           anyOf:
             - type: array
               items:
@@ -4484,6 +4612,7 @@ components:
                 $ref: "#/components/schemas/NameMatch"
             - $ref: "#/components/schemas/RecoveryProgress"
             - $ref: "#/components/schemas/ControllerFailure"
+            - $ref: "#/components/schemas/JoinFailure"
             - $ref: "#/components/schemas/RejectedMicroservice"
         message:
           description: Human-readable error message.
@@ -4769,6 +4898,18 @@ components:
         - tags
         - size
         - usedBy
+    InitBody:
+      description: The body of a request to create a cluster.
+      type: object
+      properties:
+        addresses:
+          description: The addresses at which nodes reach the cluster, each as `host:port`.
+          type: array
+          items:
+            type: string
+      additionalProperties: false
+      required:
+        - addresses
     ItemState:
       description: The state of the latest download of a model or a knowledge base.
       type: string
@@ -4777,6 +4918,136 @@ components:
         - Pulling
         - Ready
         - Failed
+    JoinBody:
+      description: The body of a request to join a cluster.
+      type: object
+      properties:
+        token:
+          description: The join token.
+          type: string
+      additionalProperties: false
+      required:
+        - token
+    JoinErrorReason:
+      description: |-
+        Why a join failed.
+
+        - `InvalidToken`: The text is not a join token, or is incomplete.
+        - `UnknownToken`: The cluster does not know the token.
+        - `TokenExpired`: The token has expired.
+        - `TokenUsed`: The token has no uses left.
+        - `WrongCa`: The server at the token's address does not have the CA that the token names.
+        - `NameTaken`: Another device has the name.
+        - `NameReserved`: The name has settings or appears in a placement, and the token was not made for it.
+        - `OtherCluster`: The device is in another cluster.
+        - `Unreachable`: No coordinator could be reached.
+        - `Unavailable`: The coordinator cannot serve the request at the moment.
+        - `Other`: The coordinator refused the join for another reason.
+      type: string
+      enum:
+        - InvalidToken
+        - UnknownToken
+        - TokenExpired
+        - TokenUsed
+        - WrongCa
+        - NameTaken
+        - NameReserved
+        - OtherCluster
+        - Unreachable
+        - Unavailable
+        - Other
+    JoinFailure:
+      description: The details of the error response to a join.
+      type: object
+      properties:
+        joinError:
+          description: Why the device has not joined.
+          allOf:
+            - $ref: "#/components/schemas/JoinErrorReason"
+      additionalProperties: false
+      required:
+        - joinError
+    JoinTokenBody:
+      description: What a new join token allows.
+      type: object
+      properties:
+        approve:
+          description: Whether a joining node receives nothing until it is approved.
+          type: boolean
+        labels:
+          description: The labels that a joining node gets.
+          type: object
+          additionalProperties:
+            type: string
+        name:
+          description: >-
+            The name that the joining node gets. Required if the cluster already has
+            settings or workloads for that name.
+          type: string
+        pool:
+          description: The pool that a joining node is put in.
+          type: string
+        ttl:
+          description: How long the token is valid, such as `30d`. The default is `24h`.
+          type: string
+        uses:
+          description: How many nodes may join with the token. The default is 1.
+          type: integer
+          format: uint32
+          minimum: 0
+      additionalProperties: false
+    JoinTokenInfo:
+      description: A join token, without its secret.
+      type: object
+      properties:
+        approve:
+          description: Whether a joining node receives nothing until it is approved.
+          type: boolean
+        expiresAt:
+          description: When the token expires, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        id:
+          description: The token's ID.
+          type: string
+        labels:
+          description: The labels that a joining node gets.
+          type: object
+          additionalProperties:
+            type: string
+        name:
+          description: The name that the joining node gets.
+          type: string
+        pool:
+          description: The pool that a joining node is put in.
+          type: string
+        state:
+          description: Whether a node can join with the token.
+          allOf:
+            - $ref: "#/components/schemas/JoinTokenState"
+        usesLeft:
+          description: How many more nodes may join with the token.
+          type: integer
+          format: uint32
+          minimum: 0
+      additionalProperties: false
+      required:
+        - id
+        - state
+        - expiresAt
+        - usesLeft
+    JoinTokenState:
+      description: |-
+        Whether a node can join with a token.
+
+        - `CaRetired`: The token was created before a rotation of the cluster's CA.
+      type: string
+      enum:
+        - Usable
+        - Used
+        - Expired
+        - CaRetired
     JournalCounts:
       description: The number of entries in the journal of unfinished container operations.
       type: object
@@ -4997,12 +5268,36 @@ components:
       required:
         - uid
         - key
-    NodePatch:
-      description: >-
-        A change to a node's labels, pool or test flag. A field that is omitted keeps
-        its value.
+    NodeClaim:
+      description: A workload that a node claims to run without an assignment.
       type: object
       properties:
+        honored:
+          description: True if the node is preferred when the workload is placed.
+          type: boolean
+        key:
+          description: The workload's `application/name`.
+          type: string
+        message:
+          description: Why the claim is not honored.
+          type: string
+        node:
+          description: The node's name.
+          type: string
+      additionalProperties: false
+      required:
+        - node
+        - key
+        - honored
+    NodePatch:
+      description: A change to a node's settings. A field that is omitted keeps its value.
+      type: object
+      properties:
+        heartbeat:
+          description: >-
+            The interval between the node's heartbeats, such as `2m`. An empty string
+            returns it to the cluster's.
+          type: string
         labels:
           description: The labels to set. A `null` value removes the label.
           type: object
@@ -5060,12 +5355,17 @@ components:
         - differences
         - fixed
     NodeState:
-      description: Whether a node of a cluster is up.
+      description: >-
+        Whether a node of a cluster is up. An `OutOfSync` node is connected, but has
+        not applied the latest change to its assignments. A `PendingApproval` node receives
+        nothing.
       type: string
       enum:
         - Up
+        - OutOfSync
         - Down
         - NeverConnected
+        - PendingApproval
     NodeUsage:
       description: Limits and reservations summed over all workloads.
       type: object
@@ -5634,6 +5934,30 @@ components:
         - STOPPING
         - STOPPED
         - UNKNOWN
+    SetupResult:
+      description: The result of creating, restoring, joining or leaving a cluster.
+      type: object
+      properties:
+        message:
+          description: What was done, for people.
+          type: string
+        needsApproval:
+          description: Whether the node receives nothing until `bargee node approve`.
+          type: boolean
+        needsConfirm:
+          description: Whether the restored cluster waits for `bargee cluster confirm`.
+          type: boolean
+        node:
+          description: The device's name in the cluster. Only a join sets it.
+          type: string
+        restarts:
+          description: >-
+            Whether the agent restarts now, to take up its new roles. Containers keep
+            running.
+          type: boolean
+      additionalProperties: false
+      required:
+        - message
     StackSample:
       description: One stack trace observed on one of the agent's threads.
       type: object
@@ -5686,7 +6010,7 @@ components:
       type: object
       properties:
         cluster:
-          description: The agent's roles in a cluster. Omitted unless `cluster.store` is configured.
+          description: The agent's roles in a cluster. Omitted for a standalone agent.
           allOf:
             - $ref: "#/components/schemas/ClusterMembership"
         conditions:
