@@ -1,8 +1,7 @@
 //! Stores a node's private key and its enrollment in `{dataDir}/cluster/node/identity.json`.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
@@ -140,10 +139,7 @@ impl IdentityFile {
             if json.len() as u64 > CLUSTER_IDENTITY_FILE_BYTES {
                 return Err(ErrorKind::FileTooLarge.into());
             }
-            if stored.is_none() {
-                DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-                self.sync_ancestors()?;
-            }
+            atomic_file::create_private_directory(&self.directory)?;
             atomic_file::replace(&path, 0o600, &mut |out| out.write_all(&json))
         };
         write().map_err(|error| failed_to("write", &path, &error))?;

@@ -26,20 +26,8 @@ impl HeldLease {
         value: Value,
         ttl: Millis,
     ) -> StoreResult<Option<Self>> {
-        Self::acquire_if(store, platform, &[], expected, value, ttl)
-    }
-
-    /// Like [`Self::acquire`], but also returns `None` unless the store holds all `conditions`.
-    pub fn acquire_if(
-        store: &dyn ClusterStore,
-        platform: &dyn Platform,
-        conditions: &[Entry],
-        expected: &Entry,
-        value: Value,
-        ttl: Millis,
-    ) -> StoreResult<Option<Self>> {
         let sent_at = platform.now().instant;
-        let lease = store.acquire_if(conditions, expected, value, ttl)?;
+        let lease = store.acquire(expected, value, ttl)?;
         Ok(lease.map(|lease| Self::renewed(lease, sent_at)))
     }
 

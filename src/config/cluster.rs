@@ -1,16 +1,17 @@
 //! The settings of cluster mode. `bargee cluster init` and `bargee join` need none of them.
 
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::values::{self, absolute_path, optional, or_none};
+use super::values::{absolute_path, optional, or_none};
 use super::{ConfigBuilder, Entry, Setting};
 use crate::limits::{STREAM_DRAIN_DEFAULT_MS, STREAM_DRAIN_MAX_MS};
+use crate::util::address::split_address;
 use crate::util::duration::{format_ms, parse_ms};
 use crate::util::feature::Feature;
 use crate::util::store_url::{StoreUrl, check_prefix};
-use crate::util::text::{digits, must_be};
+use crate::util::text::must_be;
 use crate::yaml::field::Field;
 
 /// The key of the agent's roles, which the configuration file may give as a list.
@@ -274,14 +275,4 @@ fn drain_timeout(text: &str) -> Result<Duration, String> {
     let ms = parse_ms(text).filter(|ms| *ms <= STREAM_DRAIN_MAX_MS);
     let expected = format!("a duration such as 30s, at most {}", format_ms(STREAM_DRAIN_MAX_MS));
     ms.map(Duration::from_millis).ok_or_else(|| must_be(&expected, text))
-}
-
-/// Splits `host:port`, or returns `None` if other machines cannot connect to that.
-fn split_address(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let is_valid = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-        Some(ip) => ip.parse::<Ipv6Addr>().is_ok_and(|ip| !ip.is_unspecified()),
-        None => values::node(host).is_ok() && host != "0.0.0.0",
-    };
-    Some((host, digits::<u16>(port).filter(|port| is_valid && *port != 0)?))
 }

@@ -2,9 +2,9 @@
 //! new content, even after a power cut.
 
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// Atomically replaces the file at `path` with whatever `fill` writes to the buffered writer it is
@@ -38,6 +38,13 @@ pub fn replace(
 /// one.
 pub fn remove_leftover(path: &Path) -> io::Result<()> {
     remove_if_exists(&temporary_path(path)?)
+}
+
+/// Durably creates `directory` and its missing parents with mode 0700, unless it exists.
+pub fn create_private_directory(directory: &Path) -> io::Result<()> {
+    let missing = directory.ancestors().position(Path::exists).unwrap_or(0);
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    directory.ancestors().skip(1).take(missing).try_for_each(sync_directory)
 }
 
 /// Syncs `directory` to disk, so that the creation, renaming and removal of its entries survive a

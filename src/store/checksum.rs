@@ -3,6 +3,8 @@
 
 use sha2::{Digest, Sha256};
 
+use crate::util::text::hex;
+
 /// Length of a checksum in hex digits.
 pub const DIGITS: usize = 32;
 
@@ -31,11 +33,6 @@ impl Checksum {
     pub fn finish(self) -> String {
         hex(&self.0.finalize()[..DIGITS / 2])
     }
-}
-
-/// Encodes `bytes` as lowercase hex.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 //! separate file.
 
 use crate::domain::ids::StoreId;
+use crate::util::text::hex;
 
-use super::checksum::{Checksum, DIGITS, hex};
+use super::checksum::{Checksum, DIGITS};
 
 /// The random ID of a store, as 32 hex digits. The store ID in container labels is a hash of it.
 #[derive(Clone, PartialEq, Eq, Debug)]

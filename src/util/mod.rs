@@ -1,5 +1,6 @@
 //! Small pure helpers for text and units, shared by all other modules.
 
+pub(crate) mod address;
 pub mod dotenv;
 pub(crate) mod duration;
 pub mod feature;

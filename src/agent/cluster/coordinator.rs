@@ -1,10 +1,9 @@
 //! Finds the store, the port and the address of the coordinator role, from the configuration and
 //! from what `bargee cluster init` has left in `{dataDir}/cluster/coordinator`.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -16,6 +15,7 @@ use crate::config::{ClusterConfig, ClusterRoles, Config};
 use crate::domain::cluster::membership::ClusterSettings;
 use crate::limits;
 use crate::os::{atomic_file, open, tcp, tls};
+use crate::util::address::split_address;
 
 /// The choices of `bargee cluster init` or `restore`. With the default `cluster.roles`, the
 /// existence of this file makes the agent a coordinator.
@@ -74,10 +74,7 @@ fn directory(config: &Config) -> PathBuf {
 /// Creates the coordinator's directory if it is missing, and returns its path.
 pub fn create_directory(config: &Config) -> io::Result<PathBuf> {
     let directory = directory(config);
-    if !directory.exists() {
-        DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        directory.ancestors().skip(1).take(2).try_for_each(atomic_file::sync_directory)?;
-    }
+    atomic_file::create_private_directory(&directory)?;
     Ok(directory)
 }
 
@@ -130,7 +127,7 @@ pub fn store_options(cluster: &ClusterConfig) -> Result<Option<StoreOptions>, Co
 
 /// Returns the port of the cluster's first public address.
 pub fn public_port(settings: &ClusterSettings) -> Option<u16> {
-    settings.addresses.first()?.rsplit_once(':')?.1.parse().ok()
+    Some(split_address(settings.addresses.first()?)?.1)
 }
 
 /// Returns the port on which the coordinator accepts nodes.

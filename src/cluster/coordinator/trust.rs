@@ -1,9 +1,8 @@
 //! Keeps a coordinator's [`Trust`] in its data directory, repairs a cluster store that has lost
 //! data, and ends CA rotations.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -63,10 +62,7 @@ pub(super) fn save(shared: &Shared) {
 }
 
 fn write(directory: &Path, trust: &Trust) -> io::Result<()> {
-    if !directory.exists() {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        directory.ancestors().skip(1).take(2).try_for_each(atomic_file::sync_directory)?;
-    }
+    atomic_file::create_private_directory(directory)?;
     atomic_file::replace(&directory.join(FILE_NAME), 0o600, &mut |out| {
         out.write_all(&encode(trust))
     })

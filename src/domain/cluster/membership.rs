@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::Ipv6Addr;
 use std::str::FromStr;
 
 use base64::Engine;
@@ -13,7 +12,8 @@ use sha2::{Digest, Sha256};
 use crate::domain::ids::{DnsLabel, NodeName, Token};
 use crate::domain::time::Millis;
 use crate::limits;
-use crate::util::text::{digits, hex, quoted};
+use crate::util::address::split_address;
+use crate::util::text::{hex, quoted};
 
 /// A certificate, a public key (SubjectPublicKeyInfo) or a private key (PKCS #8) in DER. It is
 /// serialized in Base64, and the `Debug` output has only its fingerprint.
@@ -103,20 +103,14 @@ pub struct ClusterSettings {
 /// Validates an address to which nodes connect, and returns it as `host:port`. The port is
 /// optional. The error states the violated rule.
 pub fn parse_address(text: &str) -> Result<String, &'static str> {
-    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
-        Some((host, port)) => (host, digits::<u16>(port).filter(|port| *port > 0)),
-        None => (text, Some(limits::CLUSTER_DEFAULT_PORT)),
-    };
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let is_valid = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-        Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
-        None => (1..=253).contains(&host.len()) && host.bytes().all(is_plain),
-    };
-    if matches!(host, "0.0.0.0" | "[::]") {
+    let has_port = text.contains(':') && !text.ends_with(']');
+    let address =
+        if has_port { text.to_owned() } else { format!("{text}:{}", limits::CLUSTER_DEFAULT_PORT) };
+    if matches!(address.rsplit_once(':'), Some(("0.0.0.0" | "[::]", _))) {
         return Err("must be an address at which nodes can reach a coordinator, not a wildcard");
     }
-    let port = port.filter(|_| is_valid);
-    port.map(|port| format!("{host}:{port}"))
+    split_address(&address)
+        .map(|(host, port)| format!("{host}:{port}"))
         .ok_or("must be HOST or HOST:PORT, such as fleet.example.com:7443 or [2001:db8::1]:7443")
 }
 

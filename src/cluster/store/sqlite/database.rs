@@ -1,8 +1,8 @@
 //! The SQLite file of the embedded store.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::Duration;
 
@@ -126,10 +126,9 @@ impl Database {
 
 fn create(path: &Path) -> io::Result<()> {
     let directory = path.parent().unwrap_or(Path::new("/"));
-    let existing = directory.ancestors().position(Path::exists).unwrap_or(0);
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    atomic_file::create_private_directory(directory)?;
     File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    directory.ancestors().take(existing + 1).try_for_each(atomic_file::sync_directory)
+    atomic_file::sync_directory(directory)
 }
 
 fn read(connection: &Connection) -> rusqlite::Result<Changes> {
