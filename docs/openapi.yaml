@@ -2327,7 +2327,7 @@ paths:
       description: >-
         Waits until an instance is on its node, and streams its output from there until it exits.
         The last OutputEvent has an `error` if the workload is not scheduled, or its node rejects
-        it, is down or has no API address.
+        it or cannot be reached.
       parameters:
         - name: id
           in: path
@@ -3804,9 +3804,7 @@ components:
           description: The cluster's random ID, which changes if the cluster store is wiped.
           type: string
         identifier:
-          description: >-
-            The SHA-256 of the cluster store's address and key prefix, which cluster
-            containers carry as a label.
+          description: The value of the cluster label on containers.
           type: string
         inFlight:
           description: >-
@@ -3841,7 +3839,7 @@ components:
           format: uint64
           minimum: 0
         store:
-          description: The URL of the cluster store, without credentials.
+          description: The URL of the cluster store without credentials, or `embedded`.
           type: string
         workloads:
           description: Number of workloads. A workload with several instances counts once.
@@ -3876,7 +3874,7 @@ components:
             because the cluster store has lost data.
           type: boolean
         nodeNeverConnected:
-          description: True if the instance's node has never connected to the cluster store.
+          description: True if the instance's node has never connected.
           type: boolean
         nodeOffline:
           description: True if the instance's node has no heartbeat, so it cannot apply a change.
@@ -4968,7 +4966,7 @@ components:
       required:
         - joinError
     JoinTokenBody:
-      description: What a new join token allows.
+      description: The options of a new join token.
       type: object
       properties:
         approve:
@@ -5939,7 +5937,7 @@ components:
       type: object
       properties:
         message:
-          description: What was done, for people.
+          description: A summary for the user.
           type: string
         needsApproval:
           description: Whether the node receives nothing until `bargee node approve`.

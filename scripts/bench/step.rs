@@ -320,7 +320,7 @@ impl Harness {
             records,
             notices: Vec::new(),
             manifests: ManifestDirPath { path: "/m".into(), is_default: true },
-            cluster_store: None,
+            cluster_identifier: None,
             applied_change: None,
             quiesce: None,
             migration: Default::default(),

@@ -325,7 +325,7 @@ fn create_reconciler(
     config: &Config,
     timing: Timing,
     active_engine: Option<EngineKind>,
-    cluster_store: Option<String>,
+    cluster_identifier: Option<String>,
     opened: &mut OpenedStore,
 ) -> Result<(Reconciler, Vec<Effect>), AgentError> {
     pid_check::clear_stale_pids(&mut opened.records, |id, pid| {
@@ -347,7 +347,7 @@ fn create_reconciler(
         records: take(&mut opened.records),
         notices: take(&mut opened.notices),
         manifests: directory::configured_path(config),
-        cluster_store,
+        cluster_identifier,
         applied_change: opened.applied_change.take(),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),

@@ -63,7 +63,7 @@ pub struct ServerOptions {
     pub access: Arc<AccessControl>,
     /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
-    /// The agent's cluster roles and cluster store settings. `None` for a standalone agent.
+    /// The agent's cluster roles. `None` for a standalone agent.
     pub cluster: Option<ClusterOptions>,
     /// The handle through which the node role passes its streams to the server.
     pub coordinator_streams: CoordinatorStreams,

@@ -71,9 +71,9 @@ pub const CLUSTER_LISTENER_UPKEEP_MS: u64 = 60_000;
 pub const CLUSTER_NODE_BYTES_PER_MS: u64 = 256;
 /// How much a coordinator reads from one node at full speed.
 pub const CLUSTER_NODE_BURST_BYTES: u64 = 4 << 20;
-/// What each message, and each read at least, counts toward a node's rate.
+/// The cost of a message, and the minimum cost of a read, in a node's rate limit.
 pub const CLUSTER_MESSAGE_COST_BYTES: usize = 512;
-/// What a new session counts toward a node's rate, which allows about one a second.
+/// The cost of a new session in a node's rate limit, which allows about one a second.
 pub const CLUSTER_SESSION_COST_BYTES: usize = 256 << 10;
 /// Maximum number of a node's messages that wait for its session.
 pub const CLUSTER_TICK_MESSAGES: usize = 32;
@@ -87,9 +87,9 @@ pub const CLUSTER_TICKET_QUEUE: usize = 1_024;
 pub const CLUSTER_EVENTS_KEPT: usize = 4_096;
 /// Number of kept events beyond which a node's new events replace only its own.
 pub const CLUSTER_EVENTS_PER_NODE: usize = CLUSTER_EVENTS_KEPT / 4;
-/// Maximum size of one value that a node writes. Coordinators ignore larger ones.
+/// Maximum size of one report of a node. Coordinators refuse larger ones.
 pub const CLUSTER_REPORT_BYTES: usize = 32 << 10;
-/// How long a starting agent waits for the cluster store before it restarts workloads without
+/// How long a starting agent waits for a coordinator before it restarts workloads without
 /// checking their dependencies on other nodes. Also how long it waits for the container engine
 /// before it reports their status.
 pub const CLUSTER_STARTUP_WAIT_MS: u64 = 10_000;

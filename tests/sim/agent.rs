@@ -123,7 +123,7 @@ impl World {
             records: durable.records.values().map(|row| (**row).clone()).collect(),
             notices: Vec::new(),
             manifests: ManifestDirPath { path: "/m".into(), is_default: true },
-            cluster_store: self.cluster_store.clone(),
+            cluster_identifier: self.cluster_identifier.clone(),
             applied_change: durable.applied_change.clone(),
         };
         let (reconciler, effects) = Reconciler::new(start, self.clocks());

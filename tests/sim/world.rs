@@ -110,7 +110,7 @@ pub struct World {
     pub agents_started: u64,
     pub faults: Faults,
     /// The identifier of the cluster store with which agents start, if the device is in a cluster.
-    pub cluster_store: Option<String>,
+    pub cluster_identifier: Option<String>,
     /// The current contents of the manifests directory.
     pub directory: bargee::domain::protocol::scan::ScanResult,
     /// The manifest that was last applied through the API for each workload key.
@@ -168,7 +168,7 @@ impl World {
             agent: None,
             agents_started: 0,
             faults: Faults::default(),
-            cluster_store: None,
+            cluster_identifier: None,
             directory: crate::workloads::directory(&[]),
             last_applied: BTreeMap::new(),
             id_counter: 0,

@@ -23,7 +23,7 @@ pub struct DependencyIndex<'a>(BTreeMap<&'a WorkloadKey, Option<&'a WorkloadStat
 enum Remote<'a> {
     /// The cluster has reported the dependency's state.
     Known(&'a RemoteDependency),
-    /// The agent has received no dependency states from the cluster store since it started.
+    /// The agent has received no dependency states from a coordinator since it started.
     Unknown,
 }
 
@@ -167,7 +167,7 @@ impl<'a> DependencyIndex<'a> {
         if let Some(remote) = self.find_remote(status, key) {
             let state = match &remote {
                 Remote::Known(_) => &wire::plain_state(remote.state(), None),
-                Remote::Unknown => "no state from the cluster store yet",
+                Remote::Unknown => "no state from a coordinator yet",
             };
             return format!("waiting for {key} {expectation} ({state})");
         }

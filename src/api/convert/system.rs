@@ -148,7 +148,7 @@ fn recovering(status: &NodeStatus) -> Option<wire::RecoveryProgress> {
 }
 
 /// Returns the reason why the agent is not ready, or `None` if it is ready. A node works without
-/// the cluster store, so a coordinator's state counts only if the agent has no node role.
+/// its cluster, so a coordinator's state counts only if the agent has no node role.
 pub fn not_ready_reason(status: &NodeStatus, cluster: Option<&ClusterOptions>) -> Option<String> {
     if let Some(ClusterOptions { is_node: false, coordinator: Some(coordinator), .. }) = cluster {
         return coordinator.status().not_serving.map(|reason| reason.to_string());

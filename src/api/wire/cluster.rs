@@ -48,10 +48,9 @@ pub struct ClusterMembership {
 pub struct ClusterInfo {
     /// The cluster's random ID, which changes if the cluster store is wiped.
     pub id: String,
-    /// The SHA-256 of the cluster store's address and key prefix, which cluster containers carry as
-    /// a label.
+    /// The value of the cluster label on containers.
     pub identifier: String,
-    /// The URL of the cluster store, without credentials.
+    /// The URL of the cluster store without credentials, or `embedded`.
     pub store: String,
     /// The address of the leader. Omitted while there is none.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -118,7 +117,7 @@ pub struct ClusterInstance {
     /// True if the instance's node has no heartbeat, so it cannot apply a change.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_offline: bool,
-    /// True if the instance's node has never connected to the cluster store.
+    /// True if the instance's node has never connected.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_never_connected: bool,
     /// True if the instance's node ignores changes until `bargee cluster confirm`, because the

@@ -411,7 +411,7 @@ fn needs_restart(workload: &Workload) -> bool {
 
 /// Returns the advice for a local request to change an object that belongs to the cluster.
 fn cluster_advice(cx: &Cx) -> &'static str {
-    match cx.env.cluster_store {
+    match cx.env.cluster_identifier {
         Some(_) => "repeat the command with `--cluster`",
         None => {
             "this device is not in a cluster, so run `bargee cluster leave` to manage it locally"

@@ -1,4 +1,4 @@
-//! The keys and values of the cluster store, which nodes and coordinators share.
+//! The keys and values of the cluster store.
 //!
 //! Three kinds of writers share the cluster store, and each owns its keys: coordinators write the
 //! [`desired`] state, the leader writes each node's [`assignment`]s, and a node's session writes

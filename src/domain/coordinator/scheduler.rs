@@ -181,7 +181,7 @@ impl<'a> NodeLoad<'a> {
         if let Some(report) = &node.report {
             check_device(report, manifest, &wanted, &used)?;
         }
-        // A joining node writes its heartbeat before the report that the filters above need.
+        // A joining node has its heartbeat before the report that the filters above need.
         let is_joining = node.is_connected() && node.report.is_none();
         require(node.is_up() && !is_joining || !has_selector(workload), Mismatch::Down)?;
         require(!node.is_cordoned(), Mismatch::Cordoned)

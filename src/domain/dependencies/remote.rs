@@ -21,12 +21,12 @@ use crate::limits;
 pub(crate) struct RemoteDependencies {
     /// The states by workload name, or `None` if none have arrived since the agent started.
     states: Option<BTreeMap<WorkloadKey, RemoteDependency>>,
-    /// When a newly started agent stops waiting for dependency states from the cluster store.
+    /// When a newly started agent stops waiting for dependency states from a coordinator.
     startup_deadline: Option<BootInstant>,
 }
 
 impl RemoteDependencies {
-    /// Starts the timer for the first dependency states from the cluster store, if the agent has
+    /// Starts the timer for the first dependency states from a coordinator, if the agent has
     /// started with cluster workloads.
     pub fn begin_startup(&mut self, cx: &Cx) {
         let is_needed = cx.workloads.iter().any(Workload::is_from_cluster);
@@ -73,7 +73,7 @@ impl RemoteDependencies {
     }
 
     /// Returns true if `dependent` may start without its dependencies on other nodes. This lets a
-    /// node restart workloads that ran before when the cluster store is unreachable after a boot.
+    /// node restart workloads that ran before when its cluster is unreachable after a boot.
     pub(super) fn may_skip(&self, dependent: &Workload) -> bool {
         let record = dependent.record();
         let is_rolled_back = dependent.update_in_backoff() && record.observed_generation > 0;

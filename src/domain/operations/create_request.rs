@@ -40,7 +40,7 @@ pub(crate) fn create_request(
         network_owner: owner.cloned(),
         store: env.store.clone(),
         node: env.node.clone(),
-        cluster_store: env.cluster_store.clone().filter(|_| workload.is_from_cluster()),
+        cluster_identifier: env.cluster_identifier.clone().filter(|_| workload.is_from_cluster()),
         engine,
     }
 }

@@ -49,8 +49,8 @@ pub struct CreateRequest {
     pub store: StoreId,
     /// The name of the node.
     pub node: String,
-    /// The identifier of the cluster's etcd or Redis store, if the workload comes from a cluster.
-    pub cluster_store: Option<String>,
+    /// The cluster's identifier, if the workload comes from a cluster.
+    pub cluster_identifier: Option<String>,
     /// The kind of container engine, if it has been detected.
     pub engine: Option<EngineKind>,
 }
@@ -94,7 +94,7 @@ impl CreateRequest {
         let optional = [
             (label::SECRETS, secret_names(&self.manifest.spec, self.source)),
             (label::AUTO_REMOVE, self.auto_remove.then(|| "true".to_owned())),
-            (label::CLUSTER, self.cluster_store.clone()),
+            (label::CLUSTER, self.cluster_identifier.clone()),
             (label::NETWORK_OWNER, self.network_owner.as_ref().map(NetworkOwner::to_label)),
         ];
         labels.extend(optional.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));

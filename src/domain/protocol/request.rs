@@ -54,8 +54,8 @@ pub enum Request {
     Quiesce(Millis),
     /// Resume reconciliation.
     Resume,
-    /// Turn the cluster's workloads and registries into local ones, and forget the cluster. Only
-    /// allowed while no cluster store is configured.
+    /// Turn the cluster's workloads and registries into local ones, and forget the cluster. The
+    /// caller must delete the node's identity first.
     LeaveCluster,
 }
 

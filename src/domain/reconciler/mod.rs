@@ -96,9 +96,9 @@ pub struct InitialState {
     pub notices: Vec<String>,
     /// The location of the manifests directory.
     pub manifests: ManifestDirPath,
-    /// The identifier of the configured cluster store, or `None` if the node is in no cluster. It
+    /// The identifier of the node's cluster, or `None` if it has joined none. The identifier
     /// labels the containers of cluster workloads.
-    pub cluster_store: Option<String>,
+    pub cluster_identifier: Option<String>,
     /// The last change to its cluster assignments that the node applied, from its local store.
     pub applied_change: Option<AppliedChange>,
     /// The quiesce (pause of reconciliation) that was active when the agent last exited, if any.
@@ -155,7 +155,7 @@ impl Reconciler {
         let env = Env {
             node,
             store,
-            cluster_store: initial.cluster_store,
+            cluster_identifier: initial.cluster_identifier,
             boot,
             now,
             timing,

@@ -1,6 +1,6 @@
 //! The part of an instance's report that is only for display.
 //!
-//! A node writes a report whenever it changes, often over a metered link. The details therefore
+//! A node sends a report whenever it changes, often over a metered link. The details therefore
 //! leave out what changes with time alone, such as usage and countdowns, and the manifest.
 
 use std::collections::BTreeMap;

@@ -168,7 +168,7 @@ pub mod label {
     /// Container label that says where the workload's manifest came from: the API, the manifests
     /// directory or the cluster.
     pub const SOURCE: &str = "bargee.source";
-    /// Container label of a cluster workload that holds the identifier of the cluster store.
+    /// Container label of a cluster workload that holds the cluster's identifier.
     pub const CLUSTER: &str = "bargee.cluster";
     /// Label that lists the environment variables whose values were read from secret files, if
     /// there are any.

@@ -29,7 +29,7 @@ pub(crate) struct Env {
     pub store: StoreId,
     /// The identifier of the cluster that the node has joined. `ClusterSource` sets it if the node
     /// joins after the agent's start.
-    pub cluster_store: Option<String>,
+    pub cluster_identifier: Option<String>,
     pub boot: BootId,
     /// The time of the event that the reconciler is handling.
     pub now: Now,

@@ -1,4 +1,4 @@
-//! The published status of a node's cluster membership. The node's reports to the cluster store are
+//! The published status of a node's cluster membership. The node's reports to its coordinator are
 //! built from it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,7 +160,7 @@ pub struct ClusterInstanceStatus {
     /// True if a restart was requested and the container has not been stopped for it yet.
     pub restart_pending: bool,
     /// The states of the workload's dependencies on other nodes, or `None` if the agent has not
-    /// received any from the cluster store since it started.
+    /// received any from a coordinator since it started.
     pub remote: Option<BTreeMap<WorkloadKey, RemoteDependency>>,
 }
 

@@ -53,7 +53,7 @@ pub struct NodeStatus {
     pub managed_images: Arc<ManagedImages>,
     /// The state of the manifests directory, or `None` if it does not exist.
     pub manifests: Option<Arc<ManifestDirStatus>>,
-    /// The node's cluster store connection and progress in applying assignments, if in a cluster.
+    /// The node's cluster connection and progress in applying assignments, if in a cluster.
     pub cluster: ClusterNodeStatus,
     /// The connection to the ioFog Controller, and how far its desired state has been applied.
     pub managed: ManagedStatus,

@@ -94,7 +94,7 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
     let known = [(shop("db"), RemoteDependency { met, state })].into();
     for (remote, state, message) in [
         (Some(known), "AgentDisconnected", "(AgentDisconnected)"),
-        (None, "Unknown", "(no state from the cluster store yet)"),
+        (None, "Unknown", "(no state from a coordinator yet)"),
     ] {
         let assignment = AppliedAssignment {
             instance: InstanceId::new(WEB),

@@ -92,7 +92,7 @@ impl SimNode {
         let script = Script { seed, engine, max_latency_ms: 300, actions: Vec::new() };
         let mut world = World::new(&script, None, scenario.is_traced);
         world.kill_agent(false);
-        world.cluster_store = Some("sim".to_owned());
+        world.cluster_identifier = Some("sim".to_owned());
         // The dependency order checker takes cubic time in the number of waiting workloads, which
         // is too slow for the large applies.
         world.checkers.order.enabled = !scenario.has_batch;

@@ -12,15 +12,14 @@ use crate::limits;
 pub(super) enum JobEnd {
     /// No node runs the job. It must be removed, or it would start unattended once a node fits.
     Refused,
-    /// The job exited, as its node reported through the cluster store. The node has no API address
-    /// to stream the output from.
+    /// The job exited, as its node has reported. The node had no connection to stream the output.
     Exited(OutputEvent),
     /// The job's outcome is unknown, so only the output stream's error can be reported.
     Unknown,
 }
 
 /// Finds out why the output of the job `uid` ended with `error`. If the job is running on a node
-/// that coordinators cannot connect to, waits for its exit. Fails if the node is down.
+/// that is between connections, waits for its exit. Fails if the node is down.
 pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobEnd> {
     let mut has_warned = false;
     loop {
@@ -40,7 +39,7 @@ pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobE
             Delivery::Pending | Delivery::Applied => {}
         }
         if !has_warned {
-            if job.node.is_empty() || has_address(cx, &job)? {
+            if job.node.is_empty() || is_connected(cx, &job)? {
                 return Ok(JobEnd::Unknown);
             }
             cx.io.warn(&format!("waiting for the job to exit without showing output: {error}"));
@@ -60,7 +59,7 @@ pub(super) fn await_end(cx: &mut Context, uid: &str, error: &str) -> Result<JobE
     }
 }
 
-fn has_address(cx: &mut Context, job: &Workload) -> Result<bool> {
+fn is_connected(cx: &mut Context, job: &Workload) -> Result<bool> {
     let node: ClusterNode = cx.get(&format!("/v1/cluster/nodes/{}", job.node))?;
     Ok(!node.address.is_empty())
 }

@@ -41,7 +41,7 @@ pub type ManifestParser = fn(&str) -> Result<WorkloadManifest, String>;
 #[derive(Clone, Debug)]
 pub struct ClusterView {
     parse: ManifestParser,
-    /// The stored values of all keys except those that nodes write.
+    /// The stored values of all keys except the nodes' heartbeats and reports.
     raw: BTreeMap<String, Value>,
     workloads: BTreeMap<WorkloadKey, ParsedWorkload>,
     /// The unfinished rollouts.

@@ -95,7 +95,7 @@ impl ClusterSource {
     /// before it is committed, and also if the commit fails.
     fn lease_for(&self, cx: &Cx, instance: &InstanceId) -> Result<HeartbeatLease, LeaseProblem> {
         match &self.snapshot {
-            None if cx.env.cluster_store.is_none() => Err(LeaseProblem::NotConfigured),
+            None if cx.env.cluster_identifier.is_none() => Err(LeaseProblem::NotConfigured),
             None => Err(LeaseProblem::Disconnected),
             Some(snapshot) if self.check_head(snapshot.head.as_ref()).is_err() => {
                 Err(LeaseProblem::StoreChanged)
@@ -132,7 +132,7 @@ impl ClusterSource {
             }
             JoinStatus::Joined(identifier) => {
                 cx.out.conditions.clear(ConditionType::ClusterNotJoined);
-                cx.env.cluster_store = Some(identifier);
+                cx.env.cluster_identifier = Some(identifier);
                 mark_lease_users(cx);
             }
         }
@@ -239,7 +239,7 @@ impl ClusterSource {
     /// Handles `bargee cluster leave`: turns the cluster's workloads and registries into local ones
     /// and forgets the last applied change.
     pub fn leave(&mut self, cx: &Cx, registries: &Registries) -> Verdict {
-        self.has_left = cx.env.cluster_store.is_some();
+        self.has_left = cx.env.cluster_identifier.is_some();
         let workloads = cx.workloads.iter().filter(|workload| workload.is_from_cluster());
         let mut changes: Vec<_> =
             workloads.map(|workload| PendingChange::MakeLocal(workload.uid().clone())).collect();

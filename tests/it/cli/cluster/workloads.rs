@@ -240,7 +240,7 @@ fn run_job(cluster: &Cluster) -> CommandOutput {
 }
 
 #[test]
-fn run_gets_the_exit_code_from_a_node_without_an_address() {
+fn run_gets_the_exit_code_from_a_node_without_a_connection() {
     let output = run_job(&web_on_two_nodes());
     assert_eq!(output.exit, 3, "{output:?}");
     assert!(output.err.contains("without showing output"), "{output:?}");

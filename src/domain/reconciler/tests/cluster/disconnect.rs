@@ -40,7 +40,7 @@ impl World {
 
 /// Returns a node that has just renewed its lease and runs `db` with `stopAfterDisconnect`.
 fn connected(mut world: World) -> (World, Cluster) {
-    world.cluster_store = Some("store".to_owned());
+    world.cluster_identifier = Some("store".to_owned());
     let mut cluster = Cluster::new("a");
     cluster.assign(&plain("db")).edit("db", |it| it.stop_after_disconnect = Some(Millis(LIMIT_MS)));
     cluster.connect(&mut world);
@@ -213,7 +213,7 @@ fn restarted_agent_does_not_grant_a_second_stop_grace_period() {
 #[test]
 fn node_without_a_cluster_store_runs_the_workload_only_after_leaving() {
     let (mut world, _) = connected(World::new());
-    world.cluster_store = None;
+    world.cluster_identifier = None;
     world.crash_and_restart();
     world.advance(CLUSTER_LEASE_GRACE_MS);
     world.assert_waits(LeaseProblem::NotConfigured);

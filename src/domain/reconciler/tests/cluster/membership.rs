@@ -1,4 +1,4 @@
-//! Tests a node's relation to its cluster store: the connection, and a store that has lost data.
+//! Tests a node's relation to its cluster: the connection, and a store that has lost data.
 
 use super::*;
 use crate::domain::cluster::membership::{Refusal, RefusalReason};

@@ -180,11 +180,11 @@ impl World {
     }
 
     /// Asserts that the node rejects `request` with a conflict that points to `--cluster`, or to
-    /// `cluster leave` if the node has no cluster store configured.
+    /// `cluster leave` if the node has not joined a cluster.
     #[track_caller]
     fn assert_needs_cluster_flag(&mut self, request: Request) {
         for (store, advice) in [(Some("store"), "--cluster"), (None, "cluster leave")] {
-            self.reconciler.cx.env.cluster_store = store.map(Into::into);
+            self.reconciler.cx.env.cluster_identifier = store.map(Into::into);
             match self.send_request(request.clone()) {
                 Response::Rejected(Rejection::Conflict(text)) if text.contains(advice) => {}
                 other => panic!("{other:?}"),

@@ -76,8 +76,8 @@ pub struct World {
     pub engine_recovery: Option<RecoveryRateLimit>,
     /// When the reconciler requested each run of the engine restart command.
     pub recovery_runs: Vec<BootInstant>,
-    /// The identifier of the cluster store, for agents that the test starts from now on.
-    pub cluster_store: Option<String>,
+    /// The cluster's identifier, for agents that the test starts from now on.
+    pub cluster_identifier: Option<String>,
 
     pub faults: Faults,
     /// The number of store commits and engine calls since the agent started, or since a test reset
@@ -170,7 +170,7 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         records: store.durable.rows.values().cloned().collect(),
         notices: Vec::new(),
         manifests: ManifestDirPath { path: "/m".into(), is_default: true },
-        cluster_store: None,
+        cluster_identifier: None,
         applied_change: store.durable.applied_change.clone(),
         quiesce: store.durable.quiesce.clone(),
         registries: store.durable.registries.clone(),
@@ -226,7 +226,7 @@ impl World {
             live_duplicates: Vec::new(),
             engine_recovery: None,
             recovery_runs: Vec::new(),
-            cluster_store: None,
+            cluster_identifier: None,
             faults: Faults::default(),
             io_count: 0,
             crashed_at: None,
@@ -284,9 +284,11 @@ impl World {
         let seed = 1_000 + self.counters.agent_restarts;
         let (engine_recovery, stored) =
             (self.engine_recovery, initial_state(&self.boot, &self.store));
-        let cluster_store = self.cluster_store.clone();
-        let (machine, effects) =
-            Reconciler::new(InitialState { seed, engine_recovery, cluster_store, ..stored }, at);
+        let cluster_identifier = self.cluster_identifier.clone();
+        let (machine, effects) = Reconciler::new(
+            InitialState { seed, engine_recovery, cluster_identifier, ..stored },
+            at,
+        );
         self.reconciler = machine;
         self.handle_effects(effects);
         self.run_until_idle();
