@@ -24,7 +24,8 @@ cd "$TOP"
 DURATION_S=${1:-60}
 SEED=${2:-1}
 TARGETS=("${@:3}")
-[ ${#TARGETS[@]} -gt 0 ] || TARGETS=(manifest compose iofog iofog-sync config http docker cri-log node-message)
+[ ${#TARGETS[@]} -gt 0 ] ||
+    TARGETS=(manifest compose iofog iofog-sync config http docker cri-log node-message)
 TARGET_DIR=${CARGO_TARGET_DIR:-$TOP/target}
 
 need_cargo

@@ -2,7 +2,7 @@
 # Goes from a fresh Debian to running workloads in one command.
 #
 #   scripts/quickstart.sh          build bargee, start the agent and deploy examples/
-#   scripts/quickstart.sh cluster  start a coordinator, join three nodes, and deploy examples/cluster/
+#   scripts/quickstart.sh cluster  start a coordinator and three nodes, and deploy examples/cluster/
 #   scripts/quickstart.sh stop     stop and remove everything that the quick start created
 #
 # Uses the host's Docker engine if it is running, and otherwise starts a private one. All state is

@@ -143,7 +143,7 @@ fn running(contents: &[Entry], generation: u64) -> impl Iterator<Item = Instance
     })
 }
 
-/// Runs `count` workloads on a real agent, in a cluster of its own, and returns that node's reports.
+/// Runs `count` workloads on a real agent, in its own cluster, and returns that node's reports.
 pub fn record_reports(
     program: &Path,
     engine: &TargetEngine,

@@ -58,7 +58,7 @@ enum NodeRole {
     Joined(NodeParts),
 }
 
-/// What the thread of the node role needs from the agent's startup.
+/// The values that the agent's startup passes to the thread of the node role.
 struct NodeParts {
     identity: Arc<IdentityFile>,
     dialer: NodeDialer,

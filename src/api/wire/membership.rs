@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::common::is_zero;
 use super::enums::JoinTokenState;
 
-/// What a new join token allows.
+/// The options of a new join token.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]

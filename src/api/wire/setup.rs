@@ -28,7 +28,7 @@ pub struct JoinBody {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct SetupResult {
-    /// What was done, for people.
+    /// A summary for the user.
     pub message: String,
     /// The device's name in the cluster. Only a join sets it.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -204,7 +204,7 @@ fn own_node_problem(status: &Status) -> Option<&str> {
     (is_refused || cluster.pending_approval).then_some(&cluster.error)
 }
 
-/// Waits until the new coordinator serves requests, and prints what has become of its own node.
+/// Waits until the new coordinator serves requests, and prints the state of its own node.
 fn wait_for_coordinator(cx: &mut Context) -> Result {
     let is_done = |status: &Status| is_connected(status) || own_node_problem(status).is_some();
     let status = wait_for(cx, "the coordinator to start", is_done)?;

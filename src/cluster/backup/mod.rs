@@ -179,7 +179,7 @@ fn check_target(existing: &Values, backup: &Values) -> Result<(), RestoreError> 
     Ok(())
 }
 
-/// Adds to `wanted` what the store knows better than a backup: revocations, rotations of the CA,
+/// Adds to `wanted` the values that may be newer in the store: revocations, rotations of the CA,
 /// the cluster's addresses, and nodes that have connected. Coordinators delete the members whose
 /// key is revoked.
 fn merge(wanted: &mut Values, existing: &Values) {
@@ -203,7 +203,7 @@ fn merge(wanted: &mut Values, existing: &Values) {
         settings.addresses = current.addresses;
         wanted.insert(Key::Settings.to_string(), encode(&settings));
     }
-    // Coordinators take a revision that goes back for a loss of data.
+    // Coordinators treat a lower revision as a loss of data.
     if let Some(ApplyHead { revision, apply, .. }) = decode(existing, &Key::ApplyHead) {
         let empty = ApplyHead { apply, revision, staged: false };
         let head: ApplyHead = decode(wanted, &Key::ApplyHead).unwrap_or(empty);

@@ -38,8 +38,8 @@ pub(super) struct NodeTracker {
 struct NodeRecord {
     /// When the node's last message arrived, in Unix milliseconds.
     heard_ms: Option<u64>,
-    /// When the node's quota will have paid for all of its writes so far.
-    paid_at: BootInstant,
+    /// When the token bucket that limits the node's writes is full again.
+    full_at: BootInstant,
 }
 
 impl NodeTracker {
@@ -131,20 +131,20 @@ impl Coordinator {
         self.shared.nodes.lock().records.entry(node.clone()).or_default().heard_ms = Some(wall_ms);
     }
 
-    /// Charges a write to `node`, at a `cost` in the time that its quota needs to pay for it. If
-    /// the node owes more than `credit` already, charges nothing and returns when to try again.
+    /// Takes `cost` from the token bucket of `node`, which holds `burst`. Both are measured in
+    /// refill time. If the bucket is empty, takes nothing and returns when to try again.
     pub(crate) fn charge(
         &self,
         node: &NodeName,
         cost: Millis,
-        credit: Millis,
+        burst: Millis,
     ) -> Result<(), BootInstant> {
         let (now, mut nodes) = (self.shared.now(), self.shared.nodes.lock());
         let record = nodes.records.entry(node.clone()).or_default();
-        if record.paid_at > now + credit {
-            return Err(record.paid_at - credit);
+        if record.full_at > now + burst {
+            return Err(record.full_at - burst);
         }
-        record.paid_at = record.paid_at.max(now) + cost;
+        record.full_at = record.full_at.max(now) + cost;
         Ok(())
     }
 

@@ -33,7 +33,7 @@ use crate::os::{clock, thread};
 pub struct DialError {
     /// The reason, for programs. With several addresses, it is the most specific one.
     pub kind: DialErrorKind,
-    /// What went wrong at each address, for the user.
+    /// The error at each address, for the user.
     pub message: String,
 }
 

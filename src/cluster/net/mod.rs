@@ -19,7 +19,7 @@ pub use server::{Peer, Server, ServerHandle, StreamHandler};
 /// A connection whose handshake is done, for `os::tls::relay::RelayThread::add`.
 pub type TlsStream = (rustls::Connection, std::net::TcpStream);
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Protocol {
     /// A node's heartbeats, assignments and reports.

@@ -29,7 +29,7 @@ pub enum Message {
     Hello(Hello),
     /// From the coordinator: the node has no lease yet, and keeps its connection open.
     Waiting {
-        /// What the node waits for.
+        /// Why the node has no lease.
         reason: WaitReason,
         /// The interval between heartbeats, which only keep the connection open.
         interval: Millis,

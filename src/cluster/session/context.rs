@@ -16,10 +16,10 @@ use crate::domain::time::{BootInstant, Millis, Now};
 use crate::limits;
 
 /// How far a node's writes may run ahead of its quota.
-const CREDIT: Millis = Millis(2 * limits::CLUSTER_QUOTA_PERIOD_MS);
-/// The credit for acquiring a lease. It is larger, so that a node whose reports are being delayed
+const BURST: Millis = Millis(2 * limits::CLUSTER_QUOTA_PERIOD_MS);
+/// The burst for acquiring a lease. It is larger, so that a node whose reports are being delayed
 /// can still reconnect.
-const LEASE_CREDIT: Millis = Millis(CREDIT.0 + 60_000);
+const LEASE_BURST: Millis = Millis(BURST.0 + 60_000);
 /// The cost of acquiring a lease, which limits a node to one connection per second in the long run.
 const LEASE_COST: Millis = Millis::seconds(1);
 
@@ -147,12 +147,12 @@ impl Context {
     pub fn charge_write(&self, bytes: usize, quota: usize) -> Result<(), BootInstant> {
         let bytes = bytes.max(limits::CLUSTER_QUOTA_MIN_BYTES) as u64;
         let cost = Millis((bytes * limits::CLUSTER_QUOTA_PERIOD_MS).div_ceil(quota as u64));
-        self.coordinator.charge(&self.peer.name, cost, CREDIT)
+        self.coordinator.charge(&self.peer.name, cost, BURST)
     }
 
     /// Charges the write of a leased key to the node's quota.
     pub fn charge_lease(&self) -> Result<(), End> {
-        let charged = self.coordinator.charge(&self.peer.name, LEASE_COST, LEASE_CREDIT);
+        let charged = self.coordinator.charge(&self.peer.name, LEASE_COST, LEASE_BURST);
         charged.map_err(|_| End::unavailable("the node has connected too often"))
     }
 }

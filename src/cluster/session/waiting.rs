@@ -2,7 +2,7 @@
 //! machine holds that lease.
 //!
 //! A lease under another boot ID belongs either to a clone or to this device before a reboot. The
-//! newcomer challenges it, and the holder's session asks its node for a sign of life.
+//! newcomer challenges it, and the holder's session sends its node a probe.
 
 use super::active::Active;
 use super::context::{Context, End, decode};

@@ -36,7 +36,7 @@ pub fn connect(options: &StoreOptions) -> Result<Arc<dyn ClusterStore>, ConnectE
     }
 }
 
-/// Opens the embedded store at `path`, and creates it if it is missing. Only one store at a time can
+/// Opens the embedded store at `path`, or creates it if it is missing. Only one store at a time can
 /// have the file open. If the file cannot be used, the store's calls fail until it can, so that a
 /// damaged store does not keep the agent from running its own workloads.
 pub fn open_embedded(

@@ -242,7 +242,9 @@ fn nodes_that_fail_together_share_one_request_and_cordoned_ones_are_left_out() {
 fn duplicate_node_fires_only_once_the_holder_has_answered() {
     let mut agent = Agent::new();
     for (answered, requests) in [(false, 0), (true, 1)] {
-        let challenge = json!({"holder": "t", "holderAddress": "x", "newcomerAddress": "y", "answered": answered});
+        let challenge = json!({
+            "holder": "t", "holderAddress": "x", "newcomerAddress": "y", "answered": answered,
+        });
         agent.write("challenges/a", Some(challenge));
         agent.run(100);
         assert_eq!(agent.requests.len(), requests);

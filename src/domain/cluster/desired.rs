@@ -344,7 +344,7 @@ pub struct NodeSettings {
     pub remove_unassigned: BTreeSet<InstanceId>,
 }
 
-/// Validates the heartbeat interval of a node or of the cluster. The error states the violated rule.
+/// Validates the heartbeat interval of a node or cluster. The error states the violated rule.
 pub fn check_heartbeat(interval: Millis) -> Result<Millis, String> {
     if (HEARTBEAT_MIN_MS..=HEARTBEAT_MAX_MS).contains(&interval.0) {
         return Ok(interval);

@@ -137,7 +137,7 @@ pub struct Member {
     pub token: Option<Token>,
 }
 
-/// What a join token allows. The store never holds the token's secret.
+/// The options and remaining uses of a join token. The store never holds the token's secret.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct StoredJoinToken {
@@ -273,13 +273,13 @@ pub type JoinResponse = Result<Joined, Refusal>;
 /// The result of a successful join.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Joined {
-    /// What the node needs to connect.
+    /// The node's certificate, CAs and addresses.
     pub enrollment: Enrollment,
     /// False if the node must wait for `bargee node approve`.
     pub approved: bool,
 }
 
-/// What a node needs to connect, apart from its private key. A join creates it, and a coordinator
+/// The certificate, CAs and addresses of a node. A join creates this value, and a coordinator
 /// replaces it when the cluster's addresses or CAs change.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
@@ -331,7 +331,7 @@ pub struct NodePeer {
 pub struct Refusal {
     /// The reason, for programs.
     pub reason: RefusalReason,
-    /// What is wrong and what to do, for the user.
+    /// The cause and the advice, for the user.
     pub message: String,
 }
 

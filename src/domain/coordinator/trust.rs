@@ -1,5 +1,5 @@
-//! What a coordinator remembers about its cluster apart from the cluster store. With it, the
-//! coordinator notices a store that was wiped or restored, and puts back what must never be lost.
+//! A coordinator's own copy of the cluster's CAs, addresses and revoked keys. With this copy, the
+//! coordinator notices a store that was wiped or restored, and writes those values back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

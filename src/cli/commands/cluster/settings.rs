@@ -19,9 +19,9 @@ Examples:
   bargee cluster update --heartbeat 2m";
 
 pub(super) const ROTATE_HELP: &str = "\
-Nodes get the new CA and a new certificate over their connections. The old CA is retired when every \
-node has them; 'bargee cluster info' names those that do not. Existing join tokens then stop \
-working, and nodes no longer trust a coordinator that was restored from an earlier backup.";
+Nodes get the new CA and a new certificate over their connections. The old CA is retired when \
+every node has them; 'bargee cluster info' names those that do not. Existing join tokens then \
+stop working, and nodes no longer trust a coordinator that was restored from an earlier backup.";
 
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]

@@ -22,7 +22,7 @@ impl Budget {
         Some(BootInstant(refilled_at.div_ceil(CLUSTER_NODE_BYTES_PER_MS))).filter(|at| *at > now)
     }
 
-    /// Returns true if the budget is as good as a new one.
+    /// Returns true if the budget is full, so that it can be forgotten.
     pub fn is_full(self, now: BootInstant) -> bool {
         self.full_at <= now.0 * CLUSTER_NODE_BYTES_PER_MS
     }

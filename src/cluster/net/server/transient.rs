@@ -20,7 +20,7 @@ pub(super) struct Transient {
     pub bytes_left: usize,
 }
 
-/// What a [`Transient`] connection waits for.
+/// The event that a [`Transient`] connection waits for.
 pub(super) enum Stage {
     Handshake,
     /// The join request of the device with this public key.

@@ -1,4 +1,4 @@
-//! What a client can do to a coordinator, with a node's certificate or without one.
+//! Tests attacks on a coordinator, with a node's certificate or without one.
 
 use crossbeam_channel::bounded;
 

@@ -1,4 +1,4 @@
-//! What a node receives, and how many bytes and round trips that takes.
+//! Tests the transfer of assignments to a node, and its cost in bytes and round trips.
 
 use super::*;
 

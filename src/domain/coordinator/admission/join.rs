@@ -118,7 +118,7 @@ fn choose_name(
     Ok(name)
 }
 
-/// Returns true if a node would receive more under this name than its token's labels attract. That
+/// Returns true if a node would receive more under this name than its token's labels select. That
 /// includes the assignments of a removed node that the leader has not deleted yet.
 fn is_reserved(view: &ClusterView, name: &NodeName) -> bool {
     has_settings(view, name)

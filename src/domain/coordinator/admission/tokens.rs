@@ -16,7 +16,7 @@ use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::{hex, quoted};
 
-/// What a new join token allows.
+/// The options of a new join token.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TokenOptions {
     /// How long the token is valid.

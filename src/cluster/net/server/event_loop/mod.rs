@@ -88,11 +88,11 @@ enum State {
     Node(NodeConnection),
 }
 
-/// What becomes of a connection after its turn.
+/// The next step of a connection after its turn.
 enum Next {
-    /// Its next turn is at its next event, or at this time.
+    /// The connection gets another turn at its next event, or at this time.
     Wait(Option<BootInstant>),
-    /// It goes to the stream handler, with this first frame.
+    /// The connection goes to the stream handler, with this first frame.
     Stream(Peer, Vec<u8>),
     Close,
 }
