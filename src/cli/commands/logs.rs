@@ -6,7 +6,7 @@ use crate::api::http::query::encode;
 use crate::cli::application::ApplicationArg;
 use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
-use crate::cli::error::Result;
+use crate::cli::error::{CliError, Result};
 use crate::cli::scope::Scope;
 use crate::domain::time::Millis;
 use crate::limits;
@@ -139,6 +139,11 @@ impl Args {
                     cx.io.stdout.flush()?;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if scope.is_cluster() && error.kind() == ErrorKind::UnexpectedEof => {
+                    let text = "failed to read the log: the connection to the node ended";
+                    let hint = "run `bargee node ls` to check the node, then repeat the command";
+                    return Err(CliError::failed(text).with_hint(hint));
+                }
                 Err(error) => return Err(stream_error("the log", &error)),
             }
         }
