@@ -109,7 +109,7 @@ pub struct World {
     pub agent: Option<Agent>,
     pub agents_started: u64,
     pub faults: Faults,
-    /// The identifier of the cluster store with which agents start, if the device is in a cluster.
+    /// The cluster's identifier with which agents start, if the device is in a cluster.
     pub cluster_identifier: Option<String>,
     /// The current contents of the manifests directory.
     pub directory: bargee::domain::protocol::scan::ScanResult,
