@@ -124,7 +124,7 @@ impl Active {
         self.flush(cx);
         // The leader may assume that a node without a report has never seen its assignments.
         let send_at = match self.reports.has_node_report() {
-            true => self.assignments.tick(cx, &self.seen.head, &mut self.outbox)?,
+            true => self.assignments.tick(cx, &self.seen.head, &self.member, &mut self.outbox)?,
             false => None,
         };
         self.flush(cx);

@@ -62,6 +62,7 @@ impl AssignmentSender {
         &mut self,
         cx: &mut Context,
         signal: &Entry,
+        member: &Entry,
         outbox: &mut Outbox,
     ) -> Result<Option<BootInstant>, End> {
         if matches!(self.copy, NodeCopy::Listing) || !outbox.is_drained() {
@@ -74,6 +75,10 @@ impl AssignmentSender {
         let head = cx.get(Key::Head)?;
         if self.sent.as_ref() != Some(&head) {
             match read(cx, head)? {
+                // A copy that lacks this head may also lack that the name now has another owner.
+                Some((head, _)) if head != *signal && cx.get(Key::Member)? != *member => {
+                    return Err(End::Closed("the member record has changed"));
+                }
                 Some((head, values)) => self.send(cx, head, values, outbox),
                 None => self.read_at = cx.now() + cx.timing().max_retry,
             }

@@ -70,10 +70,12 @@ impl Waiting {
     }
 
     fn attempt(&mut self, cx: &mut Context, signals: &NodeSignals) -> Result<Attempt, End> {
+        // The quota belongs to the name, so a key that is refused must not be charged to it.
+        let member = cx.admit()?;
         if self.seen.is_none() {
             cx.charge_lease()?;
         }
-        let Some(member) = cx.admit()? else {
+        let Some(member) = member else {
             return Ok(Attempt::Wait(WaitReason::Approval, cx.now() + cx.timing().resync));
         };
         let (current, identity) = (cx.get(Key::Heartbeat)?, &self.hello.identity);

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::*;
-use crate::cluster::protocol::{Hello, Piece, Update};
+use crate::cluster::protocol::{Hello, Piece, Update, summarize};
 use crate::domain::cluster::transaction::encode;
 
 fn send(session: &mut Session, messages: &[Message]) -> Output {
@@ -108,4 +108,34 @@ fn floods_of_heartbeats_clock_changes_and_connections_cause_few_store_calls() {
     }
     assert!(writes.load(Relaxed) < 1_300);
     assert_eq!(refusal(&connect(&fixture).1), Some(RefusalReason::Unavailable));
+}
+
+#[test]
+fn removed_key_cannot_use_up_the_quota_of_the_names_new_owner() {
+    let (fixture, removed) = (Fixture::new(), NodePeer { key: Der(vec![1]), ..peer(1) });
+    for _ in 0..2_000 {
+        let mut session = Session::new(fixture.coordinator.handle(), removed.clone());
+        assert!(send(&mut session, &[Message::Hello(Hello::default())]).close);
+    }
+    assert!(connect(&fixture).0.holds_lease());
+}
+
+#[test]
+fn lagging_coordinator_never_sends_a_removed_node_the_assignments_of_the_names_new_owner() {
+    let has_update = |output: &Output| {
+        output.messages.iter().any(|it| matches!(Message::decode(it), Ok(Message::Update(_))))
+    };
+    let fixture = Fixture::new();
+    let mut session = Session::new(fixture.coordinator.handle(), peer(0));
+    let hello = Hello { assignments: summarize(&Default::default()), ..Hello::default() };
+    send(&mut session, &[Message::Hello(hello)]);
+    assert!(has_update(&send(&mut session, &[put("node", &Reports::default().node)])));
+
+    let owner = Member { key: "new".into(), approved: true, token: None };
+    fixture.memory.put(Entry::json(&Key::Member(node()), &owner));
+    fixture.assign("a", assignment());
+    // The node sends no heartbeat, whose renewal would show that it was removed.
+    fixture.platform.advance(TIMING.resync);
+    let output = send(&mut session, &[]);
+    assert!(output.close && !has_update(&output));
 }
