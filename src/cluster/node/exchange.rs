@@ -15,6 +15,7 @@ use crate::cluster::protocol::{
 use crate::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use crate::domain::cluster::membership::{Enrollment, EnrollmentVersion, Refusal};
 use crate::domain::cluster::timing::{ClusterTiming, limit_interval};
+use crate::domain::ids::Token;
 use crate::domain::status::ClusterConnection;
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::limits;
@@ -54,6 +55,8 @@ pub(super) struct Exchange {
     platform: Arc<dyn Platform>,
     timing: ClusterTiming,
     phase: Phase,
+    /// The token of the lease that the coordinator has granted on this connection.
+    lease_token: Option<Token>,
     is_broken: bool,
     opened_at: BootInstant,
     /// The duration of the last heartbeat's round trip, or else of those of the handshake.
@@ -95,6 +98,7 @@ impl Exchange {
             platform,
             timing,
             phase: Phase::Unanswered,
+            lease_token: None,
             is_broken: false,
             opened_at: now.instant,
             round_trip: Millis(now.instant.since(dialed_at).0 / 2),
@@ -116,6 +120,7 @@ impl Exchange {
     pub fn greet(
         &mut self,
         identity: NodeIdentity,
+        last_lease: Option<Token>,
         enrollment: EnrollmentVersion,
         assignments: &AssignmentCopy,
         reports: Reports,
@@ -125,7 +130,8 @@ impl Exchange {
         self.reports = StoredReports::Offered(hashes);
         self.told_time = self.platform.now();
         let wall_ms = self.told_time.wall_ms;
-        self.send(&Message::Hello(Hello { identity, wall_ms, enrollment, assignments, reports }));
+        let hello = Hello { identity, wall_ms, enrollment, assignments, reports, last_lease };
+        self.send(&Message::Hello(hello));
     }
 
     pub fn incoming(&self) -> &Receiver<Vec<u8>> {
@@ -134,6 +140,10 @@ impl Exchange {
 
     pub fn opened_at(&self) -> BootInstant {
         self.opened_at
+    }
+
+    pub fn lease_token(&self) -> Option<Token> {
+        self.lease_token.clone()
     }
 
     /// Returns the lease as of its last acknowledged renewal, if this connection has one.
@@ -259,7 +269,8 @@ impl Exchange {
             Message::Waiting { reason, interval } if !has_lease => {
                 self.phase = Phase::Waiting(reason, interval);
             }
-            Message::Welcome { terms, has_reports } if !has_lease => {
+            Message::Welcome { terms, has_reports, lease } if !has_lease => {
+                self.lease_token = lease;
                 (self.phase, self.is_established) = (Phase::Leased(terms), has_reports);
                 let offered = std::mem::replace(&mut self.reports, StoredReports::Listing);
                 if let (StoredReports::Offered(hashes), true) = (offered, has_reports) {

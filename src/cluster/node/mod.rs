@@ -16,6 +16,7 @@ pub use super::protocol::NodeIdentity;
 use crate::domain::cluster::assignment::{AssignmentSnapshot, HeartbeatLease};
 use crate::domain::cluster::membership::{Enrollment, EnrollmentVersion, RefusalReason};
 use crate::domain::cluster::timing::ClusterTiming;
+use crate::domain::ids::Token;
 use crate::domain::status::ClusterConnection;
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
@@ -78,6 +79,8 @@ pub struct NodeLink {
     connection: Option<ClusterConnection>,
     /// The lease of the last connection that had one.
     last_lease: HeartbeatLease,
+    /// The token of `last_lease`.
+    last_token: Option<Token>,
     retry_at: BootInstant,
     retry_delay: Millis,
 }
@@ -99,6 +102,7 @@ impl NodeLink {
             exchange: None,
             connection: None,
             last_lease: HeartbeatLease::default(),
+            last_token: None,
             retry_at: BootInstant(0),
             retry_delay: Millis(0),
         }
@@ -147,7 +151,8 @@ impl NodeLink {
         let assignments =
             self.assignments.get_or_insert_with(|| AssignmentCopy::load(local.load_assignments()));
         let reports = local.reports().unwrap_or(reports);
-        exchange.greet(self.identity.clone(), local.enrollment_version(), assignments, reports);
+        let (identity, last_lease) = (self.identity.clone(), self.last_token.clone());
+        exchange.greet(identity, last_lease, local.enrollment_version(), assignments, reports);
         Ok(exchange)
     }
 
@@ -160,6 +165,7 @@ impl NodeLink {
         log::debug!("cluster: the connection to the coordinator has ended: {disconnect:?}");
         let now = self.platform.now().instant;
         self.last_lease = exchange.lease().unwrap_or(self.last_lease);
+        self.last_token = exchange.lease_token().or(self.last_token.take());
         // Keep backing off if connections end as soon as they begin.
         let is_settled =
             exchange.state().is_some() && now.since(exchange.opened_at()) >= self.timing.max_retry;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::transfer::{Bytes, Outbox, Piece, PieceHash, Update, summarize};
 use crate::domain::cluster::membership::{Enrollment, EnrollmentVersion, Refusal};
+use crate::domain::ids::Token;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -41,6 +42,9 @@ pub enum Message {
         terms: LeaseTerms,
         /// True if the store holds the reports of the [`Hello`]. Otherwise an inventory follows.
         has_reports: bool,
+        /// The token of the lease, for the node's next [`Hello`].
+        #[serde(skip_serializing_if = "Option::is_none")]
+        lease: Option<Token>,
     },
     /// From the coordinator: the terms of the lease have changed.
     Terms(LeaseTerms),
@@ -52,7 +56,7 @@ pub enum Message {
     /// From the coordinator: the store has renewed the lease, if the node has one.
     #[serde(rename = "a")]
     HeartbeatAck,
-    /// From the coordinator: another machine claims the node's lease.
+    /// From the coordinator: a liveness check, because two connections claim one lease.
     Probe,
     /// The node's answer to a [`Self::Probe`].
     ProbeAck,
@@ -110,6 +114,10 @@ pub struct Hello {
     pub assignments: PieceHash,
     /// The [summary](summarize) of the node's current reports.
     pub reports: PieceHash,
+    /// The token of the last lease that this agent process has had. It tells apart two copies of a
+    /// running virtual machine, which have the same `identity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_lease: Option<Token>,
 }
 
 /// The values that tell a restarted agent and a rebooted device from a clone.
@@ -140,7 +148,8 @@ pub enum WaitReason {
     Approval,
     /// Another machine with the node's identity holds the lease.
     NameInUse,
-    /// An earlier boot of the node holds the lease, and has a few seconds to show that it runs.
+    /// An earlier boot or connection of the node holds the lease, and has a few seconds to show
+    /// that it runs.
     Reboot,
     /// A reason that a later version of bargee has added.
     #[serde(other)]
@@ -220,10 +229,10 @@ mod tests {
             concat!(
                 r#"{"t":"hello","identity":{"bootId":"b","dataDirInode":2,"earlierBoots":["a"]},"#,
                 r#""wallMs":3,"enrollment":{"authority":1,"addresses":"x"},"assignments":4,"#,
-                r#""reports":18446744073709551615}"#,
+                r#""reports":18446744073709551615,"lastLease":"l"}"#,
             ),
             r#"{"t":"waiting","reason":"Approval","interval":30000}"#,
-            r#"{"t":"welcome","terms":{"interval":30000,"ttl":90000},"hasReports":true}"#,
+            r#"{"t":"welcome","terms":{"interval":1,"ttl":3},"hasReports":true,"lease":"l"}"#,
             r#"{"t":"terms","interval":30000,"ttl":90000}"#,
             r#"{"t":"refused","reason":"Revoked","message":"m"}"#,
             r#"{"t":"h"}"#,

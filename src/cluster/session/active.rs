@@ -72,7 +72,7 @@ impl Active {
             outbox.queue_inventory(&hashes);
         }
         cx.expect_heartbeats(terms);
-        cx.send(&Message::Welcome { terms, has_reports });
+        cx.send(&Message::Welcome { terms, has_reports, lease: Some(heartbeat.token.clone()) });
         let now = cx.now();
         Ok(Self {
             member,

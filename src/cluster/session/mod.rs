@@ -156,6 +156,7 @@ impl Session {
             (Message::Clock { wall_ms }, _) => self.cx.set_node_clock(wall_ms),
             (Message::Enrolled(version), _) => self.enrollment.on_stored(&version),
             (message, Phase::Active(active)) => return active.receive(message),
+            (Message::ProbeAck, Phase::Waiting(waiting)) => waiting.on_probe_answered(),
             (_, Phase::Waiting(_)) => return Err(End::protocol("a message needs a lease")),
         }
         Ok(())
@@ -164,7 +165,8 @@ impl Session {
 
 fn check_hello(hello: &Hello) -> Result<(), End> {
     let boots = &hello.identity.earlier_boots;
-    let mut ids = boots.iter().chain([&hello.identity.boot_id, &hello.enrollment.addresses]);
+    let ids = boots.iter().chain([&hello.identity.boot_id, &hello.enrollment.addresses]);
+    let mut ids = ids.map(String::as_str).chain(hello.last_lease.iter().map(|it| it.as_str()));
     let is_valid = boots.len() <= limits::CLUSTER_EARLIER_BOOTS
         && ids.all(|id| id.len() <= limits::CLUSTER_ID_BYTES && !id.contains(char::is_control));
     is_valid.then_some(()).ok_or_else(|| End::protocol("the hello has invalid IDs"))

@@ -2,7 +2,9 @@
 //! machine holds that lease.
 //!
 //! A lease under another boot ID belongs either to a clone or to this device before a reboot. The
-//! newcomer challenges it, and the holder's session sends its node a probe.
+//! newcomer challenges it, and the holder's session sends its node a probe. An agent process also
+//! challenges a lease under its own boot ID that it has never received: either the welcome was
+//! lost, or a running virtual machine was copied.
 
 use super::active::Active;
 use super::context::{Context, End, decode};
@@ -26,6 +28,8 @@ pub(super) struct Waiting {
     told: Option<(WaitReason, Millis)>,
     /// The token of the heartbeat that this session has challenged, and since when.
     challenged: Option<(Token, BootInstant)>,
+    /// The token of the heartbeat because of which the node was probed, and whether it answered.
+    probed: Option<(Token, bool)>,
 }
 
 /// The result of an attempt to get the lease.
@@ -42,11 +46,24 @@ pub(super) fn challenge_ttl(timing: &ClusterTiming) -> Millis {
 
 impl Waiting {
     pub fn new(hello: Hello) -> Self {
-        Self { hello, seen: None, retry_at: BootInstant(0), told: None, challenged: None }
+        Self {
+            hello,
+            seen: None,
+            retry_at: BootInstant(0),
+            told: None,
+            challenged: None,
+            probed: None,
+        }
     }
 
     pub fn deadline(&self) -> BootInstant {
         self.retry_at
+    }
+
+    pub fn on_probe_answered(&mut self) {
+        if let Some((_, is_answered @ false)) = &mut self.probed {
+            (*is_answered, self.retry_at) = (true, BootInstant(0));
+        }
     }
 
     /// Tries to get the lease if that is due. Returns the next phase if it succeeds.
@@ -79,17 +96,25 @@ impl Waiting {
             return Ok(Attempt::Wait(WaitReason::Approval, cx.now() + cx.timing().resync));
         };
         let (current, identity) = (cx.get(Key::Heartbeat)?, &self.hello.identity);
+        let has_same_identity = |holder: &Heartbeat| {
+            holder.boot_id == identity.boot_id && holder.data_dir_inode == identity.data_dir_inode
+        };
         // An undecodable heartbeat is replaced, because no agent wrote it and it may never expire.
         let holder = decode::<Heartbeat>(&current).filter(|holder| {
-            holder.boot_id != identity.boot_id || holder.data_dir_inode != identity.data_dir_inode
+            let is_unknown = self.hello.last_lease.as_ref().is_some_and(|it| *it != holder.token);
+            is_unknown || !has_same_identity(holder)
         });
         let mut conditions = vec![member.clone()];
         if let Some(holder) = holder {
             let is_reboot = holder.boot_id != identity.boot_id
                 && identity.earlier_boots.contains(&holder.boot_id);
+            let (may_be_own, wait) = (has_same_identity(&holder), cx.timing().challenge_wait);
+            if may_be_own && !self.probe(cx, &holder.token) {
+                return Ok(Attempt::Wait(WaitReason::Reboot, cx.now() + wait));
+            }
             let (challenge, since) = self.challenge(cx, &member, &holder)?;
-            let (now, wait) = (cx.now(), cx.timing().challenge_wait);
-            if !is_reboot {
+            let now = cx.now();
+            if !is_reboot && !may_be_own {
                 return Ok(Attempt::Wait(WaitReason::NameInUse, now + wait));
             } else if now < since + wait {
                 return Ok(Attempt::Wait(WaitReason::Reboot, since + wait));
@@ -101,6 +126,16 @@ impl Waiting {
             withdraw_challenge(cx, holder)?;
         }
         Ok(Attempt::Acquired(Box::new(active)))
+    }
+
+    /// Returns true once the node has shown that it still uses this connection. A late hello on an
+    /// abandoned one would otherwise challenge the node's own newer lease, and look like a clone.
+    fn probe(&mut self, cx: &mut Context, holder: &Token) -> bool {
+        if self.probed.as_ref().is_none_or(|(token, _)| token != holder) {
+            self.probed = Some((holder.clone(), false));
+            cx.send(&Message::Probe);
+        }
+        matches!(self.probed, Some((_, true)))
     }
 
     /// Makes sure that the store has an open challenge to `holder`, and returns it with the time

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::coordinator::initialize;
+use crate::cluster::protocol::Hello;
 use crate::domain::cluster::membership::{Challenge, ClusterSettings};
 use crate::domain::status::ClusterConnection::{NameInUse, PendingApproval, Refused};
 
@@ -108,6 +109,51 @@ fn holder_keeps_its_lease_against_a_clone() {
         assert_eq!(fixture.local().connections, [NameInUse]);
         assert_eq!((fixture.local().snapshots.len(), fixture.device().dials), (0, 3));
     }
+}
+
+#[test]
+fn copies_of_a_running_machine_do_not_take_the_lease_from_each_other() {
+    let mut fixture = Fixture::connected();
+    // The second copy looks like a restarted agent, until the first one connects again.
+    fixture.start_agent("boot", &[], 1);
+    fixture.run_for(10);
+    let heartbeat = fixture.heartbeat();
+    fixture.run_for(400);
+    assert!(challenge(&fixture).unwrap().answered);
+    assert_eq!((fixture.heartbeat(), fixture.device().dials), (heartbeat, 1));
+    assert_eq!(fixture.devices[0].local.connections.last(), Some(&NameInUse));
+}
+
+#[test]
+fn reconnect_waits_only_for_a_lease_whose_welcome_was_lost() {
+    for is_welcome_lost in [false, true] {
+        let mut fixture = Fixture::connected();
+        let mut old = fixture.heartbeat().unwrap();
+        if is_welcome_lost {
+            old.token = Token::new("lost");
+            fixture.memory.put(Entry::json(&Key::Heartbeat(node()), &old));
+        }
+        fixture.device().session = None;
+        fixture.run_for(3);
+        assert_eq!(fixture.heartbeat().unwrap().token == old.token, is_welcome_lost);
+        fixture.run_for(TIMING.challenge_wait.0 / 1_000);
+        assert_ne!(fixture.heartbeat().unwrap().token, old.token);
+        assert_eq!(fixture.local().connections.last(), Some(&Connected));
+        assert_eq!(challenge(&fixture), None);
+    }
+}
+
+#[test]
+fn late_hello_on_an_abandoned_connection_is_not_taken_for_a_clone() {
+    let mut fixture = Fixture::connected();
+    let heartbeat = fixture.heartbeat();
+    let identity = NodeIdentity { boot_id: "boot".into(), data_dir_inode: 1, ..Default::default() };
+    let hello = Hello { identity, last_lease: Some(Token::new("old")), ..Hello::default() };
+    let mut session = Session::new(fixture.coordinator.handle(), peer(0));
+    session.tick(vec![Input::Message(Message::Hello(hello).encode())]);
+    fixture.run_for(10);
+    session.tick(Vec::new());
+    assert_eq!((fixture.heartbeat(), challenge(&fixture)), (heartbeat, None));
 }
 
 #[test]
