@@ -126,9 +126,7 @@ pub fn restore(
     // A coordinator may have recorded a revocation since the first list.
     let existing = list(store)?;
     merge(&mut wanted, &existing);
-    // An old final backup is not part of a move: its cluster has probably run in another store.
-    let now_ms = platform.now().wall_ms;
-    if retired_ms.is_none_or(|at_ms| now_ms.abs_diff(at_ms) > CLUSTER_FINAL_BACKUP_MS) {
+    if !retired_ms.is_some_and(|at_ms| is_move(&existing, at_ms, platform.now().wall_ms)) {
         wanted.insert(Key::Unconfirmed.to_string(), encode(&platform.token()));
     }
     let obsolete = existing.keys().filter(|key| {
@@ -153,6 +151,15 @@ pub fn restore(
         settings: decode(&wanted, &Key::Settings).unwrap_or_default(),
         needs_confirm: wanted.contains_key(&Key::Unconfirmed.to_string()),
     })
+}
+
+/// Returns true if a final backup from `retired_ms` is the latest state of its cluster. The cluster
+/// has run in another store if a coordinator has recorded a later loss, and probably also if the
+/// backup is old.
+fn is_move(existing: &Values, retired_ms: u64, now_ms: u64) -> bool {
+    let loss = entry(existing, &Key::Unconfirmed).value;
+    now_ms.abs_diff(retired_ms) <= CLUSTER_FINAL_BACKUP_MS
+        && loss.is_none_or(|loss| loss == encode(&Halt::Retired(retired_ms)))
 }
 
 /// Fails unless a store with the `existing` keys may receive the `backup`.

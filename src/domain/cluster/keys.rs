@@ -15,8 +15,8 @@ pub enum Key {
     Authority,
     /// The [`ClusterSettings`](super::membership::ClusterSettings).
     Settings,
-    /// A [`Token`] that is present from a wipe or restore of the store until `bargee cluster
-    /// confirm`.
+    /// Present from a wipe or restore of the store until `bargee cluster confirm`. Holds the lost
+    /// store's [`Self::Halt`] if a final backup had stopped it, and otherwise a [`Token`].
     Unconfirmed,
     /// The [`Halt`](super::coordination::Halt) that keeps coordinators from changing the store.
     Halt,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::view::ClusterView;
+use crate::domain::cluster::coordination::Halt;
 use crate::domain::cluster::keys::{Key, REVOKED_PREFIX};
 use crate::domain::cluster::membership::{Authority, ClusterSettings};
 use crate::domain::cluster::transaction::{Entry, Transaction, Value, encode};
@@ -26,6 +27,8 @@ pub struct Trust {
     cluster: Option<Token>,
     /// The highest revision of `apply/head`.
     revision: u64,
+    /// The [`Halt`] of a final backup, if the store had one when `revision` was seen.
+    halt: Option<Halt>,
 }
 
 impl Trust {
@@ -33,7 +36,7 @@ impl Trust {
     /// end of a CA rotation.
     pub fn depends_on(key: &Key) -> bool {
         use Key::*;
-        matches!(key, Meta | Authority | Settings | Unconfirmed | ApplyHead)
+        matches!(key, Meta | Authority | Settings | Unconfirmed | ApplyHead | Halt)
             || matches!(key, Member(_) | Enrolled(_) | Revoked(_))
     }
 
@@ -98,6 +101,7 @@ impl Trust {
     /// Takes the store's revision as the latest. Call this when no repair is left.
     pub fn accept(&mut self, view: &ClusterView) {
         (self.cluster, self.revision) = (view.meta().map(|meta| meta.cluster), revision(view));
+        self.halt = view.get(&Key::Halt).filter(|halt| matches!(halt, Halt::Retired(_)));
     }
 
     /// Returns true if the store lacks something that this coordinator has seen in it.
@@ -123,7 +127,9 @@ impl Trust {
         // The keys whose absence shows the loss come last, so that an interrupted repair continues.
         if self.has_lost(view) {
             if is_absent(&Key::Unconfirmed) {
-                writes.push((Key::Unconfirmed, Some(encode(&id()))));
+                // The halt tells a restore that its final backup has everything that was lost.
+                let value = self.halt.as_ref().map_or_else(|| encode(&id()), encode);
+                writes.push((Key::Unconfirmed, Some(value)));
             }
             // These tokens may have been used up or removed in the changes that were lost.
             writes.extend(view.join_tokens().map(|(id, _)| (Key::JoinToken(id), None)));

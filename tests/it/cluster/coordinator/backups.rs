@@ -101,10 +101,9 @@ fn final_backup_stops_every_coordinator_even_before_it_notices() {
 #[test]
 fn recent_final_backup_needs_no_confirmation_and_its_nodes_get_time_to_connect() {
     let file = backup(&source(3).2, true);
-    let (new, memory) = target();
+    let (new, _) = target();
     let running = new.start("b");
     new.run_for(&[&running], Millis::seconds(300));
-    memory.put(Entry::json(&Key::Unconfirmed, &Token::new("wiped")));
     assert!(!load(&new, &file).unwrap().needs_confirm);
     new.run_for(&[&running], Millis::seconds(30));
     assert_eq!(running.handle.read(|view| view.nodes()[&node("n0")].is_up()), Ok(true));
@@ -113,6 +112,20 @@ fn recent_final_backup_needs_no_confirmation_and_its_nodes_get_time_to_connect()
     let (late, _) = target();
     late.platform.sleep(Millis(2 * CLUSTER_FINAL_BACKUP_MS));
     assert!(load(&late, &file).unwrap().needs_confirm);
+}
+
+#[test]
+fn final_backup_needs_a_confirmation_once_its_cluster_has_run_again() {
+    let (cluster, memory, a) = source(3);
+    memory.put(authority("a", 1));
+    let file = backup(&a, true);
+    for needs_confirm in [false, true] {
+        cluster.run_for(&[&a], Millis::seconds(30));
+        memory.wipe();
+        cluster.run_for(&[&a], Millis::seconds(30));
+        assert!(!holds(&cluster, &Entry::absent(&Key::Unconfirmed)));
+        assert_eq!(load(&cluster, &file).unwrap().needs_confirm, needs_confirm);
+    }
 }
 
 #[test]
