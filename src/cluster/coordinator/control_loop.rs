@@ -221,12 +221,12 @@ impl CoordinatorLoop {
     }
 }
 
-/// Writes a new cluster ID if the cluster store has none. Fails if the store's schema version is
-/// unreadable, or newer than this version of bargee supports.
+/// Writes a new cluster ID if the cluster store has none, and raises an older schema version once
+/// the store has a CA. Fails if that version is unreadable, or newer than bargee supports.
 fn check_meta(shared: &Shared) -> Result<(), NotServing> {
-    let (entry, meta) = {
-        let state = shared.lock();
-        (state.view.entry(&Key::Meta), state.view.meta())
+    let (entry, meta, has_ca) = {
+        let view = &shared.lock().view;
+        (view.entry(&Key::Meta), view.meta(), view.entry(&Key::Authority).value.is_some())
     };
     if let Some(value) = &entry.value {
         // A newer schema may change every field except its version.
@@ -234,7 +234,12 @@ fn check_meta(shared: &Shared) -> Result<(), NotServing> {
         if fields["schema"].as_u64() > Some(SCHEMA_VERSION.into()) {
             return Err(NotServing::NewerSchema);
         }
-        return meta.map(drop).ok_or(NotServing::UnreadableMeta);
+        let meta = meta.ok_or(NotServing::UnreadableMeta)?;
+        if has_ca && meta.schema < SCHEMA_VERSION {
+            let writes = vec![Entry::json(&Key::Meta, &Meta { schema: SCHEMA_VERSION, ..meta })];
+            shared.store.commit(&Transaction { expected: vec![entry], writes })?;
+        }
+        return Ok(());
     }
     let meta = Meta { schema: SCHEMA_VERSION, cluster: shared.platform.token() };
     let writes = vec![Entry::json(&Key::Meta, &meta)];

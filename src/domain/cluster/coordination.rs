@@ -5,13 +5,13 @@ use serde::{Deserialize, Serialize};
 use crate::domain::ids::{NodeName, Token, Uid, WorkloadKey};
 
 /// The version of the cluster store's key layout. A coordinator refuses to use a cluster store with
-/// a higher version.
-pub const SCHEMA_VERSION: u32 = 1;
+/// a higher version. Version 2 has a CA and members, which an older coordinator would ignore.
+pub const SCHEMA_VERSION: u32 = 2;
 
 /// Identifies a cluster. The first coordinator that finds the store empty writes it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Meta {
-    /// The [`SCHEMA_VERSION`] of the coordinator that created the cluster.
+    /// The [`SCHEMA_VERSION`] that a coordinator must support.
     pub schema: u32,
     /// The cluster's random ID.
     pub cluster: Token,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bargee::cluster::coordinator::{ClusterError, ClusterEventKind, NotServing};
+use bargee::cluster::coordinator::{ClusterError, ClusterEventKind, NotServing, initialize};
 use bargee::cluster::store::ClusterStoreError;
 use bargee::domain::cluster::coordination::{
     Holder, JournalEntry, JournalEvent, Meta, Processing, SCHEMA_VERSION,
@@ -42,6 +42,18 @@ fn store_of_a_newer_version_is_refused_and_left_alone() {
     cluster.run_for(&[&a], Millis::seconds(20));
     assert_eq!(a.handle.read(|_| ()), Err(NotServing::NewerSchema));
     assert_eq!(memory.keys(""), ["meta"]);
+}
+
+#[test]
+fn older_coordinators_are_shut_out_once_the_store_has_a_ca() {
+    let (cluster, memory) = Cluster::in_memory();
+    let old = Meta { schema: 1, cluster: Token::new("cluster") };
+    memory.put(Entry::json(&Key::Meta, &old));
+    let a = cluster.start("a");
+    assert_eq!(memory.json::<Meta>(&Key::Meta), Some(old.clone()));
+    initialize(&memory, &*cluster.platform, Default::default(), "id".into()).unwrap();
+    cluster.run_for(&[&a], Millis::seconds(1));
+    assert_eq!(memory.json::<Meta>(&Key::Meta), Some(Meta { schema: SCHEMA_VERSION, ..old }));
 }
 
 #[test]
