@@ -26,6 +26,7 @@ use crate::domain::protocol::{Rejection, Request, Response};
 use crate::domain::status::ClusterConnection;
 use crate::limits;
 use crate::os::atomic_file;
+use crate::util::human;
 use crate::util::text::count_of;
 
 /// The parts of the running coordinator role that the set-up commands use.
@@ -192,9 +193,10 @@ impl Setup {
             backup::restore(&*store.client, &*self.roles.platform, backup).map_err(failed)
         })?;
         let message = format!(
-            "restored {} and {}; nodes connect to {}",
+            "restored {} and {} from a backup that is {} old; nodes connect to {}",
             count_of(restored.workloads, "workload", "workloads"),
             count_of(restored.nodes, "node", "nodes"),
+            human::duration(restored.age.0),
             restored.settings.addresses.join(", ")
         );
         let needs_confirm = restored.needs_confirm;

@@ -120,7 +120,7 @@ pub struct ClusterInstance {
     /// True if the instance's node has never connected.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_never_connected: bool,
-    /// True if the instance's node ignores changes until `bargee cluster confirm`, because the
+    /// True if the instance's node applies no change until `bargee cluster confirm`, because the
     /// cluster store has lost data.
     #[serde(skip_serializing_if = "is_zero")]
     pub needs_confirm: bool,

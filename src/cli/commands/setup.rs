@@ -32,6 +32,10 @@ Run this instead of 'bargee cluster init', on an agent whose cluster store is em
 again once the cluster's address leads to this agent. Join tokens are not restored. Never run the \
 original cluster and a restored copy at the same time.
 
+Nodes that were removed since the backup can be members again. Unless the backup was a recent \
+final one, deploys therefore reach no node until 'bargee cluster confirm'. Remove those nodes \
+first.
+
 Examples:
   bargee cluster restore fleet.backup";
 
@@ -57,9 +61,13 @@ Next steps:
 
 /// The steps that follow [`AFTER_RESTORE`] unless the backup was the cluster's final one.
 const AFTER_DATA_LOSS: &str =
-    "  bargee node approve NODE    approve the nodes that have joined since the backup
+    "  bargee node rm --force NODE remove again the nodes that were removed since the backup
+  bargee node approve NODE    approve and label the nodes that have joined since the backup
   bargee deploy --cluster     repeat the changes that were made since the backup
-  bargee cluster confirm      let the nodes act on the restored state";
+  bargee cluster confirm      let the nodes act on the restored state; try --dry-run first";
+
+const REMOVED_NODES: &str = "nodes that were removed since the backup can be members again; remove \
+                             them before you deploy and confirm, or they receive the new secrets";
 
 #[derive(clap::Args)]
 #[command(after_help = INIT_HELP)]
@@ -109,6 +117,9 @@ impl RestoreArgs {
         drop(backup);
         let done: SetupResult = result.map_err(with_hint)?;
         cx.print_data_or(&done, &done.message)?;
+        if done.needs_confirm {
+            cx.io.warn(REMOVED_NODES);
+        }
         wait_for_coordinator(cx)?;
         advise(cx, AFTER_RESTORE);
         if done.needs_confirm {

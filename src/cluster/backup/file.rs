@@ -22,6 +22,7 @@ enum Line {
     BargeeClusterBackup {
         version: u32,
         retired_ms: Option<u64>,
+        taken_ms: u64,
     },
     Entry {
         key: String,
@@ -34,7 +35,8 @@ enum Line {
 impl Backup {
     /// Writes the backup file.
     pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
-        let header = Line::BargeeClusterBackup { version: VERSION, retired_ms: self.retired_ms };
+        let Self { retired_ms, taken_ms, .. } = *self;
+        let header = Line::BargeeClusterBackup { version: VERSION, retired_ms, taken_ms };
         let entries = self.values.iter();
         let entries = entries
             .map(|(key, value)| Line::Entry { key: key.clone(), value: STANDARD.encode(value) });
@@ -53,8 +55,10 @@ impl Backup {
         let invalid = |problem: &str| RestoreError::Invalid(problem.to_owned());
         let mut file = BufReader::new(file.take(CLUSTER_BACKUP_BYTES));
         let mut hasher = Sha256::new();
-        let retired_ms = match read_line(&mut file, &mut hasher)? {
-            Some(Line::BargeeClusterBackup { version: VERSION, retired_ms }) => retired_ms,
+        let (retired_ms, taken_ms) = match read_line(&mut file, &mut hasher)? {
+            Some(Line::BargeeClusterBackup { version: VERSION, retired_ms, taken_ms }) => {
+                (retired_ms, taken_ms)
+            }
             Some(Line::BargeeClusterBackup { .. }) => {
                 return Err(invalid("a newer version of bargee wrote it"));
             }
@@ -75,7 +79,7 @@ impl Backup {
                     let is_intact = sum == STANDARD.encode(before.finalize())
                         && file.fill_buf().map_err(RestoreError::Read)?.is_empty();
                     return if is_intact {
-                        Ok(Self { values, retired_ms })
+                        Ok(Self { values, retired_ms, taken_ms })
                     } else {
                         Err(damaged())
                     };

@@ -16,6 +16,7 @@ use crate::domain::cluster::coordination::{ApplyHead, Halt, Meta, SCHEMA_VERSION
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::{Authority, ClusterSettings, Member};
 use crate::domain::cluster::transaction::{Entry, Transaction, Value, batches, encode};
+use crate::domain::time::Millis;
 use crate::limits::CLUSTER_FINAL_BACKUP_MS;
 
 /// The keys of a cluster store and their values.
@@ -26,6 +27,8 @@ pub struct Backup {
     values: Values,
     /// When a final backup stopped the store, in milliseconds since the Unix epoch.
     retired_ms: Option<u64>,
+    /// When the backup was taken, or its store was stopped, in milliseconds since the Unix epoch.
+    taken_ms: u64,
 }
 
 /// The result of a restore.
@@ -33,8 +36,10 @@ pub struct Backup {
 pub struct Restored {
     /// The number of workloads.
     pub workloads: usize,
-    /// The number of nodes that have joined.
+    /// The number of nodes in the backup.
     pub nodes: usize,
+    /// How long ago the backup was taken.
+    pub age: Millis,
     /// The cluster's settings.
     pub settings: ClusterSettings,
     /// True if the operator must run `bargee cluster confirm`, because the cluster may have changed
@@ -78,7 +83,7 @@ pub enum RestoreError {
 
 impl Backup {
     /// Reads the contents of `store`. Returns `None` while a restore is unfinished.
-    pub fn take(store: &dyn ClusterStore) -> StoreResult<Option<Self>> {
+    pub fn take(store: &dyn ClusterStore, now_ms: u64) -> StoreResult<Option<Self>> {
         let mut values = list(store)?;
         let retired_ms = match decode(&values, &Key::Halt) {
             Some(Halt::Restoring(_)) => return Ok(None),
@@ -88,7 +93,7 @@ impl Backup {
         values.retain(|key, _| {
             !Key::parse(key).is_some_and(|key| is_live(&key) || matches!(key, Key::JoinToken(_)))
         });
-        Ok(Some(Self { values, retired_ms }))
+        Ok(Some(Self { values, retired_ms, taken_ms: retired_ms.unwrap_or(now_ms) }))
     }
 
     /// Returns the cluster's settings at the time of the backup.
@@ -110,10 +115,13 @@ pub fn restore(
     platform: &dyn Platform,
     backup: Backup,
 ) -> Result<Restored, RestoreError> {
-    let Backup { values: mut wanted, retired_ms } = backup;
+    let Backup { values: mut wanted, retired_ms, taken_ms } = backup;
     if decode(&wanted, &Key::Meta).is_none_or(|meta: Meta| meta.schema > SCHEMA_VERSION) {
         return Err(RestoreError::Invalid("a newer version of bargee wrote it".to_owned()));
     }
+    let count = |is_counted: fn(&Key) -> bool| keys(&wanted).filter(is_counted).count();
+    let workloads = count(|key| matches!(key, Key::Object(ObjectKey::Workload(_))));
+    let nodes = count(|key| matches!(key, Key::Member(_)));
     let commit = |expected: Vec<Entry>, writes: Vec<Entry>| -> Result<(), RestoreError> {
         store.commit(&Transaction { expected, writes })?.then_some(()).ok_or(RestoreError::Conflict)
     };
@@ -127,7 +135,7 @@ pub fn restore(
     let existing = list(store)?;
     merge(&mut wanted, &existing);
     if !retired_ms.is_some_and(|at_ms| is_move(&existing, at_ms, platform.now().wall_ms)) {
-        wanted.insert(Key::Unconfirmed.to_string(), encode(&platform.token()));
+        wanted.insert(Key::Unconfirmed.to_string(), encode(&Halt::Restoring(platform.token())));
     }
     let obsolete = existing.keys().filter(|key| {
         !wanted.contains_key(*key) && !Key::parse(key).is_some_and(|key| is_live(&key))
@@ -144,10 +152,10 @@ pub fn restore(
     }
     commit(vec![fence], vec![Entry::absent(&Key::Halt)])?;
 
-    let count = |is_counted: fn(&Key) -> bool| keys(&wanted).filter(is_counted).count();
     Ok(Restored {
-        workloads: count(|key| matches!(key, Key::Object(ObjectKey::Workload(_)))),
-        nodes: count(|key| matches!(key, Key::Member(_))),
+        workloads,
+        nodes,
+        age: Millis(platform.now().wall_ms.saturating_sub(taken_ms)),
         settings: decode(&wanted, &Key::Settings).unwrap_or_default(),
         needs_confirm: wanted.contains_key(&Key::Unconfirmed.to_string()),
     })

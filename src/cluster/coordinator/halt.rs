@@ -82,6 +82,7 @@ pub(super) fn backup(shared: &Shared, is_final: bool) -> Result<Backup, ClusterE
         }
         None => {}
     }
-    let backup = Backup::take(&*shared.store)?.filter(|backup| backup.is_final() || !is_final);
+    let backup = Backup::take(&*shared.store, shared.platform.now().wall_ms)?
+        .filter(|backup| backup.is_final() || !is_final);
     Ok(backup.ok_or(NotServing::Restoring)?)
 }

@@ -81,6 +81,7 @@ pub(super) fn maintain(shared: &Shared) -> Result<(), NotServing> {
             return Err(NotServing::OtherCluster);
         }
         let has_lost = state.trust.has_lost(&state.view);
+        let is_moving = state.trust.has_seen_final_backup();
         let repair = state.trust.next_repair(&state.view, || shared.platform.token());
         let is_repair = repair.is_some();
         let now_ms = shared.platform.now().wall_ms;
@@ -91,6 +92,10 @@ pub(super) fn maintain(shared: &Shared) -> Result<(), NotServing> {
         };
         drop(guard);
         match shared.store.commit(&transaction)? {
+            true if has_lost && is_moving => log::info!(
+                "cluster: the cluster store is new; run `bargee cluster restore` with the final \
+                 backup"
+            ),
             true if has_lost => log::warn!(
                 "cluster: the cluster store has lost data; no replicas are placed until \
                  `bargee cluster confirm`, and all join tokens are deleted"

@@ -64,7 +64,7 @@ impl Mismatch {
 pub enum NotScheduled {
     /// The workload's manifest has no placement.
     NoPlacement,
-    /// The workload has replicas, and the cluster waits for `bargee cluster confirm`.
+    /// The workload is not placed until `bargee cluster confirm`.
     Unconfirmed,
     /// No node fits. Counts the nodes by the first filter that each of them fails.
     NoNodeFits(BTreeMap<Mismatch, usize>),
@@ -75,7 +75,7 @@ impl fmt::Display for NotScheduled {
         match self {
             Self::NoPlacement => f.write_str("the manifest has no spec.placement"),
             Self::Unconfirmed => f.write_str(
-                "replicas wait for `bargee cluster confirm`, because the cluster store was wiped \
+                "waiting for `bargee cluster confirm`, because the cluster store was wiped \
                  or restored",
             ),
             Self::NoNodeFits(counts) if counts.is_empty() => {
@@ -124,7 +124,7 @@ pub(super) fn has_selector(workload: &ParsedWorkload) -> bool {
 
 /// Returns true if no new instance of the workload is placed until `bargee cluster confirm`.
 pub(super) fn awaits_confirm(view: &ClusterView, workload: &ParsedWorkload) -> bool {
-    workload.stored.replicas().is_some() && view.is_unconfirmed()
+    workload.stored.replicas().is_some() && view.is_unconfirmed() || view.is_restored()
 }
 
 /// A node together with the resources that are taken on it.

@@ -8,7 +8,7 @@ use super::dependencies::{Holds, NOT_SCHEDULED, Waits};
 use super::rollout;
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeState, NodeView, PlacedInstance};
-use crate::domain::cluster::assignment::AGENT_DISCONNECTED;
+use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, Assignment};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::Challenge;
@@ -55,7 +55,7 @@ pub enum InstanceReason {
     AgentDisconnected,
     /// The node has the instance, but the cluster has no assignment or no workload for it.
     Unassigned,
-    /// The node ignores its assignments, because the store has lost data.
+    /// The node ignores its assignments, or gets no new manifest, because the store has lost data.
     NeedsConfirm,
     /// The removal waits for these dependents.
     RemovalWaiting(BTreeSet<WorkloadKey>),
@@ -277,7 +277,12 @@ fn reason(
     if node.is_disconnected() {
         return Some(InstanceReason::AgentDisconnected);
     }
-    if node.needs_confirm() {
+    let is_outdated = |(record, assigned): (&ParsedWorkload, &Assignment)| {
+        record.stored.deletion.is_none() && record.stored.manifest != assigned.manifest
+    };
+    if node.needs_confirm()
+        || record.zip(placed.assignment()).is_some_and(is_outdated) && view.is_restored()
+    {
         return Some(InstanceReason::NeedsConfirm);
     }
     let Some(assignment) = placed.assignment() else { return Some(InstanceReason::Removing) };
@@ -381,9 +386,9 @@ impl fmt::Display for ClusterCondition {
                 "{down} of {total} nodes are down; check their connection to the coordinators"
             ),
             Self::Unconfirmed => f.write_str(
-                "the cluster store was wiped or restored, so no replicas are placed; once the \
-                 nodes are back, check `bargee cluster confirm --dry-run`, then run it without \
-                 that option",
+                "the cluster store was wiped or restored, so replicas wait, and after a restore \
+                 all deploys; once the nodes are back, check `bargee cluster confirm --dry-run`, \
+                 then run it without that option",
             ),
             Self::NodesNeedConfirm(nodes) => write!(
                 f,

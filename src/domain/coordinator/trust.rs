@@ -60,6 +60,11 @@ impl Trust {
         self.names.contains(name)
     }
 
+    /// Returns true if a final backup has everything that this coordinator has seen in the store.
+    pub fn has_seen_final_backup(&self) -> bool {
+        self.halt.is_some()
+    }
+
     /// Returns true if the store has the CA of another cluster.
     pub fn is_foreign(&self, view: &ClusterView) -> bool {
         let both = self.authority.as_ref().zip(view.authority());

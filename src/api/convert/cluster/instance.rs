@@ -31,7 +31,8 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
         pending: item.cluster.take().is_some_and(|reported| reported.pending),
         node_offline: node.is_some_and(|node| !node.is_connected()),
         node_never_connected: node.is_some_and(|node| !node.has_connected()),
-        needs_confirm: node.is_some_and(NodeView::awaits_operator_confirm),
+        needs_confirm: node.is_some_and(NodeView::awaits_operator_confirm)
+            || summary.reason == Some(InstanceReason::NeedsConfirm) && view.is_restored(),
         ..Default::default()
     };
     match summary.record {

@@ -118,6 +118,9 @@ pub(super) fn remove(
             );
         }
     }
+    if view.member(name).is_some() {
+        message += "; take a new backup, because an older one still lists the node";
+    }
     proposal.replace(view, &Key::Member(name.clone()), None);
     proposal.writes.push(Entry::absent(&Key::Enrolled(name.clone())));
     proposal.objects.insert(ObjectKey::Node(name.clone()), None);

@@ -53,6 +53,7 @@ fn replaces_container(
     let (Some(old), new) = (placed.assignment(), &workload.manifest) else { return false };
     // Only the node can hash the contents of secret files, so their paths are compared instead.
     old.manifest != workload.stored.manifest
+        && !view.is_restored()
         && rollout::is_released(view, workload, placed)
         && !rollout::is_reverted(view, placed)
         && view.manifest_of(old).is_some_and(|old| {

@@ -70,6 +70,7 @@ impl InstancePlanner<'_> {
             let awaits_node_choice = stored.one_off.is_some() && scheduler::has_selector(workload);
             if stored.deletion.is_none()
                 && !awaits_node_choice
+                && !scheduler::awaits_confirm(self.view, workload)
                 && self.placer.allows(workload, self.name)
                 && !assigned.contains(&workload.manifest.key)
                 && load.check(workload).is_ok()
@@ -112,8 +113,9 @@ impl InstancePlanner<'_> {
         if is_forgotten && scheduler::has_selector(workload) {
             return old.stops_within.and_then(|_| remove(FORCED));
         }
-        let keeps_manifest =
-            deletion.is_some() || hold.is_some_and(|hold| hold.update.contains_key(self.name));
+        let keeps_manifest = deletion.is_some()
+            || self.view.is_restored()
+            || hold.is_some_and(|hold| hold.update.contains_key(self.name));
         let placed = self.node.instances.get(id).filter(|_| !keeps_manifest);
         let placed = placed.map(|instance| PlacedInstance {
             node_name: self.name,

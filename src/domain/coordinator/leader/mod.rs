@@ -117,6 +117,8 @@ impl Leader {
             match key {
                 Key::Meta | Key::Object(ObjectKey::Registry(_)) => affects_all = true,
                 Key::Unconfirmed => {
+                    affects_all = true;
+                    self.changed_workloads.extend(view.workloads().keys().cloned());
                     for key in view.workloads().keys() {
                         self.rollouts.observe_workload(key);
                         self.placer.observe(&Key::Object(ObjectKey::Workload(key.clone())));

@@ -152,6 +152,8 @@ fn plan_step(
     };
     match rollout.next_step(is_overdue) {
         Step::Halt => return None,
+        // The nodes get the generation only after the confirmation, so its deadline starts then.
+        Step::Wait(_) if view.is_restored() => return None,
         Step::Wait(awaited) => {
             let previous = previous.filter(|wait| wait.awaited == awaited && !has_expired(wait));
             let since = previous.map_or(now.instant, |wait| wait.since);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 
 use crate::domain::cluster::assignment::{Assignment, digest};
-use crate::domain::cluster::coordination::{ApplyHead, Holder, Meta, Processing};
+use crate::domain::cluster::coordination::{ApplyHead, Halt, Holder, Meta, Processing};
 use crate::domain::cluster::desired::{
     ClusterRegistry, ClusterWorkload, ParsedWorkload, Placement,
 };
@@ -321,6 +321,12 @@ impl ClusterView {
     /// may then be running on nodes that the store does not know of, so none are placed.
     pub fn is_unconfirmed(&self) -> bool {
         self.contains(&Key::Unconfirmed)
+    }
+
+    /// Returns true from `bargee cluster restore` until `bargee cluster confirm`, if one is needed.
+    /// The backup may list nodes that were removed since, so no node is assigned a new manifest.
+    pub fn is_restored(&self) -> bool {
+        matches!(self.get(&Key::Unconfirmed), Some(Halt::Restoring(_)))
     }
 
     /// Returns true if the node's keys match the digest in its `head`, so that it acts on them.

@@ -67,7 +67,10 @@ fn restore_has_everything_but_leases_and_join_tokens_and_needs_a_confirmation() 
     memory.put(token.clone());
     let (new, restored) = target();
     restored.put(token);
-    let result = load(&new, &backup(&a, false)).unwrap();
+    let file = backup(&a, false);
+    new.platform.sleep(Millis::seconds(7_500));
+    let result = load(&new, &file).unwrap();
+    assert_eq!(result.age.0 / 3_600_000, 2);
     assert_eq!((result.workloads, result.nodes, result.needs_confirm), (3, 1, true));
 
     let [old, new] = [&memory, &restored].map(|store| store.list("").unwrap());
@@ -167,8 +170,9 @@ fn restore_keeps_revocations_rotations_and_addresses_that_the_backup_lacks() {
     let revoked = Entry::json(&Key::Revoked("stolen".to_owned()), &node("stolen"));
     let kept = [authority("a", 3), revoked, member("own", None)];
     kept.iter().cloned().chain([settings("new:1", None)]).for_each(|entry| memory.put(entry));
-    load(&new, &backup(&a, false)).unwrap();
-    new.start("b");
+    memory.put(member("other", None));
+    assert_eq!(load(&new, &backup(&a, false)).unwrap().nodes, 2);
+    assert_eq!(new.start("b").handle.read(|view| view.is_restored()), Ok(true));
     let merged = [settings("new:1", Some(Millis(5))), member("stolen", None).deletion()];
     for entry in kept.iter().chain(&merged) {
         assert!(holds(&new, entry), "{}", entry.key);

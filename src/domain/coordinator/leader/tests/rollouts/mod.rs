@@ -12,6 +12,7 @@ mod alerts;
 mod batches;
 mod dependents;
 mod history;
+mod restore;
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 const ONE_BY_ONE: &str = "placement: {selector: {}}, rollout: {batch: 1}";
