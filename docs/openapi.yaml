@@ -3184,7 +3184,7 @@ paths:
         "504": {$ref: "#/components/responses/504"}
   /v1/cluster/confirm:
     get:
-      description: Lists the nodes' claims that a confirmation would honor or ignore.
+      description: Lists what a confirmation would change, and the claims of the nodes.
       responses:
         "200":
           description: The claims.

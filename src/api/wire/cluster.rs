@@ -279,9 +279,29 @@ pub struct ClusterConfirmation {
     pub message: String,
     /// The workloads that nodes claim to run without an assignment.
     pub claims: Vec<NodeClaim>,
+    /// The assigned instances that nodes start, replace or remove after the confirmation.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<ConfirmedChange>,
     /// Risks that the operator should know of, such as nodes whose claims are unknown.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// An instance that a node starts, replaces or removes after a confirmation.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ConfirmedChange {
+    /// The node's name.
+    pub node: String,
+    /// The workload's `application/name`.
+    pub key: String,
+    /// The generation that the node reports. Omitted if it does not have the workload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<u64>,
+    /// The generation that the node gets. Omitted if it removes the workload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to: Option<u64>,
 }
 
 /// A workload that a node claims to run without an assignment.

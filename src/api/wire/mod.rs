@@ -36,8 +36,8 @@ pub use crate::domain::status::state::RuntimeState;
 pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo,
-    ClusterInstance, ClusterMembership, ClusterNode, ClusterResources, DrainedInstance, NodeClaim,
-    NodePatch, Pool, ResourceCheck,
+    ClusterInstance, ClusterMembership, ClusterNode, ClusterResources, ConfirmedChange,
+    DrainedInstance, NodeClaim, NodePatch, Pool, ResourceCheck,
 };
 pub use common::{List, MessageResponse};
 pub use config::Settings;

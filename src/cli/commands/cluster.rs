@@ -4,7 +4,9 @@ mod backup;
 mod settings;
 
 use super::setup;
-use crate::api::wire::{ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo};
+use crate::api::wire::{
+    ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo, ConfirmedChange,
+};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::text::{self, join_nonempty};
@@ -23,9 +25,10 @@ After the cluster store was wiped or restored from a backup, nodes keep their wo
 are and report the condition ClusterStoreChanged. First deploy the manifests that should run, then \
 confirm. Nodes keep the containers whose manifests have not changed.
 
-No replicas are placed until you confirm. The command lists the workloads that nodes claim to run \
-without an assignment, and gives replicas to those nodes first. A node can claim anything, so \
-check the list with --dry-run, and cordon a node to have its claims ignored.";
+No replicas are placed until you confirm, and after a restore no deploy reaches a node. The \
+command lists the instances that change, and the workloads that nodes claim to run without an \
+assignment. It gives replicas to those nodes first. A node can claim anything, so check the lists \
+with --dry-run, and cordon a node to have its claims ignored.";
 
 const LEAVE_HELP: &str = "\
 Deletes this device's cluster identity, and turns its cluster workloads into local ones, which \
@@ -55,7 +58,7 @@ pub(crate) enum Command {
     /// Have the nodes accept a cluster store that has lost data
     #[command(after_help = CONFIRM_HELP)]
     Confirm {
-        /// Only list the nodes' claims
+        /// Only list the instances that would change, and the nodes' claims
         #[arg(long)]
         dry_run: bool,
     },
@@ -96,6 +99,10 @@ impl Command {
 fn confirm(cx: &mut Context, dry_run: bool) -> Result {
     const PATH: &str = "/v1/cluster/confirm";
     let done: ClusterConfirmation = if dry_run { cx.get(PATH)? } else { cx.post(PATH, b"")? };
+    if !cx.format.is_structured() && !done.changes.is_empty() {
+        let rows = done.changes.iter().map(|it| [it.node.clone(), it.key.clone(), describe(it)]);
+        cx.print_table(["NODE", "WORKLOAD", "CHANGE"], rows.collect())?;
+    }
     if !cx.format.is_structured() && !done.claims.is_empty() {
         let rows = done.claims.iter().map(|claim| {
             let verdict = if claim.honored { "honored" } else { "ignored" };
@@ -105,6 +112,15 @@ fn confirm(cx: &mut Context, dry_run: bool) -> Result {
     }
     done.warnings.iter().for_each(|warning| cx.io.warn(warning));
     cx.print_data_or(&done, &done.message)
+}
+
+fn describe(change: &ConfirmedChange) -> String {
+    match (change.from, change.to) {
+        (_, None) => "is removed".to_owned(),
+        (None, Some(to)) => format!("is created with generation {to}"),
+        (Some(from), Some(to)) if to < from => format!("goes back from generation {from} to {to}"),
+        (Some(from), Some(to)) => format!("is updated from generation {from} to {to}"),
+    }
 }
 
 fn rows(info: &ClusterInfo) -> Vec<(&'static str, String)> {

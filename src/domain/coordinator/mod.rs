@@ -4,6 +4,7 @@
 
 pub mod admission;
 pub mod claims;
+pub mod confirmation;
 mod dependencies;
 pub mod drain;
 pub mod events;

@@ -81,8 +81,9 @@ impl fmt::Display for InstanceReason {
             Self::NodeNeverConnected => f.write_str("the node has never connected"),
             Self::AgentDisconnected => f.write_str("the node is down"),
             Self::Unassigned => f.write_str(
-                "the node has this workload without an assignment; deploy it again, or remove it \
-                 with `bargee rm --cluster --node NODE`",
+                "the node has this workload without an assignment; deploy it again, restore the \
+                 node's labels with `bargee node label`, or remove it with `bargee rm --cluster \
+                 --node NODE`",
             ),
             Self::NeedsConfirm => f.write_str(
                 "the node is waiting for `bargee cluster confirm`, because the cluster store has \

@@ -64,14 +64,25 @@ fn reported_name(text: &str) -> String {
 
 /// Converts the response to a confirmation to its JSON form.
 pub fn confirmation(response: ClusterResponse) -> wire::ClusterConfirmation {
-    let ClusterResponse { message, claims, warnings, .. } = response;
+    let ClusterResponse { message, claims, changes, warnings, .. } = response;
     let claims = claims.into_iter().map(|claim| wire::NodeClaim {
         node: claim.node.to_string(),
         key: claim.workload.to_string(),
         honored: claim.ignored.is_none(),
         message: claim.ignored.map(|reason| reason.to_string()).unwrap_or_default(),
     });
-    wire::ClusterConfirmation { message, claims: claims.collect(), warnings }
+    let changes = changes.into_iter().map(|change| wire::ConfirmedChange {
+        node: change.node.to_string(),
+        key: change.workload.to_string(),
+        from: change.from,
+        to: change.to,
+    });
+    wire::ClusterConfirmation {
+        message,
+        claims: claims.collect(),
+        changes: changes.collect(),
+        warnings,
+    }
 }
 
 /// Returns the instances that are still on a draining node, and why.

@@ -9,8 +9,8 @@ use crate::api::http::response::Reply;
 use crate::api::route::cluster::pool_name;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::coordinator::admission::{ClusterResponse, NodeEdit};
-use crate::domain::coordinator::claims;
+use crate::domain::coordinator::admission::NodeEdit;
+use crate::domain::coordinator::confirmation::preview;
 use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
 
@@ -64,15 +64,9 @@ fn with_last_heard(
     wire::ClusterNode { last_seen_at: node.last_seen_at.max(heard.unwrap_or(0)), ..node }
 }
 
-/// Shows the claims that a confirmation would honor or ignore.
+/// Shows what a confirmation would change, and the claims that it would honor or ignore.
 pub fn preview_confirmation(coordinator: &Coordinator) -> ApiResult<Reply> {
-    let response = coordinator.read(|view| ClusterResponse {
-        claims: claims::claims(view),
-        warnings: Vec::from_iter(claims::missing_nodes_warning(view)),
-        message: "nothing was confirmed (dry run)".to_owned(),
-        ..ClusterResponse::default()
-    })?;
-    Ok(Reply::ok(&confirmation(response)))
+    Ok(Reply::ok(&confirmation(coordinator.read(preview)?)))
 }
 
 /// Lists the instances that are still on a draining node.

@@ -9,7 +9,7 @@ use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::Member;
 use crate::domain::cluster::transaction::{Entry, encode};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
-use crate::domain::coordinator::{claims, scheduler};
+use crate::domain::coordinator::{claims, confirmation, scheduler};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
 use crate::domain::protocol::Rejection;
 use crate::util::text::quoted;
@@ -220,6 +220,7 @@ pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
     if view.is_unconfirmed() {
         proposal.writes.push(Entry::absent(&Key::Unconfirmed));
     }
+    proposal.response.changes = confirmation::changes(view);
     proposal.response.warnings.extend(claims::missing_nodes_warning(view));
     proposal.response.message = if !names.is_empty() {
         format!("confirmed the cluster store's current contents for {}", format_names(&names))

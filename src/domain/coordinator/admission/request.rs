@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::domain::cluster::desired::{ClusterDocuments, Deletion, OneOff, Placement};
 use crate::domain::cluster::membership::Ca;
 use crate::domain::coordinator::claims::Claim;
+use crate::domain::coordinator::confirmation::InstanceChange;
 use crate::domain::ids::{DnsLabel, NodeName, Token, Uid, WorkloadKey};
 use crate::domain::protocol::{Applied, AppliedRegistry, Change};
 use crate::domain::spec::WorkloadManifest;
@@ -164,6 +165,8 @@ pub struct ClusterResponse {
     pub nodes: Vec<AppliedNode>,
     /// The claims that a confirmation has honored or ignored.
     pub claims: Vec<Claim>,
+    /// The instances that a confirmation changes.
+    pub changes: Vec<InstanceChange>,
     /// A one-sentence summary, or empty if `workloads`, `registries` and `nodes` need none.
     pub message: String,
     /// Warnings about effects of the request that are valid but may be unintended.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 
 use bargee::cluster::backup::{Backup, restore};
+use bargee::domain::cluster::coordination::Halt;
 use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::membership::{Challenge, Member};
 use bargee::domain::cluster::transaction::Entry;
@@ -75,6 +76,24 @@ fn confirm_lists_the_claims_and_honors_those_of_uncordoned_nodes() {
         terminal.transcript(&["cluster confirm --dry-run", "ps --cluster", "cluster confirm"]);
     cluster.settle();
     assert_snapshot!([before, terminal.transcript(&["ps --cluster"])].join("\n"));
+}
+
+#[test]
+fn confirm_lists_the_instances_that_a_restored_store_changes() {
+    let cluster = web_on_two_nodes();
+    cluster.deploy("gone", "node=n1");
+    cluster.deploy("old", "node=n2");
+    cluster.report("n2", |report| report.status.as_mut().unwrap().generation = 2);
+    for node in ["n1", "n2"] {
+        cluster.edit_node_report(node, |report| report.applied_change = Some(Token::new("lost")));
+    }
+    cluster.store.put(Entry::json(&Key::Unconfirmed, &Halt::Restoring(Token::new("restore"))));
+    cluster.settle();
+    assert_snapshot!(Terminal::of(&cluster.server).transcript(&[
+        "rm --cluster shop/old",
+        "cluster confirm --dry-run",
+        "cluster confirm",
+    ]));
 }
 
 #[test]
