@@ -56,6 +56,7 @@ pub fn list(
 
 fn health(node: &ClusterNode) -> (Severity, &'static str) {
     match node.state {
+        NodeState::Up if node.reconnecting => (Severity::Progressing, "Reconnecting"),
         NodeState::Up if node.conditions.is_empty() => (Severity::Ok, "Up"),
         NodeState::Up => (Severity::Progressing, "Degraded"),
         NodeState::OutOfSync => (Severity::Progressing, "Out of sync"),

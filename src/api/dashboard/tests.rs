@@ -129,6 +129,14 @@ fn nodes_that_never_connected_are_listed_last() {
 }
 
 #[test]
+fn reconnecting_node_is_not_listed_as_healthy() {
+    let up =
+        |name: &str| ClusterNode { name: name.into(), state: NodeState::Up, ..Default::default() };
+    let all = [up("a"), ClusterNode { reconnecting: true, ..up("b") }];
+    assert_eq!(row_keys(&nodes::list(all.into_iter(), &[], &ListQuery::default()).0), ["b", "a"]);
+}
+
+#[test]
 fn unfinished_rollouts_are_listed_before_complete_ones() {
     let phase = ClusterRolloutPhase::Complete;
     let complete = |key: &str| ClusterRollout { key: key.into(), phase, ..Default::default() };

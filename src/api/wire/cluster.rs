@@ -117,6 +117,9 @@ pub struct ClusterInstance {
     /// True if the instance's node has no heartbeat, so it cannot apply a change.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_offline: bool,
+    /// True if the instance's node only counts as up, so the state may be out of date.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub node_reconnecting: bool,
     /// True if the instance's node has never connected.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_never_connected: bool,
@@ -177,6 +180,10 @@ pub struct ClusterNode {
     pub name: String,
     /// Whether the node is up.
     pub state: NodeState,
+    /// Whether the node only counts as up: it has not connected since its coordinator started or
+    /// regained the cluster store.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub reconnecting: bool,
     /// Whether the node is cordoned: it gets no new instances and keeps those it has.
     #[serde(skip_serializing_if = "is_zero")]
     pub bypass: bool,

@@ -55,10 +55,12 @@ impl Workload {
         if self.is_status_unknown() { "Unknown".to_owned() } else { self.last_known_status() }
     }
 
-    /// Returns true if the workload's container was running when the engine became unreachable, and
-    /// may have exited since.
+    /// Returns true if the workload's container was running when its engine or node became
+    /// unreachable, and may have exited since.
     pub fn is_status_unknown(&self) -> bool {
+        let is_reconnecting = self.cluster.as_ref().is_some_and(|it| it.node_reconnecting);
         self.engine_unreachable && matches!(self.state, State::Running | State::Stopping)
+            || is_reconnecting && self.state == State::Running
     }
 
     /// Returns `state_info`, followed by the last known status if the current one is unknown.

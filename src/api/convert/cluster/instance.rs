@@ -30,6 +30,7 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
         id: summary.id.map(|id| untrusted::text(id.as_str())).unwrap_or_default(),
         pending: item.cluster.take().is_some_and(|reported| reported.pending),
         node_offline: node.is_some_and(|node| !node.is_connected()),
+        node_reconnecting: node.is_some_and(NodeView::is_reconnecting),
         node_never_connected: node.is_some_and(|node| !node.has_connected()),
         needs_confirm: node.is_some_and(NodeView::awaits_operator_confirm)
             || summary.reason == Some(InstanceReason::NeedsConfirm) && view.is_restored(),
@@ -64,6 +65,9 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
     }
     set_state(&mut item, summary);
     item.result = instance_result(&item, &cluster, summary.status.map(|it| &it.update), role);
+    if cluster.node_reconnecting && item.state == State::Running {
+        item.state_info = "the node has not reconnected yet".to_owned();
+    }
     wire::Workload { cluster: Some(cluster), ..item }
 }
 

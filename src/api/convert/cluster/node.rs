@@ -37,6 +37,7 @@ pub fn node(
             NodeState::NeverConnected => wire::NodeState::NeverConnected,
             NodeState::PendingApproval => wire::NodeState::PendingApproval,
         },
+        reconnecting: node.is_reconnecting(),
         bypass: settings.bypass,
         draining: settings.drain,
         test: settings.test,

@@ -5,7 +5,7 @@ mod backup;
 mod deploy;
 mod membership;
 mod node_client;
-mod nodes;
+pub(super) mod nodes;
 mod output;
 mod proxy;
 mod resources;

@@ -53,12 +53,20 @@ pub fn show(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {
 }
 
 /// Adds the time at which this coordinator last heard from a node, unless the node's lease shows
-/// that another coordinator has heard from it since.
-fn with_last_heard(
+/// that another coordinator has heard from it since. A lease that has outlasted a restart of this
+/// coordinator does not show that the node is connected.
+pub fn with_last_heard(
     coordinator: &Coordinator,
     name: &NodeName,
     node: wire::ClusterNode,
 ) -> wire::ClusterNode {
+    if node.coordinator == coordinator.registered_address()
+        && coordinator.last_heard(name).is_none()
+    {
+        let is_behind = node.state == wire::NodeState::OutOfSync;
+        let state = if is_behind { wire::NodeState::Up } else { node.state };
+        return wire::ClusterNode { state, reconnecting: true, ..node };
+    }
     let leased_since = coordinator.now().wall_ms.saturating_sub(node.lease_ms);
     let heard = coordinator.last_heard(name).filter(|at| node.lease_ms == 0 || *at >= leased_since);
     wire::ClusterNode { last_seen_at: node.last_seen_at.max(heard.unwrap_or(0)), ..node }

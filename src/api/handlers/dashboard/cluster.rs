@@ -13,6 +13,7 @@ use crate::api::dashboard::cluster_workloads::{self, ClusterWorkloadPage, Instan
 use crate::api::dashboard::frame::Viewer;
 use crate::api::dashboard::listing::{Entry, Listing};
 use crate::api::error::{ApiError, ApiResult};
+use crate::api::handlers::cluster::nodes::with_last_heard;
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
@@ -26,8 +27,9 @@ pub fn nodes(coordinator: &Coordinator, query: &ListQuery) -> ApiResult<Markup> 
     Ok(coordinator.read(|view| {
         let mut conditions = convert_node::conditions(view);
         conditions.retain(|condition| condition.node.is_empty());
-        let nodes =
-            view.nodes().iter().map(|(name, node)| convert_node::node(view, name, node, now));
+        let nodes = view.nodes().iter().map(|(name, node)| {
+            with_last_heard(coordinator, name, convert_node::node(view, name, node, now))
+        });
         dashboard::nodes::list(nodes, &conditions, query)
     })?)
 }
@@ -46,7 +48,7 @@ pub fn node(
         let own = all.iter().filter(|one| one.node == Some(name));
         let entries = own.map(|one| Entry::of_workload(&instance(view, one, Role::ReadOnly), one));
         let instances = Listing::new(entries, query).map(|one| row(view, one, viewer));
-        let node = convert_node::node(view, name, node, now);
+        let node = with_last_heard(coordinator, name, convert_node::node(view, name, node, now));
         Some(dashboard::nodes::one(&node, &instances, &events, viewer))
     })?;
     page.ok_or_else(|| ApiError::not_found(format!("node {name} not found")))

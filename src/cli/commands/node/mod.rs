@@ -18,9 +18,10 @@ use crate::util::human;
 const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
 const LS_HELP: &str = "\
-STATUS is Up, OutOfSync, Down, NeverConnected or PendingApproval, followed by Cordoned, Draining, \
-Test and the node's conditions. An OutOfSync node is connected, but has not applied the latest \
-change. CLOCK is the offset of the node's clock, if that is 30 seconds or more.";
+STATUS is Up, OutOfSync, Down, NeverConnected or PendingApproval, followed by Reconnecting, \
+Cordoned, Draining, Test and the node's conditions. An OutOfSync node is connected, but has not \
+applied the latest change. A Reconnecting node still counts as up, but has not connected since its \
+coordinator started. CLOCK is the offset of the node's clock, if that is 30 seconds or more.";
 
 const LABEL_HELP: &str = "\
 The node need not have connected yet. Instances are added to and removed from the node as its \
@@ -234,11 +235,12 @@ fn list(cx: &mut Context) -> Result {
 
 fn row(cx: &Context, node: ClusterNode) -> [String; 9] {
     let last_seen = match (node.last_seen_at, node.lease_ms) {
-        (0, 0) => String::new(),
+        (0, lease_ms) if lease_ms == 0 || node.reconnecting => String::new(),
         (0, lease_ms) => format!("<{} ago", Millis(lease_ms).to_compact_string()),
         (at_ms, _) => format!("{} ago", cx.age(at_ms)),
     };
     let mut status = vec![node.state.to_string()];
+    status.extend(node.reconnecting.then(|| "Reconnecting".to_owned()));
     status.extend(node.bypass.then(|| "Cordoned".to_owned()));
     status.extend(node.draining.then(|| "Draining".to_owned()));
     status.extend(node.test.then(|| "Test".to_owned()));

@@ -114,6 +114,12 @@ impl NodeView {
         self.heartbeat.is_some() || self.is_presumed_up
     }
 
+    /// Returns true if the node is up without a heartbeat, because it is presumed up. This is only
+    /// for display.
+    pub fn is_reconnecting(&self) -> bool {
+        self.is_presumed_up && self.is_up()
+    }
+
     /// Returns true if the node has ever connected, and so may be running the instances assigned to
     /// it.
     pub fn has_connected(&self) -> bool {
@@ -159,7 +165,7 @@ impl NodeView {
     }
 
     pub(super) fn is_behind(&self) -> bool {
-        self.is_connected() && self.applied_change() != self.changes().last()
+        self.heartbeat.is_some() && self.applied_change() != self.changes().last()
     }
 
     /// Returns true if the node's reports refer to assignments that the cluster store knows. After

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 
 use bargee::cluster::backup::{Backup, restore};
+use bargee::cluster::store::ClusterStore;
 use bargee::domain::cluster::coordination::Halt;
 use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::membership::{Challenge, Member};
@@ -59,6 +60,17 @@ fn list_shows_what_is_wrong_with_each_node() {
     cluster.edit_node_report("verbose", |report| report.version = "9".repeat(10_000));
     cluster.pass_seconds(10);
     assert_snapshot!(Terminal::of(&cluster.server).transcript(&["node ls", "node inspect cloned"]));
+}
+
+#[test]
+fn nodes_are_reconnecting_until_a_starting_coordinator_has_heard_from_them() {
+    let (old, new) = (web_on_two_nodes(), Cluster::starting());
+    old.edit_heartbeat("n1", |heartbeat| heartbeat.coordinator = "c1:7373".into());
+    let is_lost = |key: &str| key.starts_with("se") || key == "report/n2/heartbeat";
+    let kept = old.store.list("").unwrap().into_iter().filter(|entry| !is_lost(&entry.key));
+    kept.for_each(|entry| new.store.put(entry));
+    new.settle();
+    assert_snapshot!(Terminal::of(&new.server).transcript(&["node ls", "ps --cluster"]));
 }
 
 #[test]

@@ -52,6 +52,10 @@ fn node_is_out_of_sync_while_it_is_connected_and_makes_no_progress() {
     cluster.disconnect("a");
     assert!(!is_out_of_sync_after(&mut cluster, limits::NODE_SYNC_MS));
     cluster.connect("a");
+    cluster.view.begin_grace(BootInstant(u64::MAX));
+    cluster.disconnect("a");
+    assert!(!is_out_of_sync_after(&mut cluster, limits::NODE_SYNC_MS));
+    cluster.connect("a");
     assert!(is_out_of_sync_after(&mut cluster, limits::NODE_SYNC_MS));
     cluster.sync("a");
     assert!(!is_out_of_sync_after(&mut cluster, limits::NODE_SYNC_MS));
