@@ -25,6 +25,8 @@ use crate::cluster::{Platform, store};
 use crate::config::{Config, ConfigLoader};
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::ids::NodeName;
+use crate::domain::protocol::Effect;
+use crate::domain::status::{ConditionType, NodeStatus};
 use crate::limits;
 use crate::os::thread;
 
@@ -51,6 +53,8 @@ enum NodeRole {
     None,
     /// The agent is meant to be a node, but needs the user's help. Holds the cause and the advice.
     NotJoined(String),
+    /// The agent is only a coordinator, but has a node's identity. Holds the warning.
+    Dropped(String),
     /// The agent joins with the token in this file, and then restarts.
     TokenFile(PathBuf),
     /// The agent joins its own coordinator under this name, and then connects.
@@ -186,6 +190,7 @@ impl NodeRole {
     ) -> Result<Self, AgentError> {
         let cluster = &config.cluster;
         let identity = match identity {
+            Ok(identity) if !cluster.runs_workloads() => return Ok(Self::unused(config, identity)),
             _ if !cluster.runs_workloads() => return Ok(Self::None),
             Ok(identity) => identity.clone(),
             Err(problem) => return Ok(Self::NotJoined(problem.clone())),
@@ -210,6 +215,17 @@ impl NodeRole {
             return Ok(Self::Joined(parts));
         }
         Ok(Self::OwnCoordinator(NodeName::parse(&config.node.value).map_err(config_error)?, parts))
+    }
+
+    /// Returns the role of an agent that is only a coordinator, but may have been a node before.
+    fn unused(config: &Config, identity: &IdentityFile) -> Self {
+        let Some(name) = identity.enrollment().map(|it| it.name) else { return Self::None };
+        Self::Dropped(format!(
+            "this agent was node {name}, but cluster.roles no longer includes node, so its \
+             containers are unmanaged; add that role again, or remove the containers, run `bargee \
+             node rm --force {name}`, delete {} and restart the agent",
+            config.data_dir.value.join("cluster/node").display()
+        ))
     }
 
     fn without_identity(config: &Config) -> Self {
@@ -239,6 +255,17 @@ impl NodeRole {
         match self {
             Self::None => {}
             Self::NotJoined(cause) => auto_join::report_not_joined(context, cause),
+            // Without the node role, there is no reconciler to publish the condition.
+            Self::Dropped(warning) => {
+                log::warn!("cluster: {warning}");
+                let mut status = NodeStatus::default();
+                status.conditions.set(
+                    ConditionType::ClusterNotJoined,
+                    warning,
+                    platform.now().instant,
+                );
+                context.status_cache.apply_effect(Effect::PublishStatus(Arc::new(status)));
+            }
             Self::TokenFile(path) => {
                 let setup = Arc::clone(setup);
                 context.spawn("cluster-join", move |context| {

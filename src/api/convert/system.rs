@@ -95,7 +95,9 @@ fn membership(cluster: &ClusterOptions, status: &NodeStatus) -> wire::ClusterMem
     let not_joined = status.conditions.iter().find(|it| it.kind == ConditionType::ClusterNotJoined);
     let error = not_serving
         .map(ToString::to_string)
-        .or(not_joined.map(|condition| visible_text(&condition.message, Role::ReadOnly)))
+        .or(not_joined
+            .filter(|_| cluster.is_node)
+            .map(|condition| visible_text(&condition.message, Role::ReadOnly)))
         .or(node_error);
     let enrollment = cluster.identity.as_ref().and_then(|identity| identity.enrollment());
     let (node, addresses) = enrollment.map(|it| (it.name.to_string(), it.addresses)).unzip();

@@ -209,7 +209,7 @@ fn is_connected(status: &Status) -> bool {
 
 /// Returns why the node of a serving coordinator will not connect until the user acts.
 fn own_node_problem(status: &Status) -> Option<&str> {
-    let cluster = status.cluster.as_ref()?;
+    let cluster = status.cluster.as_ref().filter(|_| status.runs_workloads())?;
     let not_joined = ConditionType::ClusterNotJoined.to_string();
     let is_refused = status.conditions.iter().any(|condition| condition.kind == not_joined);
     (is_refused || cluster.pending_approval).then_some(&cluster.error)

@@ -61,6 +61,11 @@ fn init_makes_a_standalone_agent_coordinator_and_node_without_touching_its_conta
     agent.until_node(&agent, NodeState::Up);
     TcpStream::connect(address).unwrap();
     assert_eq!(fingerprint(&agent), before);
+
+    agent.set_env("BARGEE_CLUSTER_ROLES", "coordinator");
+    agent.restart();
+    agent.until_condition(NOT_JOINED, true);
+    until("the coordinator to serve", || agent.status().cluster?.connected.then_some(()));
 }
 
 #[test]
