@@ -12,7 +12,6 @@ use crossbeam_channel::Receiver;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
-use self::cluster::JobEnd;
 use self::output::OutputCopier;
 use super::exec::{Session, parse_env};
 use crate::api::wire::{Applied, ApplyBody, ApplyFile, OutputEvent};
@@ -128,13 +127,12 @@ impl Args {
         let uid = self.create(cx, &signals)?;
         let cleanup = self.cleanup(cx, &uid);
         let caught_signal = clean_up_on_signal(signals, cleanup.clone())?;
-        let mut end = follow_output(cx, &cleanup)?;
-        if end.exit_code.is_none() && self.placement.scope().is_cluster() {
-            match cluster::await_end(cx, &uid, &end.error)? {
-                JobEnd::Refused => Cleanup { remove: true, ..cleanup.clone() }.run(cx.io.clock),
-                JobEnd::Exited(exit) => end = exit,
-                JobEnd::Unknown => {}
-            }
+        let end = follow_output(cx, &cleanup)?;
+        if end.exit_code.is_none()
+            && self.placement.scope().is_cluster()
+            && cluster::is_refused(cx, &uid)?
+        {
+            Cleanup { remove: true, ..cleanup.clone() }.run(cx.io.clock);
         }
         if let Some(signal) = caught_signal.get() {
             return Err(CliError::silent(Exit::from_signal(*signal)));

@@ -240,13 +240,6 @@ fn run_job(cluster: &Cluster) -> CommandOutput {
 }
 
 #[test]
-fn run_gets_the_exit_code_from_a_node_without_a_connection() {
-    let output = run_job(&web_on_two_nodes());
-    assert_eq!(output.exit, 3, "{output:?}");
-    assert!(output.err.contains("without showing output"), "{output:?}");
-}
-
-#[test]
 fn run_does_not_wait_for_a_node_that_is_down() {
     let cluster = web_on_two_nodes();
     cluster.expire_heartbeat("n1");
