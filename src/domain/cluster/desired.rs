@@ -340,6 +340,10 @@ pub struct NodeSettings {
     /// confirm`. The leader prefers the node for each of them once, and then deletes the entry.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub confirmed_claims: BTreeSet<WorkloadKey>,
+    /// The node's restored assignments whose replicas `bargee cluster confirm` gave to other nodes.
+    /// The leader replaces each with a tombstone, and then deletes the entry.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub withdrawn: BTreeSet<InstanceId>,
     /// Instances that the node runs without an assignment, and that an operator asked to remove.
     pub remove_unassigned: BTreeSet<InstanceId>,
 }

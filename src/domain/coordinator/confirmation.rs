@@ -1,8 +1,9 @@
 //! Predicts what `bargee cluster confirm` does to the instances that nodes report.
 
 use super::admission::ClusterResponse;
+use super::claims::{self, Claim};
+use super::rollout;
 use super::view::{ClusterView, PlacedInstance};
-use super::{claims, rollout};
 use crate::domain::ids::{NodeName, WorkloadKey, format_names};
 
 /// An instance that a node starts, replaces or removes after a confirmation.
@@ -31,24 +32,29 @@ pub fn preview(view: &ClusterView) -> ClusterResponse {
          before you confirm"
             .to_owned()
     });
+    let claims = claims::claims(view);
     ClusterResponse {
-        claims: claims::claims(view),
-        changes: changes(view),
+        changes: changes(view, &claims),
+        claims,
         warnings: claims::missing_nodes_warning(view).into_iter().chain(removed_nodes).collect(),
         message,
         ..ClusterResponse::default()
     }
 }
 
-/// Returns the changes to assigned instances that wait for a confirmation, sorted by node and then
-/// by workload.
-pub(super) fn changes(view: &ClusterView) -> Vec<InstanceChange> {
+/// Returns the changes to assigned and claimed instances that wait for a confirmation, sorted by
+/// node and then by workload.
+pub(super) fn changes(view: &ClusterView, claims: &[Claim]) -> Vec<InstanceChange> {
+    let withdrawn = claims::withdrawn(view, claims);
     let (mut changes, is_restored) = (Vec::new(), view.is_restored());
     for (node_name, node) in view.nodes().iter().filter(|it| is_restored || it.1.needs_confirm()) {
-        let placed = node.instances.iter();
+        let placed = node.instances.iter().filter(|(id, _)| !withdrawn.contains(id));
         let placed = placed.map(|(id, instance)| PlacedInstance { node_name, node, id, instance });
         changes.extend(placed.filter_map(|placed| change(view, placed)));
     }
+    // Generations start over after a wipe, so they are comparable only after a restore.
+    let honored = claims.iter().filter(|claim| is_restored && claim.ignored.is_none());
+    changes.extend(honored.filter_map(|claim| adoption(view, claim)));
     changes.sort_by(|a, b| (&a.node, &a.workload).cmp(&(&b.node, &b.workload)));
     changes
 }
@@ -68,4 +74,17 @@ fn change(view: &ClusterView, placed: PlacedInstance) -> Option<InstanceChange> 
     let from = report.and_then(|report| report.status.as_ref()).map(|status| status.generation);
     let (node, workload) = (placed.node_name.clone(), key.clone());
     (from != to).then_some(InstanceChange { node, workload, from, to })
+}
+
+/// Returns the change to an instance whose claim is honored, if it gets another generation.
+fn adoption(view: &ClusterView, Claim { node, workload, .. }: &Claim) -> Option<InstanceChange> {
+    let (_, report) = view.nodes()[node].unassigned().find(|(_, it)| it.workload == *workload)?;
+    let from = report.status.as_ref().map(|status| status.generation);
+    let to = Some(view.for_new_instance(&view.workloads()[workload])?.stored.generation);
+    (from != to).then(|| InstanceChange {
+        node: node.clone(),
+        workload: workload.clone(),
+        from,
+        to,
+    })
 }

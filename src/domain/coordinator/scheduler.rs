@@ -106,6 +106,7 @@ pub(super) fn selects(workload: &ParsedWorkload, name: &NodeName, node: &NodeVie
 /// Returns true if an operator's change has excluded the node from the workload's placement. The
 /// cluster store may have lost a node's settings (labels and pool), so a selector excludes a node
 /// without them only if the placement has changed since the node was assigned the workload.
+/// `bargee cluster confirm` excludes a node by withdrawing its assignment.
 pub(crate) fn excludes(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
     let is_placement_changed = || {
         let current = workload.stored.placement.as_ref().map(placement_digest);
@@ -113,8 +114,11 @@ pub(crate) fn excludes(workload: &ParsedWorkload, name: &NodeName, node: &NodeVi
         let mut own = assigned.filter(|assigned| assigned.workload == workload.manifest.key);
         own.any(|assigned| assigned.placement.is_some() && assigned.placement != current)
     };
-    !selects(workload, name, node)
-        && (!has_selector(workload) || node.settings.is_some() || is_placement_changed())
+    let withdrawn = node.settings.iter().flat_map(|settings| &settings.withdrawn);
+    let mut withdrawn = withdrawn.filter_map(|id| node.instances.get(id));
+    withdrawn.any(|instance| *instance.workload() == workload.manifest.key)
+        || !selects(workload, name, node)
+            && (!has_selector(workload) || node.settings.is_some() || is_placement_changed())
 }
 
 /// Returns true if the workload is placed by a selector, and so may have several instances.

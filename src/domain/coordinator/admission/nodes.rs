@@ -8,10 +8,12 @@ use crate::domain::cluster::desired::{NodeSettings, Placement, check_heartbeat, 
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::Member;
 use crate::domain::cluster::transaction::{Entry, encode};
+use crate::domain::coordinator::rollout::{self, step::Rollout};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::coordinator::{claims, confirmation, scheduler};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
 use crate::domain::protocol::Rejection;
+use crate::limits::CLUSTER_TRANSACTION_OPERATIONS;
 use crate::util::text::quoted;
 
 /// Returns the settings from which a change to a node starts. If the cluster store has none, it may
@@ -201,12 +203,18 @@ pub(super) fn repair_pool(view: &ClusterView, pool: &DnsLabel) -> Result<Proposa
 /// follow their assignments again, and replicas are placed, first on the nodes that claim them.
 pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
     let (mut proposal, mut names) = (Proposal::default(), Vec::new());
+    let claims = claims::claims(view);
+    let withdrawn = claims::withdrawn(view, &claims);
+    let mut remaining = claims.iter().peekable();
     for (name, node) in view.nodes() {
-        let (own, old) = (claims::claims_of(view, name, node), settings(view, name));
+        let old = settings(view, name);
         let mut new = old.clone();
         if view.is_unconfirmed() {
-            let honored = own.iter().filter(|claim| claim.ignored.is_none());
+            let own = std::iter::from_fn(|| remaining.next_if(|claim| claim.node == *name));
+            let honored = own.filter(|claim| claim.ignored.is_none());
             new.confirmed_claims = honored.map(|claim| claim.workload.clone()).collect();
+            new.withdrawn
+                .extend(node.instances.keys().filter(|id| withdrawn.contains(id)).cloned());
         }
         if node.needs_confirm() {
             new.confirmed_change = node.applied_change().cloned();
@@ -215,12 +223,20 @@ pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
         if node.needs_confirm() || new != old {
             proposal.set_node(view, name, &new)?;
         }
-        proposal.response.claims.extend(own);
     }
     if view.is_unconfirmed() {
         proposal.writes.push(Entry::absent(&Key::Unconfirmed));
     }
-    proposal.response.changes = confirmation::changes(view);
+    // A batch fails if it loses all of its instances. Without it, the leader chooses another.
+    let emptied = view.workloads().iter().filter(|(key, workload)| {
+        let members = || Rollout::of(view, key).into_iter().flat_map(Rollout::members);
+        members().any(|placed| rollout::is_in_open_batch(view, workload, placed.id))
+            && members().all(|placed| withdrawn.contains(placed.id))
+    });
+    let batches = emptied.map(|(key, _)| Entry::absent(&Key::Batch(key.clone())));
+    proposal.writes.extend(batches.take(CLUSTER_TRANSACTION_OPERATIONS / 4));
+    proposal.response.changes = confirmation::changes(view, &claims);
+    proposal.response.claims = claims;
     proposal.response.warnings.extend(claims::missing_nodes_warning(view));
     proposal.response.message = if !names.is_empty() {
         format!("confirmed the cluster store's current contents for {}", format_names(&names))

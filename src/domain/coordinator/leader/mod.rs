@@ -29,7 +29,7 @@ mod subscription;
 mod tests;
 mod writes;
 
-pub(super) use slots::is_replaced;
+pub(super) use slots::{is_replaced, stays};
 
 /// The writes that the leader must make next.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -104,15 +104,18 @@ fn without_stale_controls(view: &ClusterView, workload: &ParsedWorkload) -> Clus
     stored
 }
 
-/// Returns the node's settings as a write that drops the handled entries of `remove_unassigned` and
-/// `confirmed_claims`, or `None` if there are none to drop.
+/// Returns the node's settings as a write that drops the handled entries of `remove_unassigned`,
+/// `confirmed_claims` and `withdrawn`, or `None` if there are none to drop.
 pub(super) fn clean_settings(view: &ClusterView, name: &NodeName) -> Option<Entry> {
     let node = view.nodes().get(name)?;
-    let stored = node.settings.as_ref();
-    let stored =
-        stored.filter(|it| !it.remove_unassigned.is_empty() || !it.confirmed_claims.is_empty())?;
+    let stored = node.settings.as_ref().filter(|it| {
+        it.remove_unassigned.len() + it.confirmed_claims.len() + it.withdrawn.len() > 0
+    })?;
     let (mut settings, claims) = (stored.clone(), node.claims());
     settings.confirmed_claims.retain(|key| claims.contains(key) && node.has_confirmed_claim(key));
+    settings
+        .withdrawn
+        .retain(|id| node.instances.get(id).is_some_and(|it| it.assignment().is_some()));
     settings.remove_unassigned.retain(|id| match node.instances.get(id) {
         Some(instance) => {
             instance.assignment().is_some() && !view.workloads().contains_key(instance.workload())

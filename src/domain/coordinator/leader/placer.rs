@@ -265,8 +265,9 @@ impl Placer {
         }
         load.check(workload).ok()?;
         let is_new = !node.has_confirmed_claim(key);
-        let is_good =
-            node.is_reachable() && !node.is_cordoned() && !progress.rejected_by.contains(name);
+        // A node with a confirmed claim is about to follow its assignments again.
+        let is_reachable = node.is_reachable() || !is_new && node.is_connected();
+        let is_good = is_reachable && !node.is_cordoned() && !progress.rejected_by.contains(name);
         Some((is_new, if is_good { Fit::Good } else { Fit::LastResort }, load.rank(workload)))
     }
 }

@@ -119,6 +119,12 @@ pub(crate) fn is_replaced(
     slots.moving.iter().skip(slots.wanted()).any(|(_, other)| *other == id)
 }
 
+/// Returns true if an instance takes a slot, and is not due to move. As in [`is_replaced`], no
+/// replica counts as [`Role::Lost`].
+pub(crate) fn stays(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
+    Slot::of(view, &DownTimers::default(), workload, placed).is_some_and(|it| it.role >= Role::Down)
+}
+
 /// The slots of one workload. `T` identifies an instance.
 pub(super) struct Slots<T> {
     count: usize,

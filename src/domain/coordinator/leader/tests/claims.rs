@@ -1,6 +1,7 @@
 //! Tests that a node's claim to run a workload counts only once an operator has confirmed it.
 
 use super::*;
+use crate::domain::cluster::coordination::Halt;
 use crate::domain::cluster::desired::Replicas;
 use crate::domain::coordinator::admission::{
     ClusterRequest, ClusterResponse, RequestInputs, admit,
@@ -24,8 +25,20 @@ fn wiped() -> Cluster {
     cluster
 }
 
+/// Restores a backup from before the only replica of `name` moved from `a` to `b`.
+pub(super) fn restore_before_move(cluster: &mut Cluster, name: &str) {
+    cluster.sync_all();
+    cluster.put(&Key::Unconfirmed, &Halt::Restoring(Token::new("restore")));
+    cluster.write([Entry::absent(&Key::InstanceReport(node("a"), cluster.id("a", name)))]);
+    cluster.report_unassigned("b", name);
+    for at in ["a", "b"] {
+        cluster.edit_report(at, |report| report.applied_change = Some(Token::new("lost")));
+    }
+    cluster.settle();
+}
+
 /// Commits a confirmation, without letting the leader act on it.
-fn confirm(cluster: &mut Cluster) -> ClusterResponse {
+pub(super) fn confirm(cluster: &mut Cluster) -> ClusterResponse {
     let inputs = RequestInputs { now_ms: 0, seed: [0; 16] };
     let proposal = admit(&cluster.view, &ClusterRequest::Confirm, inputs).unwrap();
     let objects = proposal.objects.into_iter();
@@ -91,6 +104,58 @@ fn confirmed_claim_places_the_replica_once() {
     cluster.sync("b");
     cluster.deploy("vault", one_replica(), "");
     assert_eq!(hosts(&mut cluster), ["a"]);
+}
+
+#[test]
+fn replica_that_moved_after_the_backup_stays_on_its_new_node() {
+    for (stop_after, is_drained) in [(None, false), (Some(Millis(60_000)), false), (None, true)] {
+        let mut cluster = Cluster::new(&["a", "b", "c"]);
+        cluster.deploy("vault", one_replica(), "");
+        cluster.edit("vault", |record| record.policy.stop_after_disconnect = stop_after);
+        restore_before_move(&mut cluster, "vault");
+        cluster.edit_settings("a", |node| (node.bypass, node.drain) = (is_drained, is_drained));
+        let response = confirm(&mut cluster);
+        assert_eq!(verdicts(&response), [None]);
+        assert!(response.changes.iter().all(|change| change.node == node("b")));
+
+        let plan = cluster.plan();
+        cluster.write_plan(plan);
+        assert!(!cluster.node("a").needs_confirm());
+        assert_eq!(cluster.instances("a"), ["-vault"], "in the change that the node resumes with");
+        cluster.sync("a");
+        assert_eq!(hosts(&mut cluster), ["b"]);
+        assert!(cluster.node("a").settings.unwrap().withdrawn.is_empty());
+    }
+}
+
+#[test]
+fn claim_takes_a_replica_that_its_node_may_run_only_if_that_node_is_drained() {
+    for (has_reported, is_drained) in [(true, false), (false, false), (false, true)] {
+        let mut cluster = Cluster::new(&["a", "b", "c"]);
+        cluster.deploy("vault", one_replica(), "");
+        restore_before_move(&mut cluster, "vault");
+        if has_reported {
+            cluster.report_unassigned("a", "vault");
+        } else {
+            let applied = cluster.head("a").changes.pop();
+            cluster.edit_report("a", |report| report.applied_change = applied);
+        }
+        cluster.edit_settings("a", |node| (node.bypass, node.drain) = (is_drained, is_drained));
+        let ignored = (!is_drained).then_some(IgnoredClaim::NoFreeReplica);
+        assert_eq!(verdicts(&confirm(&mut cluster)), [ignored]);
+        assert_eq!(hosts(&mut cluster), if is_drained { &["a", "b"][..] } else { &["a"] });
+        assert!(is_drained || cluster.instances("a") == ["vault"]);
+    }
+}
+
+#[test]
+fn only_as_many_claims_as_replicas_are_honored_and_connected_nodes_come_first() {
+    let mut cluster = wiped();
+    cluster.report_unassigned("a", "vault");
+    cluster.report_unassigned("b", "vault");
+    cluster.disconnect("a");
+    assert_eq!(verdicts(&confirm(&mut cluster)), [Some(IgnoredClaim::NoFreeReplica), None]);
+    assert_eq!(hosts(&mut cluster), ["b"]);
 }
 
 #[test]

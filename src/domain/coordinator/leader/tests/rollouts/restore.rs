@@ -1,5 +1,6 @@
 //! Tests of the time between `bargee cluster restore` and `bargee cluster confirm`.
 
+use super::super::claims::{confirm, restore_before_move};
 use super::*;
 use crate::domain::cluster::coordination::Halt;
 
@@ -48,4 +49,17 @@ fn dependents_are_not_stopped_for_an_update_that_waits_for_the_confirmation() {
     cluster.write([Entry::absent(&Key::Unconfirmed)]);
     cluster.settle();
     assert_eq!(cluster.assignment("b", "api").stopped_for, keys(["db"]));
+}
+
+#[test]
+fn rollout_continues_on_the_node_that_a_replica_has_moved_to() {
+    let (mut cluster, spec) = (Cluster::new(&NODES), "placement: {replicas: 1}");
+    cluster.deploy_web(1, spec);
+    restore_before_move(&mut cluster, "web");
+    cluster.deploy_web(2, spec);
+    let changes = confirm(&mut cluster).changes;
+    assert_eq!(Vec::from_iter(changes.iter().map(|it| (&it.node, it.to))), [(&node("b"), Some(1))]);
+    cluster.sync_all();
+    assert_eq!(cluster.assignment("b", "web").generation, 2);
+    cluster.assert_rollout("2", Phase::Complete, None);
 }
