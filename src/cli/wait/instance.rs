@@ -74,7 +74,7 @@ pub(crate) fn unavailable_error(instance: &Workload, action: impl Display) -> Cl
              to check its name"
         }
         Some(ClusterInstance { node_offline: false, .. }) => {
-            "the cluster store has lost data; check `bargee ps --cluster`, then run `bargee \
+            "the cluster store may have lost data; check `bargee ps --cluster`, then run `bargee \
              cluster confirm`"
         }
         _ => "the change is stored and will be applied when the node returns",

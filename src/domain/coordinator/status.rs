@@ -86,8 +86,8 @@ impl fmt::Display for InstanceReason {
                  --node NODE`",
             ),
             Self::NeedsConfirm => f.write_str(
-                "the node is waiting for `bargee cluster confirm`, because the cluster store has \
-                 lost data",
+                "the node is waiting for `bargee cluster confirm`, because the cluster store may \
+                 have lost data",
             ),
             Self::RemovalWaiting(keys) => write!(f, "will be removed after {}", names(keys)),
             Self::StopWaiting(keys) => write!(f, "will be stopped after {}", names(keys)),
@@ -361,7 +361,7 @@ pub enum ClusterCondition {
     },
     /// The store was wiped or restored, so no replicas are placed until `bargee cluster confirm`.
     Unconfirmed,
-    /// These nodes have applied changes that the store has lost.
+    /// These nodes report applied changes that the store lacks. A node can make that up.
     NodesNeedConfirm(Vec<NodeName>),
     /// The stored values of these objects cannot be decoded.
     UnreadableObjects(Vec<ObjectKey>),
@@ -393,8 +393,9 @@ impl fmt::Display for ClusterCondition {
             ),
             Self::NodesNeedConfirm(nodes) => write!(
                 f,
-                "the cluster store has lost data, so these nodes ignore changes: {}; check the \
-                 desired state, then run `bargee cluster confirm`",
+                "these nodes report changes that the cluster store lacks, and ignore their \
+                 assignments: {}; if the store was wiped or restored, check the desired state, \
+                 then run `bargee cluster confirm`",
                 names(nodes)
             ),
             Self::UnreadableObjects(keys) => write!(
