@@ -5,8 +5,7 @@ use std::io;
 
 use super::node_client::{NodeClient, NodeRequest, NodeResponse};
 use super::proxy::locate;
-use super::select::find_instance;
-use crate::api::backend::role::Role;
+use super::select::find_for_stream;
 use crate::api::context::{BodyWriter, FRAMES_CONTENT_TYPE, POLL_INTERVAL};
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::route::coordinator::Target;
@@ -17,7 +16,7 @@ use crate::os::clock;
 /// Streams the output of the instance `target` like the local route. Fails if there is no such
 /// instance. Later problems end the stream with an error message.
 pub fn send(client: NodeClient, target: Target, one_off_only: bool) -> ApiResult<()> {
-    let item = client.coordinator.read(|view| find_instance(view, &target, Role::Admin))??;
+    let item = client.coordinator.read(|view| find_for_stream(view, &target))??;
     let target = Target { name: item.uid, ..target };
     let follow = |body: &BodyWriter| follow(client, body, &target, one_off_only);
     client.context.stream_response(FRAMES_CONTENT_TYPE, follow);
@@ -64,7 +63,7 @@ fn follow(
 /// Opens the output stream on the instance's node, if the node has received the instance. The
 /// caller should retry only after a 503 error.
 fn open<'a>(client: NodeClient<'a>, target: &Target, one_off_only: bool) -> ApiResult<Attempt<'a>> {
-    let item = client.coordinator.read(|view| find_instance(view, target, Role::Admin))??;
+    let item = client.coordinator.read(|view| find_for_stream(view, target))??;
     if let Some(problem) = item.cluster.as_ref().and_then(|instance| instance.node_problem()) {
         return Err(ApiError::conflict(format!("node {} {problem}", item.node)));
     }

@@ -4,8 +4,7 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use super::node_client::{NodeClient, NodeRequest};
-use super::select::find_instance;
-use crate::api::backend::role::Role;
+use super::select::find_for_stream;
 use crate::api::context::FRAMES_CONTENT_TYPE;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::handlers::exec::{ClientInput, thread_spawn_error};
@@ -86,7 +85,7 @@ pub fn end_session(client: NodeClient, target: &Target, id: u64) -> ApiResult<Re
 }
 
 fn find_on_node(client: NodeClient, target: &Target) -> ApiResult<(NodeName, String)> {
-    locate(&client.coordinator.read(|view| find_instance(view, target, Role::Admin))??)
+    locate(&client.coordinator.read(|view| find_for_stream(view, target))??)
 }
 
 /// Returns the node of an instance, and the instance's path in that node's API. Fails if the

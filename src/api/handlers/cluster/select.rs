@@ -87,7 +87,24 @@ pub fn find_instances(view: &ClusterView, target: &Target, role: Role) -> ApiRes
 /// Finds the one instance that `target` refers to. Instances that are being removed count only if
 /// there are no others. Fails if several remain; the error then lists their nodes.
 pub fn find_instance(view: &ClusterView, target: &Target, role: Role) -> ApiResult<wire::Workload> {
-    let Selection { key, uid, mut items, .. } = find_instances(view, target, role)?;
+    only_instance(find_instances(view, target, role)?)
+}
+
+/// Like [`find_instance`], for a request that opens a stream to the instance's node. Any node can
+/// claim an unassigned instance, so `target` must name the node of one.
+pub fn find_for_stream(view: &ClusterView, target: &Target) -> ApiResult<wire::Workload> {
+    let found = find_instances(view, target, Role::Admin)?;
+    if let (Some(node), None) = (&found.unassigned_on, &target.node) {
+        return Err(ApiError::conflict(format!(
+            "{} is not deployed, but node {node} reports it; use --node {node} if you trust that \
+             node",
+            found.key
+        )));
+    }
+    only_instance(found)
+}
+
+fn only_instance(Selection { key, uid, mut items, .. }: Selection) -> ApiResult<wire::Workload> {
     let is_kept = |item: &wire::Workload| item.desired_state != DesiredState::Deleted;
     if items.iter().any(is_kept) {
         items.retain(is_kept);

@@ -205,6 +205,18 @@ fn unassigned_instance_never_stands_in_for_the_workload_of_its_name() {
 }
 
 #[test]
+fn stream_to_an_unassigned_instance_requires_its_node() {
+    let cluster = Cluster::with_nodes(&["n1"]);
+    cluster.report_unassigned("n1", "made-up", "shop/web");
+    cluster.expire_heartbeat("n1");
+    for (method, path) in [("GET", "/ms/web/logs"), ("POST", "/ms/web/exec/sessions")] {
+        let body = if method == "POST" { r#"{"command":["sh"]}"# } else { "" };
+        assert_eq!(cluster.call(method, path, body).status, 409);
+        assert_eq!(cluster.call(method, &format!("{path}?node=n1"), body).status, 503);
+    }
+}
+
+#[test]
 fn read_only_token_sees_no_manifest_or_output() {
     let cluster = Cluster::with_nodes(&["n1"]);
     let text = manifest("web", "env: {PASSWORD: secret}");
