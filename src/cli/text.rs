@@ -1,17 +1,7 @@
 //! Formats values for people, and makes untrusted text safe to print.
 
 pub(crate) use crate::util::human::{bytes, duration, percent};
-
-/// Puts `text` on one line and replaces control characters. Image names and engine messages are
-/// untrusted and could contain terminal escape sequences.
-pub(crate) fn sanitize(text: &str) -> String {
-    let replace = |c: char| match c {
-        '\n' | '\r' | '\t' => ' ',
-        c if c.is_control() => '?',
-        c => c,
-    };
-    text.chars().map(replace).collect()
-}
+pub(crate) use crate::util::text::single_line as sanitize;
 
 /// Formats a count with its noun: `1 entry`, `2 entries`.
 pub(crate) fn count(count: usize, singular: &str, plural: &str) -> String {

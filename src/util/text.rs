@@ -51,11 +51,18 @@ pub(crate) fn tail(text: &str, max_bytes: usize) -> &str {
     (earliest..text.len()).find_map(|at| text.get(at..)).unwrap_or("")
 }
 
+/// Returns true for a control character, including those that make a terminal reorder text.
+pub(crate) fn is_control(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}')
+        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Returns `text` on one line and without control characters, which could start an escape sequence.
 pub fn single_line(text: &str) -> String {
     let replace = |c: char| match c {
         '\n' | '\r' | '\t' => ' ',
-        c if c.is_control() => '?',
+        c if is_control(c) => '?',
         c => c,
     };
     text.chars().map(replace).collect()
@@ -133,6 +140,11 @@ mod tests {
     fn shortening_never_splits_a_character() {
         assert_eq!([0, 1, 2, 3, 9].map(|max| truncate("aéb", max)), ["", "a", "a", "aé", "aéb"]);
         assert_eq!([0, 1, 2, 3, 9].map(|max| tail("aéb", max)), ["", "b", "b", "éb", "aéb"]);
+    }
+
+    #[test]
+    fn single_line_replaces_characters_that_reorder_text() {
+        assert_eq!(single_line("é\u{202e}a\u{2066}b\u{200f}\x1b\nש"), "é?a?b?? ש");
     }
 
     #[test]

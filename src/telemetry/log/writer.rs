@@ -16,7 +16,7 @@ use super::dedup::{Deduplicator, Line};
 use super::file::LogFile;
 use crate::limits;
 use crate::os::{clock, thread};
-use crate::util::text::truncate;
+use crate::util::text::{is_control, truncate};
 
 /// Maximum number of log lines queued for the log writer thread. Further lines are dropped and
 /// counted.
@@ -240,7 +240,7 @@ impl Writer {
 fn escape_control_chars(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.trim_end().chars() {
-        if c.is_control() { escaped.extend(c.escape_default()) } else { escaped.push(c) }
+        if is_control(c) { escaped.extend(c.escape_default()) } else { escaped.push(c) }
     }
     escaped
 }

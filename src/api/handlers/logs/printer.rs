@@ -7,6 +7,7 @@ use crate::api::route::LogsQuery;
 use crate::domain::runtime::LogItem;
 use crate::limits::LOG_CHUNK_BYTES;
 use crate::util::rfc3339;
+use crate::util::text::is_control;
 
 pub const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 const ROTATED_NOTE: &str = "lines may be missing here: the log was rotated before they were read";
@@ -72,7 +73,7 @@ impl<'a> Printer<'a> {
 /// overwrite the line's prefix and pose as another workload. Tabs and colors are kept, and colors
 /// end with the line.
 fn strip_controls(line: &str) -> String {
-    let printable = |text: &str| text.replace(|c: char| c.is_control() && c != '\t', "");
+    let printable = |text: &str| text.replace(|c: char| is_control(c) && c != '\t', "");
     let mut parts = line.split("\x1b[");
     let mut output = printable(parts.next().unwrap_or_default());
     let mut is_colored = false;
