@@ -15,7 +15,7 @@ use crate::domain::admission::{
 use crate::domain::cluster::assignment::{
     AssignmentSnapshot, Head, HeartbeatLease, RemoteDependency,
 };
-use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
+use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey, format_names};
 use crate::domain::protocol::Response;
 use crate::domain::record::AppliedChange;
 use crate::domain::resources::{Capacity, ResourceManager};
@@ -249,7 +249,16 @@ impl ClusterSource {
             return Ok(Response::Done("this node is not in a cluster".to_owned()).into());
         }
         changes.push(PendingChange::SetAppliedChange(None));
-        let text = format!("left the cluster; now managing {count} locally");
+        let mut text = format!("left the cluster; now managing {count} locally");
+        let singletons = cx.workloads.iter().filter(|it| it.stop_after_disconnect().is_some());
+        let singletons: Vec<_> = singletons.map(|it| it.key().to_string()).collect();
+        if !singletons.is_empty() {
+            text += &format!(
+                "; warning: stopAfterDisconnect no longer applies to {}, which the cluster may \
+                 now also run on another node",
+                format_names(&singletons)
+            );
+        }
         Ok(Proposal::new(changes, Response::Done(text)))
     }
 }

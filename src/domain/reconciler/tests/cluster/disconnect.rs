@@ -217,7 +217,8 @@ fn node_without_a_cluster_store_runs_the_workload_only_after_leaving() {
     world.crash_and_restart();
     world.advance(CLUSTER_LEASE_GRACE_MS);
     world.assert_waits(LeaseProblem::NotConfigured);
-    world.send_request(Request::LeaveCluster);
+    let response = world.send_request(Request::LeaveCluster);
+    assert!(matches!(response, Response::Done(text) if text.contains(&key("db").to_string())));
     world.advance(600_000);
     assert_eq!(world.state("db"), State::RunningOk);
 }
