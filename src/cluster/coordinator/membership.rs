@@ -134,10 +134,9 @@ impl Coordinator {
     pub fn join(&self, request: &JoinRequest, public_key: &Der) -> JoinResponse {
         let key = public_key.fingerprint();
         let applicant = Applicant { name: &request.name, key: &key, secret: Some(&request.secret) };
-        let (trust, now_ms) = (self.trust(), self.shared.platform.now().wall_ms);
+        let now_ms = self.shared.platform.now().wall_ms;
         // A bad token is refused from memory, so that it delays no other request.
-        let planned =
-            self.read(|view| join::plan(view, &trust, applicant, now_ms)).map_err(unavailable)?;
+        let planned = self.read(|view| join::plan(view, applicant, now_ms)).map_err(unavailable)?;
         if let Err(refusal) = planned {
             let is_final = match refusal.reason {
                 RefusalReason::UnknownToken => !self.is_token_stored(&request.secret)?,
@@ -227,7 +226,7 @@ impl Coordinator {
             if trust.has_lost(view) {
                 return Err(Rejection::Busy(LOST_DATA.to_string()));
             }
-            let (proposal, member) = match join::plan(view, &trust, applicant, inputs.now_ms) {
+            let (proposal, member) = match join::plan(view, applicant, inputs.now_ms) {
                 Ok((proposal, member)) => (proposal, Ok(member)),
                 Err(refusal) => (Proposal::default(), Err(refusal)),
             };

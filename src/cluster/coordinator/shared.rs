@@ -47,7 +47,7 @@ pub(super) struct State {
     pub changes: Option<Receiver<Vec<Entry>>>,
     /// When a watch on the cluster store last delivered anything. `None` before the first watch.
     pub received_at: Option<BootInstant>,
-    /// The CAs, addresses and revoked keys, which outlast a loss of the cluster store.
+    /// The CAs, addresses and nodes' keys, which outlast a loss of the cluster store.
     pub trust: Arc<Trust>,
     /// True if the coordinator's loop must compare `trust` with `view`.
     pub is_trust_due: bool,

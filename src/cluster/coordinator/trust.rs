@@ -80,7 +80,7 @@ pub(super) fn maintain(shared: &Shared) -> Result<(), NotServing> {
         if state.trust.is_foreign(&state.view) {
             return Err(NotServing::OtherCluster);
         }
-        let has_lost = state.trust.has_lost(&state.view);
+        let has_lost = state.trust.has_lost(&state.view) && !state.view.is_unconfirmed();
         let is_moving = state.trust.has_seen_final_backup();
         let repair = state.trust.next_repair(&state.view, || shared.platform.token());
         let is_repair = repair.is_some();

@@ -1,5 +1,5 @@
-//! A coordinator's own copy of the cluster's CAs, addresses and revoked keys. With this copy, the
-//! coordinator notices a store that was wiped or restored, and writes those values back.
+//! A coordinator's own copy of the cluster's CAs, addresses, members and revoked keys. With this
+//! copy, the coordinator notices a store that was wiped or restored, and writes those values back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,20 +9,20 @@ use serde::{Deserialize, Serialize};
 use super::view::ClusterView;
 use crate::domain::cluster::coordination::Halt;
 use crate::domain::cluster::keys::{Key, REVOKED_PREFIX};
-use crate::domain::cluster::membership::{Authority, ClusterSettings};
+use crate::domain::cluster::membership::{Authority, ClusterSettings, Member};
 use crate::domain::cluster::transaction::{Entry, Transaction, Value, encode};
 use crate::domain::ids::{NodeName, Token};
 use crate::limits;
 
-/// The newest CAs and settings, and all revoked keys, that a coordinator has seen in the store.
+/// The newest CAs and settings, and all nodes' keys, that a coordinator has seen in the store.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct Trust {
     authority: Option<Arc<Authority>>,
     settings: ClusterSettings,
     /// The names of the removed nodes, by the fingerprints of their keys.
     revoked: BTreeMap<String, NodeName>,
-    /// The names of the nodes that were approved and have not been removed.
-    names: BTreeSet<NodeName>,
+    /// The fingerprints of the keys of the nodes that have not been removed.
+    members: BTreeMap<NodeName, String>,
     /// The ID in the store's `meta` key when `revision` was seen.
     cluster: Option<Token>,
     /// The highest revision of `apply/head`.
@@ -55,11 +55,6 @@ impl Trust {
         self.revoked.contains_key(key)
     }
 
-    /// Returns true if a node has this name, even if the store no longer lists it.
-    pub fn has_node(&self, name: &NodeName) -> bool {
-        self.names.contains(name)
-    }
-
     /// Returns true if a final backup has everything that this coordinator has seen in the store.
     pub fn has_seen_final_backup(&self) -> bool {
         self.halt.is_some()
@@ -87,15 +82,19 @@ impl Trust {
             if !self.is_revoked(key)
                 && let Ok(name) = serde_json::from_slice(value)
             {
-                self.names.remove(&name);
+                self.members.retain(|_, known| known != key);
                 self.revoked.insert(key.to_owned(), name);
             }
         }
         for key in changed {
             if let Key::Member(name) = key
-                && view.member(name).is_some_and(|it| it.approved && !self.is_revoked(&it.key))
+                && let Some(Member { key, .. }) = view.member(name)
+                && !self.is_revoked(&key)
+                && self.members.get(name) != Some(&key)
             {
-                self.names.insert(name.clone());
+                // A key has one name.
+                self.members.retain(|_, known| *known != key);
+                self.members.insert(name.clone(), key);
             }
         }
         if !self.has_lost(view) {
@@ -144,6 +143,13 @@ impl Trust {
                 writes.push((Key::Member(name.clone()), None));
                 writes.push((Key::Enrolled(name.clone()), None));
             }
+        }
+        // A lost node must be listed, so that it can be removed and a rotation waits for it. It
+        // needs approval, because this coordinator may have missed its removal.
+        let members = self.members.iter().map(|(name, key)| (Key::Member(name.clone()), key));
+        for (record, key) in members.filter(|(record, _)| is_absent(record)) {
+            let member = Member { key: key.clone(), approved: false, token: None };
+            writes.push((record, Some(encode(&member))));
         }
         writes.extend(self.lost_revocations(view).map(|(key, name)| (key, Some(encode(name)))));
         if is_absent(&Key::Settings) && self.settings != ClusterSettings::default() {

@@ -6,7 +6,6 @@ use crate::domain::cluster::membership::{
     Member, Refusal, RefusalReason, StoredJoinToken, TokenState, secret_hash, token_id,
 };
 use crate::domain::cluster::transaction::{Entry, encode};
-use crate::domain::coordinator::trust::Trust;
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::NodeName;
 
@@ -33,7 +32,6 @@ pub struct NewMember {
 /// Plans a join. The proposal is empty if the device has already joined with this token.
 pub fn plan(
     view: &ClusterView,
-    trust: &Trust,
     applicant: Applicant,
     now_ms: u64,
 ) -> Result<(Proposal, NewMember), Refusal> {
@@ -53,7 +51,7 @@ pub fn plan(
         ));
     }
     let token = applicant.secret.map(|secret| usable_token(view, secret, now_ms)).transpose()?;
-    let name = choose_name(view, trust, applicant.name, known, token.as_ref())?;
+    let name = choose_name(view, applicant.name, known, token.as_ref())?;
     let approved = !token.as_ref().is_some_and(|token| token.needs_approval);
     let mut proposal = Proposal { expected: vec![revocation], ..Proposal::default() };
     let member = Member { key: applicant.key.to_owned(), approved, token: id.clone() };
@@ -90,15 +88,12 @@ fn usable_token(view: &ClusterView, secret: &str, now_ms: u64) -> Result<StoredJ
 /// Returns the name of a device that is already the member `known`, if any.
 fn choose_name(
     view: &ClusterView,
-    trust: &Trust,
     requested: &NodeName,
     known: Option<(NodeName, Member)>,
     token: Option<&StoredJoinToken>,
 ) -> Result<NodeName, Refusal> {
     let granted = token.and_then(|token| token.name.as_ref());
     let name = granted.or(known.as_ref().map(|(name, _)| name)).unwrap_or(requested).clone();
-    // The store has lost the node, and its workloads are about to be deployed again.
-    let is_lost = known.is_none() && trust.has_node(&name);
     match known {
         Some((own, _)) if own != name => return Err(joined_as(&own)),
         Some((_, member)) if member.approved => return Ok(name),
@@ -108,10 +103,10 @@ fn choose_name(
         }
         None => {}
     }
-    if token.is_some() && granted.is_none() && (is_lost || is_reserved(view, &name)) {
+    if token.is_some() && granted.is_none() && is_reserved(view, &name) {
         let message = format!(
-            "the name {name} is reserved, because it has settings or workloads or belonged to a \
-             node; join with a token from `bargee node token create --name {name}`"
+            "the name {name} is reserved, because it has settings or workloads; join with a \
+             token from `bargee node token create --name {name}`"
         );
         return Err(Refusal { reason: RefusalReason::NameReserved, message });
     }

@@ -74,11 +74,35 @@ fn node_that_a_forced_rotation_cuts_off_joins_again_under_its_name() {
 #[test]
 fn rotation_waits_while_the_store_may_not_list_all_nodes() {
     let (cluster, memory, a) = initialized();
-    a.add("offline");
-    rotate(&a);
     memory.wipe();
+    cluster.run_until(&[&a], || !memory.keys("cluster/authority").is_empty());
+    rotate(&a);
     assert!(is_rotating(&cluster, &a));
     a.handle.execute(ClusterRequest::Confirm).unwrap();
+    assert!(!is_rotating(&cluster, &a));
+}
+
+#[test]
+fn offline_nodes_that_the_store_has_lost_hold_up_a_rotation_and_can_be_removed() {
+    let (cluster, memory, a) = initialized();
+    let backup = memory.backup();
+    let (offline, stolen) = (a.add("offline"), a.add("stolen"));
+    // Another coordinator removes a node that `a` knows.
+    a.add("removed");
+    cluster.start("b").remove("removed");
+    a.tick();
+    memory.restore(&backup);
+    cluster.run_for(&[&a], Millis::seconds(30));
+    assert_eq!(memory.keys("members/"), ["members/offline", "members/stolen"]);
+    assert_eq!(a.admits(&offline), Ok(false));
+
+    a.remove("stolen");
+    a.handle.execute(ClusterRequest::ApproveNodes(Vec::new())).unwrap();
+    a.handle.execute(ClusterRequest::Confirm).unwrap();
+    rotate(&a);
+    assert!(is_rotating(&cluster, &a));
+    assert_eq!([&offline, &stolen].map(|it| a.admits(it)), [Ok(true), Err(Revoked)]);
+    enroll(&a, &offline);
     assert!(!is_rotating(&cluster, &a));
 }
 
@@ -108,7 +132,7 @@ fn wiped_store_gets_the_ca_and_revocations_back_from_the_data_directory() {
     let a = cluster.start_with_cache("a", directory.path());
     assert!(is_unconfirmed(&a));
     let token = a.token(|_| {});
-    assert_eq!(a.join(&token, &device("kept")), Err(NameReserved));
+    assert_eq!(a.join(&token, &device("kept")), Err(NameTaken));
     assert!(a.join(&token, &device("removed")).is_ok());
     let b = cluster.start("b");
     assert_eq!(b.handle.authority(), authority);
