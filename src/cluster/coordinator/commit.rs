@@ -6,7 +6,7 @@ use super::error::{ClusterError, WriteError};
 use super::journal::{self, Operation};
 use super::shared::Shared;
 use super::trust;
-use crate::cluster::store::ClusterStoreError;
+use crate::cluster::store::{ClusterStoreError, StoreResult};
 use crate::domain::cluster::coordination::{ApplyHead, JournalEvent, Processing};
 use crate::domain::cluster::keys::{Key, REPAIRS_PREFIX, reports_prefix};
 use crate::domain::cluster::transaction::{Entry, Transaction, batches, encode};
@@ -260,10 +260,13 @@ fn staged_events(apply: &Token, response: &ClusterResponse) -> Vec<JournalEvent>
     }
 }
 
-/// Deletes a removed node's heartbeat and reports from the cluster store. The leader then deletes
-/// the node's assignments and allocation.
-fn delete_reports(shared: &Shared, node: &NodeName) -> Result<(), WriteError> {
+/// Deletes a removed node's heartbeat and reports from the cluster store, unless a device has
+/// joined under its name since. The leader then deletes the node's assignments and allocation.
+pub(super) fn delete_reports(shared: &Shared, node: &NodeName) -> StoreResult<()> {
     let reports = shared.store.list(&reports_prefix(node))?;
-    let mut batches = batches(reports.iter().map(Entry::deletion)).into_iter();
-    batches.try_for_each(|writes| shared.commit(&Transaction { expected: Vec::new(), writes }))
+    for writes in batches(reports.iter().map(Entry::deletion)) {
+        let expected = vec![Entry::absent(&Key::Member(node.clone()))];
+        shared.store.commit(&Transaction { expected, writes })?;
+    }
+    Ok(())
 }

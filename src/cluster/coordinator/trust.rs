@@ -6,11 +6,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::commit::delete_reports;
 use super::error::NotServing;
 use super::shared::Shared;
 use crate::domain::cluster::transaction::encode;
 use crate::domain::coordinator::admission::authority::finish_rotation;
-use crate::domain::coordinator::trust::Trust;
+use crate::domain::coordinator::trust::{Trust, has_leftover_reports};
+use crate::domain::coordinator::view::ClusterView;
 use crate::limits;
 use crate::os::atomic_file;
 
@@ -80,6 +82,12 @@ pub(super) fn maintain(shared: &Shared) -> Result<(), NotServing> {
         if state.trust.is_foreign(&state.view) {
             return Err(NotServing::OtherCluster);
         }
+        if let Some(node) = state.trust.unfinished_removal(&state.view).cloned() {
+            drop(guard);
+            delete_reports(shared, &node)?;
+            wait_for(shared, |view| !has_leftover_reports(view, &node))?;
+            continue;
+        }
         let has_lost = state.trust.has_lost(&state.view) && !state.view.is_unconfirmed();
         let is_moving = state.trust.has_seen_final_backup();
         let repair = state.trust.next_repair(&state.view, || shared.platform.token());
@@ -105,9 +113,12 @@ pub(super) fn maintain(shared: &Shared) -> Result<(), NotServing> {
             }
             _ => {}
         }
-        if !shared.wait_for(|view| !transaction.expected.iter().all(|entry| view.holds(entry))) {
-            return Err(NotServing::Behind("it has not received the latest committed change"));
-        }
+        wait_for(shared, |view| !transaction.expected.iter().all(|entry| view.holds(entry)))?;
     }
     Err(NotServing::Behind("it is repairing a store that has lost data"))
+}
+
+fn wait_for(shared: &Shared, condition: impl Fn(&ClusterView) -> bool) -> Result<(), NotServing> {
+    let behind = NotServing::Behind("it has not received the latest committed change");
+    shared.wait_for(condition).then_some(()).ok_or(behind)
 }

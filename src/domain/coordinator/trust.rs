@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::view::ClusterView;
 use crate::domain::cluster::coordination::Halt;
-use crate::domain::cluster::keys::{Key, REVOKED_PREFIX};
+use crate::domain::cluster::keys::{Key, ObjectKey, REVOKED_PREFIX};
 use crate::domain::cluster::membership::{Authority, ClusterSettings, Member};
 use crate::domain::cluster::transaction::{Entry, Transaction, Value, encode};
 use crate::domain::ids::{NodeName, Token};
@@ -140,8 +140,9 @@ impl Trust {
         }
         for (key, name) in &self.revoked {
             if view.member(name).is_some_and(|member| member.key == *key) {
-                writes.push((Key::Member(name.clone()), None));
+                writes.push((Key::Object(ObjectKey::Node(name.clone())), None));
                 writes.push((Key::Enrolled(name.clone()), None));
+                writes.push((Key::Member(name.clone()), None));
             }
         }
         // A lost node must be listed, so that it can be removed and a rotation waits for it. It
@@ -167,6 +168,12 @@ impl Trust {
         (!transaction.writes.is_empty()).then_some(transaction)
     }
 
+    /// Returns a removed node whose reports a restore has brought back, or an interrupted
+    /// `bargee node rm` has left behind.
+    pub fn unfinished_removal(&self, view: &ClusterView) -> Option<&NodeName> {
+        self.revoked.values().find(|name| has_leftover_reports(view, name))
+    }
+
     fn has_newer_authority(&self, view: &ClusterView) -> bool {
         let known = self.authority.as_ref().map(|known| known.revision);
         known > view.authority().map(|stored| stored.revision)
@@ -176,6 +183,13 @@ impl Trust {
         let all = self.revoked.iter().map(|(key, name)| (Key::Revoked(key.clone()), name));
         all.filter(move |(key, _)| view.entry(key).value.is_none())
     }
+}
+
+/// Returns true if the store has reports under a name that no member has.
+pub fn has_leftover_reports(view: &ClusterView, name: &NodeName) -> bool {
+    let node = view.nodes().get(name);
+    node.is_some_and(|node| node.has_connected() || !node.instance_reports.is_empty())
+        && view.entry(&Key::Member(name.clone())).value.is_none()
 }
 
 fn revision(view: &ClusterView) -> u64 {

@@ -11,10 +11,10 @@ use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::membership::RefusalReason::*;
 use bargee::domain::cluster::membership::{Enrollment, EnrollmentVersion, NodePeer};
 use bargee::domain::cluster::transaction::Entry;
-use bargee::domain::coordinator::admission::{ClusterRequest, SettingsEdit};
+use bargee::domain::coordinator::admission::{ClusterRequest, NodeEdit, SettingsEdit};
 use bargee::domain::time::Millis;
 
-use super::harness::{Cluster, Member};
+use super::harness::{Cluster, Member, apply, node, workload};
 use super::joins::{device, init, initialized};
 
 fn rotate(coordinator: &Member) {
@@ -170,6 +170,25 @@ fn restored_store_brings_back_no_revoked_node_or_retired_ca() {
     assert_eq!(memory.keys("revoked/").len(), 1);
     assert!(is_unconfirmed(&a));
     assert_eq!(a.admits(&kept), Ok(true));
+}
+
+#[test]
+fn removal_of_a_node_is_repeated_after_a_restore() {
+    let (cluster, memory, a) = initialized();
+    a.add("gone");
+    cluster.connect("gone", None);
+    let edit = NodeEdit { labels: [("a".into(), Some("b".into()))].into(), ..NodeEdit::default() };
+    a.handle.execute(ClusterRequest::EditNode(node("gone"), edit)).unwrap();
+    a.handle.execute(apply(&[workload("web", "placement: {selector: {a: b}}")])).unwrap();
+    cluster.settle(&[&a]);
+    let backup = memory.backup();
+    a.remove("gone");
+    memory.restore(&backup);
+    let keys = || ["members/", "nodes/", "report/", "alloc/"].map(|prefix| memory.keys(prefix));
+    assert!(keys().iter().all(|keys| !keys.is_empty()));
+
+    cluster.run_until(&[&a], || keys().iter().all(Vec::is_empty));
+    assert_eq!(a.handle.read(|view| view.nodes().len()), Ok(0));
 }
 
 #[test]
