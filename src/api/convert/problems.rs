@@ -30,10 +30,8 @@ pub(super) fn of_node(
     if uses_engine && !status.engine_up && !status.is_connecting() {
         add(ProblemType::EngineUnreachable, String::new(), status.engine_error.clone());
     }
-    let not_serving =
-        cluster.and_then(|cluster| cluster.coordinator.as_ref()?.status().not_serving);
-    if let Some(cause) = not_serving.filter(|cause| !matches!(cause, NotServing::Starting)) {
-        add(ProblemType::CoordinatorUnavailable, String::new(), cause.to_string());
+    if let Some(cause) = cluster.and_then(coordinator_problem) {
+        add(ProblemType::CoordinatorUnavailable, String::new(), cause);
     }
     if status.journal.failing > 0 {
         let entries = count_of(status.journal.failing, "journal entry", "journal entries");
@@ -48,6 +46,15 @@ pub(super) fn of_node(
         );
     }
     problems
+}
+
+fn coordinator_problem(cluster: &ClusterOptions) -> Option<String> {
+    let coordinator = cluster.coordinator.as_ref()?;
+    match coordinator.status().not_serving {
+        Some(NotServing::Starting) => None,
+        Some(cause) => Some(cause.to_string()),
+        None => coordinator.store_condition().map(|condition| condition.to_string()),
+    }
 }
 
 /// Returns a problem if the latest request to the alert webhook has failed.

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use super::error::{ClusterError, NotServing};
 use super::shared::Shared;
 use crate::cluster::backup::Backup;
-use crate::cluster::store::{ClusterStore, Lease, StoreResult, Watch};
+use crate::cluster::store::{ClusterStore, ClusterStoreError, Lease, StoreResult, Watch};
 use crate::domain::cluster::coordination::Halt;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::transaction::{Entry, Transaction, Value};
@@ -14,21 +16,46 @@ use crate::domain::time::Millis;
 
 /// A store whose writes all fail their conditions while it has a [`Halt`]. That also stops a
 /// coordinator that has not seen the key yet.
-pub(super) struct HaltableStore(pub Arc<dyn ClusterStore>);
+pub(super) struct HaltableStore {
+    pub inner: Arc<dyn ClusterStore>,
+    /// Why the store has rejected a write, until it accepts one.
+    pub write_error: Arc<Mutex<Option<ClusterStoreError>>>,
+}
+
+impl HaltableStore {
+    /// Updates `write_error` after a write. A full store may still accept deletions, and keys that
+    /// it keeps only in memory, so those clear nothing.
+    fn record<'a>(
+        &self,
+        result: Result<bool, &ClusterStoreError>,
+        mut puts: impl Iterator<Item = &'a Entry>,
+    ) {
+        let is_durable =
+            |entry: &Entry| !Key::parse(&entry.key).is_some_and(|key| key.ends_with_process());
+        match result {
+            Ok(true) if puts.any(is_durable) => *self.write_error.lock() = None,
+            Ok(_) | Err(ClusterStoreError::Unreachable(_)) => {}
+            Err(error) => *self.write_error.lock() = Some(error.clone()),
+        }
+    }
+}
 
 impl ClusterStore for HaltableStore {
     fn get(&self, key: &str) -> StoreResult<Option<Value>> {
-        self.0.get(key)
+        self.inner.get(key)
     }
 
     fn list(&self, prefix: &str) -> StoreResult<Vec<Entry>> {
-        self.0.list(prefix)
+        self.inner.list(prefix)
     }
 
     fn commit(&self, transaction: &Transaction) -> StoreResult<bool> {
         let mut transaction = transaction.clone();
         transaction.expected.push(Entry::absent(&Key::Halt));
-        self.0.commit(&transaction)
+        let result = self.inner.commit(&transaction);
+        let puts = transaction.writes.iter().filter(|entry| entry.value.is_some());
+        self.record(result.as_ref().copied(), puts);
+        result
     }
 
     fn acquire_if(
@@ -39,15 +66,17 @@ impl ClusterStore for HaltableStore {
         ttl: Millis,
     ) -> StoreResult<Option<Lease>> {
         let conditions = [conditions, &[Entry::absent(&Key::Halt)]].concat();
-        self.0.acquire_if(&conditions, expected, value, ttl)
+        let result = self.inner.acquire_if(&conditions, expected, value, ttl);
+        self.record(result.as_ref().map(Option::is_some), std::iter::once(expected));
+        result
     }
 
     fn keep_alive(&self, lease: &Lease) -> StoreResult<bool> {
-        self.0.keep_alive(lease)
+        self.inner.keep_alive(lease)
     }
 
     fn watch(&self) -> StoreResult<Watch> {
-        self.0.watch()
+        self.inner.watch()
     }
 }
 

@@ -10,10 +10,12 @@ use super::error::{ClusterError, NotServing};
 use super::halt;
 use super::shared::{Counters, Shared};
 use crate::cluster::backup::Backup;
+use crate::cluster::store::ClusterStoreError;
 use crate::domain::cluster::desired::ClusterDocuments;
 use crate::domain::cluster::keys::{JOURNALS_PREFIX, Key, SERVICES_PREFIX};
 use crate::domain::coordinator::admission::{self, ClusterRequest, ClusterResponse};
 use crate::domain::coordinator::events::ClusterEvent;
+use crate::domain::coordinator::status::ClusterCondition;
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::Token;
 use crate::domain::time::Now;
@@ -100,6 +102,13 @@ impl Coordinator {
             objects_in_flight: state.view.objects_in_flight(),
             counters: state.counters,
         }
+    }
+
+    /// Returns the condition of a cluster store that has rejected a write, until it accepts one.
+    /// The coordinator may serve reads meanwhile. This may be called inside [`Self::read`].
+    pub fn store_condition(&self) -> Option<ClusterCondition> {
+        let cause = self.shared.write_error.lock().as_ref().map(ClusterStoreError::to_string);
+        cause.map(ClusterCondition::WritesRejected)
     }
 
     /// Returns the retained events whose number is higher than `since`. If there are none, waits

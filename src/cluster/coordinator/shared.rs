@@ -11,7 +11,7 @@ use super::halt::HaltableStore;
 use super::nodes::NodeTracker;
 use super::trust::TrustFile;
 use crate::cluster::Platform;
-use crate::cluster::store::{ClusterStore, StoreResult};
+use crate::cluster::store::{ClusterStore, ClusterStoreError, StoreResult};
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::{Entry, Transaction};
@@ -25,6 +25,8 @@ use crate::{limits, manifest};
 /// A coordinator's connections and its mutable [`State`].
 pub(super) struct Shared {
     pub store: Arc<dyn ClusterStore>,
+    /// Why `store` has rejected a write, until it accepts one.
+    pub write_error: Arc<Mutex<Option<ClusterStoreError>>>,
     pub platform: Arc<dyn Platform>,
     pub address: String,
     pub timing: ClusterTiming,
@@ -94,7 +96,8 @@ impl Shared {
         timing: ClusterTiming,
         wake: Sender<()>,
     ) -> Self {
-        let store = Arc::new(HaltableStore(store));
+        let write_error = Arc::default();
+        let store = Arc::new(HaltableStore { inner: store, write_error: Arc::clone(&write_error) });
         let state = Mutex::new(State {
             view: ClusterView::new(manifest::parse_stored),
             changes: None,
@@ -114,6 +117,7 @@ impl Shared {
         let (view_changed, trust_file, joining, nodes) = Default::default();
         Self {
             store,
+            write_error,
             platform,
             address,
             timing,

@@ -352,6 +352,8 @@ pub fn duplicate(view: &ClusterView, name: &NodeName) -> Option<String> {
 /// A problem of the whole cluster that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ClusterCondition {
+    /// The store has rejected a write with this error, and has accepted none since.
+    WritesRejected(String),
     /// More than half of at least three nodes are down. Nodes that never connected do not count.
     MostNodesDown {
         /// The number of nodes that are down.
@@ -371,6 +373,7 @@ impl ClusterCondition {
     /// Returns the type of the condition in the API.
     pub fn kind(&self) -> &'static str {
         match self {
+            Self::WritesRejected(_) => "WritesRejected",
             Self::MostNodesDown { .. } => "MostNodesDown",
             Self::Unconfirmed => "Unconfirmed",
             Self::NodesNeedConfirm(_) => "NodesNeedConfirm",
@@ -382,6 +385,9 @@ impl ClusterCondition {
 impl fmt::Display for ClusterCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::WritesRejected(cause) => {
+                write!(f, "changes fail and nodes cannot reconnect until a write succeeds: {cause}")
+            }
             Self::MostNodesDown { down, total } => write!(
                 f,
                 "{down} of {total} nodes are down; check their connection to the coordinators"

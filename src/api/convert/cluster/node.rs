@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::api::wire::{self, ClusterCondition, ClusterResources};
+use crate::cluster::coordinator::Coordinator;
 use crate::domain::cluster::keys::Key;
 use crate::domain::coordinator::admission::ClusterResponse;
 use crate::domain::coordinator::drain::{self, DrainState};
@@ -151,8 +152,9 @@ fn sum(a: ClusterResources, b: ClusterResources) -> ClusterResources {
 }
 
 /// Returns the conditions of the whole cluster, followed by those of its nodes.
-pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
-    let own = status::conditions(view).into_iter().map(|condition| ClusterCondition {
+pub fn conditions(coordinator: &Coordinator, view: &ClusterView) -> Vec<ClusterCondition> {
+    let own = coordinator.store_condition().into_iter().chain(status::conditions(view));
+    let own = own.map(|condition| ClusterCondition {
         kind: condition.kind().to_owned(),
         message: condition.to_string(),
         node: String::new(),

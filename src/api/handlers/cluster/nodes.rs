@@ -31,7 +31,7 @@ pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiR
         workloads: view.workloads().len(),
         in_flight: status.objects_in_flight,
         journal_entries: status.journal_entries,
-        conditions: conditions(view),
+        conditions: conditions(coordinator, view),
     })?;
     Ok(Reply::ok(&info))
 }

@@ -25,7 +25,7 @@ use crate::limits::DASHBOARD_EVENTS;
 pub fn nodes(coordinator: &Coordinator, query: &ListQuery) -> ApiResult<Markup> {
     let now = coordinator.now().instant;
     Ok(coordinator.read(|view| {
-        let mut conditions = convert_node::conditions(view);
+        let mut conditions = convert_node::conditions(coordinator, view);
         conditions.retain(|condition| condition.node.is_empty());
         let nodes = view.nodes().iter().map(|(name, node)| {
             with_last_heard(coordinator, name, convert_node::node(view, name, node, now))

@@ -22,7 +22,7 @@ use bargee::domain::report::{
 };
 use bargee::domain::status::{Reason, RolloutPhase};
 use bargee::domain::time::{Millis, Now};
-use bargee::testkit::cluster::{FakePlatform, MemoryStore};
+use bargee::testkit::cluster::{FakePlatform, HookedStore, MemoryStore};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -58,6 +58,8 @@ impl Platform for TickingPlatform {
 pub struct Cluster {
     pub server: TestServer,
     pub store: MemoryStore,
+    /// The coordinator's connection to `store`.
+    client: HookedStore,
     role: Arc<Mutex<CoordinatorLoop>>,
     platform: Arc<TickingPlatform>,
     streams: Arc<proxy::FakeStreams>,
@@ -90,8 +92,13 @@ impl Cluster {
         let inner = FakePlatform::new(1);
         let store = MemoryStore::new(&inner);
         let platform = Arc::new(TickingPlatform { inner, role: OnceLock::new() });
-        let (client, timing) = (Arc::new(store.clone()), ClusterTiming::DEFAULT);
-        let role = CoordinatorLoop::new(client, platform.clone(), "c1:7373".into(), timing);
+        let (client, timing) = (HookedStore::new(store.clone()), ClusterTiming::DEFAULT);
+        let role = CoordinatorLoop::new(
+            Arc::new(client.clone()),
+            platform.clone(),
+            "c1:7373".into(),
+            timing,
+        );
         let streams = Arc::new(proxy::FakeStreams::default());
         let cluster = ClusterOptions {
             is_node: false,
@@ -103,7 +110,7 @@ impl Cluster {
         platform.role.get_or_init(|| Arc::downgrade(&role));
         let fake = FakeBackend::new();
         fake.set(|state| state.status = Default::default());
-        Self { server: serve_in_cluster(fake, cluster), store, role, platform, streams }
+        Self { server: serve_in_cluster(fake, cluster), store, client, role, platform, streams }
     }
 
     /// Returns a cluster whose coordinator is the leader, and whose `nodes` are up, have the label

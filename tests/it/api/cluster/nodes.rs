@@ -1,12 +1,14 @@
 //! Tests the API routes for nodes, node pools and the cluster itself, and which routes an agent
 //! serves as a coordinator, as a node, and outside a cluster.
 
+use bargee::cluster::store::ClusterStoreError;
 use bargee::domain::cluster::assignment::Allocation;
 use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::transaction::Entry;
 use bargee::domain::ids::Token;
 use bargee::domain::report::ReportedCondition;
 use bargee::domain::status::ClusterConnection;
+use bargee::testkit::cluster::{Call, Phase};
 use serde_json::json;
 
 use super::{Cluster, manifest, node_name, options};
@@ -132,6 +134,31 @@ fn agent_with_only_the_coordinator_role_is_ready_once_it_serves() {
         "connected": true, "leader": true,
     });
     assert_eq!((&status["ready"], &status["cluster"]), (&json!(true), &expected));
+}
+
+#[test]
+fn store_that_rejects_writes_is_shown_until_it_stores_one() {
+    let cluster = Cluster::with_nodes(&["n1"]);
+    let shown = || {
+        let status = get(&cluster.server.socket, "/v1/system/status").json();
+        [status["problems"][0].clone(), cluster.get("")["conditions"][0].clone()]
+    };
+    // The embedded store keeps the leadership in memory, and so accepts it on a full disk.
+    cluster.client.set_hook(|call, phase| match (call, phase) {
+        (Call::Commit(_), Phase::Before) => Err(ClusterStoreError::Rejected("no space".into())),
+        _ => Ok(()),
+    });
+    assert_eq!(cluster.call("POST", "/nodes/n1/cordon", "").status, 503);
+    cluster.store.put(Entry::absent(&Key::Leader));
+    cluster.settle();
+    assert!(!cluster.store.keys(&Key::Leader.to_string()).is_empty());
+    for (item, kind) in shown().iter().zip(["CoordinatorUnavailable", "WritesRejected"]) {
+        assert_eq!(item["type"], kind);
+        assert!(item["message"].as_str().unwrap().ends_with("no space"), "{item}");
+    }
+    cluster.client.clear_hook();
+    cluster.change("POST", "/nodes/n1/cordon", "");
+    assert_eq!(shown(), [json!(null), json!(null)]);
 }
 
 #[test]
