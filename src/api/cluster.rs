@@ -20,6 +20,8 @@ pub struct ClusterOptions {
     pub identity: Option<Arc<IdentityFile>>,
     /// The agent's coordinator role, which serves the routes under `/v1/cluster`.
     pub coordinator: Option<Coordinator>,
+    /// Why the agent runs without the coordinator role that it is meant to have.
+    pub coordinator_error: Option<String>,
     /// Opens the streams through which the coordinator reaches the API of a node.
     pub streams: Option<Arc<dyn NodeStreams>>,
 }

@@ -38,9 +38,11 @@ impl RoleFile {
         match text.and_then(|text| Ok(serde_json::from_str::<Self>(&text)?)) {
             Ok(file) => Ok(Some(file)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => {
-                Err(io::Error::other(format!("failed to read {}: {error}", path.display())))
-            }
+            Err(error) => Err(io::Error::other(format!(
+                "failed to read {}: {error}; replace its contents with {{\"port\": PORT}}, using \
+                 the port that nodes connect to",
+                path.display()
+            ))),
         }
     }
 
@@ -67,14 +69,16 @@ pub fn is_coordinator(config: &Config) -> bool {
     }
 }
 
-fn directory(config: &Config) -> PathBuf {
+pub fn directory(config: &Config) -> PathBuf {
     config.data_dir.value.join("cluster/coordinator")
 }
 
 /// Creates the coordinator's directory if it is missing, and returns its path.
-pub fn create_directory(config: &Config) -> io::Result<PathBuf> {
+fn create_directory(config: &Config) -> io::Result<PathBuf> {
     let directory = directory(config);
-    atomic_file::create_private_directory(&directory)?;
+    atomic_file::create_private_directory(&directory).map_err(|error| {
+        io::Error::other(format!("failed to create {}: {error}", directory.display()))
+    })?;
     Ok(directory)
 }
 
@@ -93,9 +97,7 @@ impl OpenStore {
         let client = match &options {
             Some(options) => store::connect(options),
             None => {
-                let directory = create_directory(config).map_err(|error| {
-                    format!("failed to create {}: {error}", directory(config).display())
-                })?;
+                let directory = create_directory(config).map_err(|error| error.to_string())?;
                 store::open_embedded(&directory.join("store.db"), platform)
             }
         };
@@ -149,6 +151,12 @@ pub fn listen(cluster: &ClusterConfig, file: RoleFile) -> Result<TcpListener, St
              cluster.listen if a proxy or load balancer forwards to this agent"
         )
     })
+}
+
+/// Prepares the coordinator's directory, and opens the port that its [`RoleFile`] calls for.
+pub fn open_port(config: &Config) -> Result<TcpListener, String> {
+    let file = create_directory(config).and_then(|_| RoleFile::read(config));
+    listen(&config.cluster, file.map_err(|error| error.to_string())?.unwrap_or_default())
 }
 
 /// Returns the address under which the coordinator registers, and at which other coordinators reach

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded, never};
 
+use self::coordinator::OpenStore;
 pub use self::coordinator::is_coordinator;
-use self::coordinator::{OpenStore, RoleFile};
 use self::platform::SystemPlatform;
 pub use self::setup::Setup;
 use self::setup::{CurrentRoles, RunningCoordinator};
@@ -44,6 +44,8 @@ pub struct Roles {
     timing: ClusterTiming,
     node: NodeRole,
     coordinator: Option<(CoordinatorLoop, NodeListener)>,
+    /// Why the agent starts without its coordinator role.
+    coordinator_error: Option<String>,
     stream_drain_timeout: Duration,
 }
 
@@ -80,7 +82,7 @@ pub struct RoleThreads {
 
 impl Roles {
     /// Creates the agent's roles and adds them to the API's options. Contacts no other machine, but
-    /// fails if a coordinator cannot open its port or its files.
+    /// fails if an agent that is only a coordinator cannot open its port or its files.
     pub fn prepare(config: &Config, server: &mut ServerOptions) -> Result<Self, AgentError> {
         let (platform, timing): (Arc<dyn Platform>, _) =
             (Arc::new(SystemPlatform::new()?), timing()?);
@@ -92,19 +94,32 @@ impl Roles {
         let mut current = CurrentRoles { platform, identity, coordinator: None };
         let (mut coordinator, mut local) = (None, None);
         if is_coordinator(config) {
-            let file = RoleFile::read(config).map_err(config_error)?.unwrap_or_default();
-            let port = coordinator::listen(&config.cluster, file).map_err(config_error)?;
-            local = Some(coordinator::local_address(port.local_addr()?).to_string());
-            coordinator =
-                Some(prepare_coordinator(config, port, timing, &mut current, &mut options)?);
+            match coordinator::open_port(config) {
+                Ok(port) => {
+                    local = Some(coordinator::local_address(port.local_addr()?).to_string());
+                    coordinator = Some(prepare_coordinator(
+                        config,
+                        port,
+                        timing,
+                        &mut current,
+                        &mut options,
+                    )?);
+                }
+                Err(cause) if options.is_node => {
+                    log::error!("cluster: failed to start the coordinator, retrying: {cause}");
+                    options.coordinator_error = Some(cause);
+                }
+                Err(cause) => return Err(config_error(cause)),
+            }
         }
         let node = NodeRole::prepare(config, &current.identity, local, server)?;
-        if coordinator.is_some() || matches!(node, NodeRole::Joined(_)) {
+        let coordinator_error = options.coordinator_error.clone();
+        if is_coordinator(config) || matches!(node, NodeRole::Joined(_)) {
             options.identity = current.identity.clone().ok().filter(|_| options.is_node);
             server.cluster = Some(options);
         }
         let stream_drain_timeout = config.cluster.stream_drain_timeout.value;
-        Ok(Self { current, timing, node, coordinator, stream_drain_timeout })
+        Ok(Self { current, timing, node, coordinator, coordinator_error, stream_drain_timeout })
     }
 
     /// Returns the identifier of the cluster that the agent has joined as a node.
@@ -132,6 +147,15 @@ impl Roles {
     ) -> Result<RoleThreads, AgentError> {
         let (stop, stopped) = bounded(0);
         self.node.start(context, setup, self.current, self.timing, stopped.clone())?;
+        if let Some(cause) = self.coordinator_error {
+            let (setup, stopped, pause) =
+                (Arc::clone(setup), stopped.clone(), self.timing.max_retry);
+            thread::spawn("coordinator", move || {
+                while stopped.recv_timeout(pause.into()).is_err_and(|error| error.is_timeout()) {
+                    setup.retry_coordinator(&cause);
+                }
+            })?;
+        }
         let mut coordinator = None;
         if let Some((mut role, listener)) = self.coordinator {
             let (alive, exited) = bounded::<()>(0);
@@ -167,9 +191,7 @@ fn prepare_coordinator(
     let advertise = config.cluster.advertise.value.as_deref();
     let address = coordinator::registered_address(advertise, &config.node.value, bound);
     let role = CoordinatorLoop::new(store.client.clone(), platform.clone(), address, timing);
-    let role = coordinator::create_directory(config)
-        .and_then(|directory| role.with_trust_cache(directory))
-        .map_err(config_error)?;
+    let role = role.with_trust_cache(coordinator::directory(config));
     let listener = streams::start_server(port, role.handle(), platform)?;
     log::info!("cluster: accepting nodes on {bound}");
     options.store = store.name();
@@ -181,7 +203,7 @@ fn prepare_coordinator(
 }
 
 impl NodeRole {
-    /// `local` is the address of the agent's own coordinator, if it has that role.
+    /// `local` is the address of the agent's own coordinator, if that is running.
     fn prepare(
         config: &Config,
         identity: &Result<Arc<IdentityFile>, String>,
@@ -195,7 +217,8 @@ impl NodeRole {
             Ok(identity) => identity.clone(),
             Err(problem) => return Ok(Self::NotJoined(problem.clone())),
         };
-        let (has_joined, is_coordinator) = (identity.enrollment().is_some(), local.is_some());
+        let (has_joined, is_coordinator) =
+            (identity.enrollment().is_some(), is_coordinator(config));
         if !has_joined && !is_coordinator {
             return Ok(Self::without_identity(config));
         }

@@ -104,6 +104,17 @@ impl Setup {
         Ok(())
     }
 
+    /// Restarts an agent that has started without its coordinator role because of `cause`, unless
+    /// the role would fail in the same way.
+    pub fn retry_coordinator(&self, cause: &str) {
+        if !coordinator::open_port(&self.config).is_err_and(|error| error == cause)
+            && let Ok((mut has_changed, _)) = self.begin()
+        {
+            self.mark_changed(&mut has_changed);
+            self.restart_if_changed();
+        }
+    }
+
     /// Makes the main thread re-execute the agent, if a command has changed its roles.
     pub fn restart_if_changed(&self) {
         if self.context.status_cache.is_stopping() {

@@ -49,7 +49,7 @@ pub(super) fn of_node(
 }
 
 fn coordinator_problem(cluster: &ClusterOptions) -> Option<String> {
-    let coordinator = cluster.coordinator.as_ref()?;
+    let Some(coordinator) = &cluster.coordinator else { return cluster.coordinator_error.clone() };
     match coordinator.status().not_serving {
         Some(NotServing::Starting) => None,
         Some(cause) => Some(cause.to_string()),

@@ -95,6 +95,7 @@ fn membership(cluster: &ClusterOptions, status: &NodeStatus) -> wire::ClusterMem
     let not_joined = status.conditions.iter().find(|it| it.kind == ConditionType::ClusterNotJoined);
     let error = not_serving
         .map(ToString::to_string)
+        .or(cluster.coordinator_error.clone())
         .or(not_joined
             .filter(|_| cluster.is_node)
             .map(|condition| visible_text(&condition.message, Role::ReadOnly)))

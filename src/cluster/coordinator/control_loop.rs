@@ -2,7 +2,6 @@
 //! in memory, register the coordinator's address, replay its journal of unfinished operations,
 //! serve API requests, and lead if elected.
 
-use std::io;
 use std::mem::discriminant;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -39,6 +38,8 @@ pub struct CoordinatorLoop {
     mirror: Mirror,
     leases: Leases,
     term: Option<Term>,
+    /// The directory of a trust file that could not be read yet.
+    unread_trust: Option<PathBuf>,
     /// When to next look for unfinished operations in this coordinator's journal. `None` until the
     /// journal has been replayed at startup.
     replay_at: Option<BootInstant>,
@@ -64,6 +65,7 @@ impl CoordinatorLoop {
             woken,
             mirror: Mirror::default(),
             term: None,
+            unread_trust: None,
             replay_at: None,
             retry_at: BootInstant::default(),
             retry_delay: FIRST_RETRY,
@@ -72,10 +74,11 @@ impl CoordinatorLoop {
     }
 
     /// Makes the coordinator keep a copy of the cluster's CAs, addresses and revoked keys in
-    /// `directory`, and loads the copy that is there. Call this before the first tick.
-    pub fn with_trust_cache(self, directory: PathBuf) -> io::Result<Self> {
-        trust::load(&self.shared, directory)?;
-        Ok(self)
+    /// `directory`, and loads the copy that is there. Call this before the first tick. The
+    /// coordinator serves nothing while the copy cannot be read.
+    pub fn with_trust_cache(mut self, directory: PathBuf) -> Self {
+        self.unread_trust = trust::load(&self.shared, &directory).is_err().then_some(directory);
+        self
     }
 
     /// Returns the handle through which other threads read and change the cluster.
@@ -140,6 +143,10 @@ impl CoordinatorLoop {
     }
 
     fn serve(&mut self, shared: &Shared) -> Result<BootInstant, NotServing> {
+        if let Some(directory) = &self.unread_trust {
+            trust::load(shared, directory)?;
+            self.unread_trust = None;
+        }
         if self.mirror.maintain(shared)? {
             self.replay_at = self.replay_at.map(|_| shared.now());
         }
@@ -201,6 +208,7 @@ impl CoordinatorLoop {
                 | NotServing::OtherCluster
                 | NotServing::NewerSchema
                 | NotServing::UnreadableMeta
+                | NotServing::UnreadableTrust(_)
         );
         if previous.is_none_or(|previous| discriminant(&previous) != discriminant(&reason)) {
             let level = if is_permanent { log::Level::Error } else { log::Level::Warn };

@@ -31,6 +31,12 @@ pub enum NotServing {
          data directory"
     )]
     OtherCluster,
+    /// The coordinator's copy of the CAs and revoked keys cannot be read, for the given reason.
+    #[error(
+        "{0}; repair it, or delete it to copy it from the cluster store again, which forgets the \
+         revocations that a wiped or restored store lacks"
+    )]
+    UnreadableTrust(String),
     /// The coordinator's address is registered, possibly by its own previous process.
     #[error(
         "address {0} is already registered; waiting for the registration to expire, in case it \

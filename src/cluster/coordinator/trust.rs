@@ -28,20 +28,20 @@ pub(super) struct TrustFile {
 
 /// Reads the file in `directory`, if there is one, and makes [`save`] write to it. A file that
 /// cannot be read is an error, because the coordinator would otherwise forget revoked keys.
-pub(super) fn load(shared: &Shared, directory: PathBuf) -> io::Result<()> {
+pub(super) fn load(shared: &Shared, directory: &Path) -> Result<(), NotServing> {
     let path = directory.join(FILE_NAME);
-    let failed =
-        |cause: String| io::Error::other(format!("failed to read {}: {cause}", path.display()));
+    let failed = |cause: &str| {
+        NotServing::UnreadableTrust(format!("failed to read {}: {cause}", path.display()))
+    };
     let saved: Arc<Trust> = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Arc::default(),
-        Err(error) => return Err(failed(error.to_string())),
+        Err(error) => return Err(failed(&error.to_string())),
         // The parser's message could quote the CA's key.
-        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|_| {
-            failed("the file is damaged; delete it to copy it from the cluster store again".into())
-        })?,
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|_| failed("the file is damaged"))?,
     };
     shared.lock().trust = Arc::clone(&saved);
-    *shared.trust_file.lock() = Some(TrustFile { directory, saved, has_failed: false });
+    *shared.trust_file.lock() =
+        Some(TrustFile { directory: directory.to_owned(), saved, has_failed: false });
     Ok(())
 }
 

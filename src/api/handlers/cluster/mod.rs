@@ -136,6 +136,9 @@ pub(super) fn require_coordinator(
         Some(options @ ClusterOptions { coordinator: Some(coordinator), .. }) => {
             return Ok((options, coordinator));
         }
+        Some(ClusterOptions { coordinator_error: Some(cause), .. }) => {
+            return Err(ApiError::unavailable(format!("coordinator is not running: {cause}")));
+        }
         Some(_) => "use --host to reach a coordinator",
         None => {
             "run `bargee cluster init` to create a cluster, or use --host to reach a coordinator"

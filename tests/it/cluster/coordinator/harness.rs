@@ -85,11 +85,17 @@ impl Cluster {
         member
     }
 
-    /// Like [`Self::start`], for a coordinator that keeps its copy of the CA in `directory`.
-    pub fn start_with_cache(&self, address: &str, directory: &Path) -> Member {
+    /// Like [`Self::member`], for a coordinator that keeps its copy of the CA in `directory`.
+    pub fn member_with_cache(&self, address: &str, directory: &Path) -> Member {
         let member = self.member(address);
         let role = member.role.lock().take().unwrap();
-        *member.role.lock() = Some(role.with_trust_cache(directory.to_owned()).unwrap());
+        *member.role.lock() = Some(role.with_trust_cache(directory.to_owned()));
+        member
+    }
+
+    /// Like [`Self::start`], for a coordinator that keeps its copy of the CA in `directory`.
+    pub fn start_with_cache(&self, address: &str, directory: &Path) -> Member {
+        let member = self.member_with_cache(address, directory);
         self.run_until(&[&member], || member.handle.status().not_serving.is_none());
         member
     }

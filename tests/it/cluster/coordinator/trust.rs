@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
-use bargee::cluster::coordinator::{CoordinatorLoop, NotServing};
+use bargee::cluster::coordinator::NotServing;
 use bargee::cluster::pki;
 use bargee::domain::cluster::keys::Key;
 use bargee::domain::cluster::membership::RefusalReason::*;
@@ -227,9 +227,17 @@ fn coordinator_refuses_a_store_with_another_ca() {
 }
 
 #[test]
-fn damaged_trust_file_is_not_taken_for_an_empty_one() {
+fn coordinator_serves_nothing_until_its_damaged_trust_file_is_deleted() {
     let ((cluster, _), directory) = (Cluster::in_memory(), tempfile::tempdir().unwrap());
-    fs::File::create(directory.path().join("trust.json")).unwrap();
-    let role = CoordinatorLoop::new(cluster.store, cluster.platform, "a".into(), cluster.timing);
-    assert!(role.with_trust_cache(directory.path().to_owned()).is_err());
+    init(&cluster).unwrap();
+    let path = directory.path().join("trust.json");
+    fs::File::create(&path).unwrap();
+    let a = cluster.member_with_cache("a", directory.path());
+    cluster.run_for(&[&a], Millis::seconds(30));
+    assert!(matches!(a.handle.status().not_serving, Some(NotServing::UnreadableTrust(_))));
+    assert_eq!((a.handle.authority(), fs::read(&path).unwrap()), (None, Vec::new()));
+
+    fs::remove_file(&path).unwrap();
+    cluster.run_until(&[&a], || a.handle.status().not_serving.is_none());
+    assert!(a.handle.authority().is_some() && path.exists());
 }

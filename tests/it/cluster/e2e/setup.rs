@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::{fs, thread};
 
-use bargee::api::wire::{ClusterNode, ErrorBody, JoinErrorReason, JoinFailure, List, NodeState};
+use bargee::api::wire::{
+    ClusterNode, ErrorBody, JoinErrorReason, JoinFailure, List, NodeState, ProblemType,
+};
 use bargee::domain::cluster::membership::JoinToken;
 use serde_json::json;
 
@@ -66,6 +68,31 @@ fn init_makes_a_standalone_agent_coordinator_and_node_without_touching_its_conta
     agent.restart();
     agent.until_condition(NOT_JOINED, true);
     until("the coordinator to serve", || agent.status().cluster?.connected.then_some(()));
+}
+
+#[test]
+#[ignore = "test.sh cluster-e2e"]
+fn agent_runs_its_workloads_while_its_coordinator_cannot_start() {
+    let mut agent = started(&TestCluster::on(None, STEADY));
+    let address = format!("127.0.0.1:{}", free_port());
+    agent.ok(&["cluster", "init", "--address", &address]);
+    agent.kill9();
+    let path = agent.data_dir().join("cluster/coordinator/role.json");
+    let (role, taken) = (fs::read(&path).unwrap(), TcpListener::bind(&address).unwrap());
+    write_file(&path, b"garbage");
+    agent.start();
+    agent.deploy(&[Manifest::service("local")]);
+    agent.until_running(&["local"]);
+    let problem = agent.status().problems.remove(0);
+    assert_eq!(problem.kind, ProblemType::CoordinatorUnavailable);
+    assert!(problem.message.contains("role.json"), "{problem:?}");
+
+    write_file(&path, &role);
+    until("the next cause", || {
+        agent.get("/v1/cluster")?.1.contains("failed to listen").then_some(())
+    });
+    drop(taken);
+    until("the coordinator to serve", || agent.cluster_info());
 }
 
 #[test]
