@@ -64,7 +64,7 @@ impl NodeHistory {
     /// `bargee cluster confirm` or when a staged rollout withdraws a superseded one.
     fn check_trust(&mut self, node: &NodeName, agent: &Agent, operator: &Operator) {
         let distrusts = agent.status.conditions.contains(ConditionType::ClusterStoreChanged);
-        assert!(!distrusts || operator.may_need_confirm(), "{node} distrusts an intact store");
+        assert!(!distrusts || operator.has_lost_data, "{node} distrusts an intact store");
         let rejections = &agent.status.cluster.rejections;
         assert!(rejections.is_empty() || operator.has_lost_data, "{node} rejects {rejections:?}");
         for status in agent.statuses.values() {

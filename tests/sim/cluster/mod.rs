@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     fn act_randomly(self: &Arc<Self>) {
-        if self.operator.lock().may_need_confirm() && self.below(4) == 0 {
+        if self.operator.lock().may_have_unassigned() && self.below(4) == 0 {
             self.readmit_nodes();
         }
         match self.below(3) {

@@ -44,7 +44,7 @@ pub struct Operator {
     pub acknowledged: BTreeMap<WorkloadKey, u64>,
     /// True if the store was wiped or restored.
     pub has_lost_data: bool,
-    /// True if a node was removed by force, which deletes its labels and may delete its `head` key.
+    /// True if a node was removed by force, which deletes its labels.
     pub has_removed_node: bool,
     /// True if a `bargee cluster confirm` may have taken effect after the store lost data.
     pub has_confirmed: bool,
@@ -68,8 +68,8 @@ impl Operator {
         self.events + 1
     }
 
-    /// Returns true if a node may have to wait for `bargee cluster confirm`.
-    pub fn may_need_confirm(&self) -> bool {
+    /// Returns true if a node may have to be readmitted, and may run instances without an assignment.
+    pub fn may_have_unassigned(&self) -> bool {
         self.has_lost_data || self.has_removed_node
     }
 }
@@ -257,7 +257,7 @@ impl Cluster {
                 self.operator.lock().has_removed_node = true;
                 send(ClusterRequest::RemoveNode { node: node.clone(), force: true });
             }
-            _ if self.operator.lock().may_need_confirm() => drop(self.confirm()),
+            _ if self.operator.lock().may_have_unassigned() => drop(self.confirm()),
             _ => {}
         }
     }
@@ -265,7 +265,7 @@ impl Cluster {
     /// Uncordons all nodes and removes the jobs. After a loss of data, also readmits the nodes,
     /// confirms the store and removes the instances that have no assignment.
     pub(super) fn clean_up(self: &Arc<Self>) {
-        if self.operator.lock().may_need_confirm() {
+        if self.operator.lock().may_have_unassigned() {
             self.readmit_nodes();
             self.run_for(10_000);
         }
@@ -276,7 +276,7 @@ impl Cluster {
             self.execute("uncordon".to_owned(), request).unwrap();
         }
         self.remove_all(|key| key.application.as_str() == JOBS);
-        if !self.operator.lock().may_need_confirm() {
+        if !self.operator.lock().may_have_unassigned() {
             return;
         }
         self.confirm().unwrap();

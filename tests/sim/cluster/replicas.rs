@@ -56,7 +56,7 @@ impl Cluster {
     /// Checks that no singleton runs on two nodes, unless the cluster store has lost data. Each
     /// device checks on its own that it does not run a workload twice.
     pub(super) fn check_singletons(&self, operator: &Operator) {
-        for workload in SINGLETONS.map(key).iter().filter(|_| !operator.may_need_confirm()) {
+        for workload in SINGLETONS.map(key).iter().filter(|_| !operator.has_lost_data) {
             let runs = |node: &&SimNode| runs_under_supervision(&node.world.lock(), workload);
             let nodes: Vec<_> = self.nodes.iter().filter(runs).map(|node| &node.name).collect();
             assert!(nodes.len() <= 1, "{workload} runs on {nodes:?}");
@@ -193,7 +193,7 @@ impl Cluster {
                 let heartbeat = Some(interval.map(Millis::seconds));
                 self.edit_node(host, NodeEdit { heartbeat, ..NodeEdit::default() });
             }
-            _ if self.operator.lock().may_need_confirm() => drop(self.confirm()),
+            _ if self.operator.lock().may_have_unassigned() => drop(self.confirm()),
             _ => {}
         }
     }

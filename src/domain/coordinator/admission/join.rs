@@ -1,6 +1,7 @@
 //! Decides whether a device may join the cluster, and under which name.
 
 use super::{Proposal, nodes};
+use crate::domain::cluster::assignment::{Head, digest};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::{
     Member, Refusal, RefusalReason, StoredJoinToken, TokenState, secret_hash, token_id,
@@ -57,12 +58,31 @@ pub fn plan(
     let member = Member { key: applicant.key.to_owned(), approved, token: id.clone() };
     proposal.replace(view, &Key::Member(name.clone()), Some(encode(&member)));
     proposal.writes.push(Entry::absent(&Key::Enrolled(name.clone())));
+    if name != *applicant.name && view.has_revoked_key(applicant.name) {
+        inherit_changes(&mut proposal, view, applicant.name, &name);
+    }
     if let Some((id, mut token)) = id.zip(token) {
         apply_labels(&mut proposal, view, &name, &token);
         token.uses_left -= 1;
         proposal.replace(view, &Key::JoinToken(id), Some(encode(&token)));
     }
     Ok((proposal, NewMember { name, approved }))
+}
+
+/// Adds the change IDs of the removed node `former` to the `head` of `name`, so that a device which
+/// returns under another name finds its last applied change.
+fn inherit_changes(
+    proposal: &mut Proposal,
+    view: &ClusterView,
+    former: &NodeName,
+    name: &NodeName,
+) {
+    let Some(Head { cluster, mut changes, .. }) = view.head(former) else { return };
+    let (own, digest) =
+        view.head(name).map_or_else(|| (Vec::new(), digest([])), |own| (own.changes, own.digest));
+    changes.extend(own);
+    let head = Head { cluster, changes, digest };
+    proposal.replace(view, &Key::Head(name.clone()), Some(encode(&head)));
 }
 
 fn usable_token(view: &ClusterView, secret: &str, now_ms: u64) -> Result<StoredJoinToken, Refusal> {

@@ -54,14 +54,18 @@ impl Leader {
         };
         put(Key::Allocation(name.clone()), is_in_use.then(|| encode(&allocation)));
         put(Key::Repair(name.clone()), None);
-        let mut changes = node.head.as_ref().map(|head| head.changes.clone()).unwrap_or_default();
+        let mut changes = view.head(name).map(|head| head.changes).unwrap_or_default();
         if changes_instances || !is_committed || confirmed.is_some() || changes.is_empty() {
             changes.splice(..0, confirmed.cloned());
             changes.push(Token::new(format!("{:016x}", u128::from_be_bytes(random()) >> 64)));
             trim(&mut changes, node.applied_change());
         }
         let head = Head { cluster: cluster.clone(), changes, digest: digest(&wanted) };
-        put(head_key, is_in_use.then(|| encode(&head)));
+        // A removed node that joins again must find its last change, or it would assume that the
+        // store has lost data.
+        let has_joined = || node.member.is_some() || view.has_revoked_key(name);
+        let has_head = is_in_use || stored_head.value.is_some() && has_joined();
+        put(head_key, has_head.then(|| encode(&head)));
 
         let mut expected = vec![stored_head];
         // Instances of a node that never connected are deleted without a tombstone, which is wrong

@@ -1,9 +1,9 @@
 //! Reads the cluster's CAs, settings, members and join tokens from a [`ClusterView`].
 
 use super::{ClusterView, decode};
-use crate::domain::cluster::keys::{JOIN_TOKENS_PREFIX, Key, MEMBERS_PREFIX};
+use crate::domain::cluster::keys::{JOIN_TOKENS_PREFIX, Key, MEMBERS_PREFIX, REVOKED_PREFIX};
 use crate::domain::cluster::membership::{Authority, ClusterSettings, Member, StoredJoinToken};
-use crate::domain::cluster::transaction::{Entry, Value};
+use crate::domain::cluster::transaction::{Entry, Value, encode};
 use crate::domain::ids::{NodeName, Token};
 
 impl ClusterView {
@@ -33,6 +33,12 @@ impl ClusterView {
         let has_key = |value: &Value| str::from_utf8(value).is_ok_and(|text| text.contains(key));
         let candidates = self.entries(MEMBERS_PREFIX).filter(|(_, value)| has_key(value));
         candidates.filter_map(decode_member).find(|(_, member)| member.key == key)
+    }
+
+    /// Returns true if `bargee node rm` has ever revoked a key of a node with this name.
+    pub fn has_revoked_key(&self, name: &NodeName) -> bool {
+        let name = encode(name);
+        self.entries(REVOKED_PREFIX).any(|(_, value)| *value == name)
     }
 
     /// Returns the join tokens, sorted by ID.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use crate::domain::cluster::assignment::{Assignment, digest};
+use crate::domain::cluster::assignment::{Assignment, Head, digest};
 use crate::domain::cluster::coordination::{ApplyHead, Halt, Holder, Meta, Processing};
 use crate::domain::cluster::desired::{
     ClusterRegistry, ClusterWorkload, ParsedWorkload, Placement,
@@ -279,7 +279,10 @@ impl ClusterView {
     }
 
     fn edit_node(&mut self, name: &NodeName, edit: impl FnOnce(&mut NodeView)) {
-        let node = self.nodes.0.entry(name.clone()).or_default();
+        let node = self.nodes.0.entry(name.clone()).or_insert_with(|| {
+            let head = decode(self.raw.get(&Key::Head(name.clone()).to_string()));
+            NodeView { head, ..NodeView::default() }
+        });
         self.nodes_up -= usize::from(node.is_up());
         self.nodes_down -= usize::from(node.state() == NodeState::Down);
         let applied = node.applied_change().cloned();
@@ -290,8 +293,12 @@ impl ClusterView {
         node.behind_since = node.is_behind().then_some(since.unwrap_or(self.now));
         self.nodes_up += usize::from(node.is_up());
         self.nodes_down += usize::from(node.state() == NodeState::Down);
+        // A removed node keeps its `head`, which alone does not list it.
+        let head = node.head.take();
         if *node == NodeView::default() {
             self.nodes.0.remove(name);
+        } else {
+            node.head = head;
         }
     }
 
@@ -333,8 +340,15 @@ impl ClusterView {
     pub fn is_committed(&self, name: &NodeName) -> bool {
         let (prefix, head_key) = (assignments_prefix(name), Key::Head(name.clone()).to_string());
         let entries = self.entries(&prefix).filter(|(key, _)| **key != head_key);
-        let head = self.nodes.get(name).and_then(|node| node.head.as_ref());
-        head.is_some_and(|head| head.digest == digest(entries))
+        self.head(name).is_some_and(|head| head.digest == digest(entries))
+    }
+
+    /// Returns the `head` of a node, also of a removed one that [`Self::nodes`] does not list.
+    pub fn head(&self, name: &NodeName) -> Option<Head> {
+        match self.nodes.get(name) {
+            Some(node) => node.head.clone(),
+            None => self.get(&Key::Head(name.clone())),
+        }
     }
 
     /// Returns the assignments and tombstones of the workload named `key`, sorted by node.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bargee::cluster::coordinator::{Admission, InitError, initialize};
 use bargee::cluster::pki;
 use bargee::cluster::store::ClusterStoreError;
+use bargee::domain::cluster::assignment::Head;
 use bargee::domain::cluster::desired::NodeSettings;
 use bargee::domain::cluster::keys::{Key, ObjectKey};
 use bargee::domain::cluster::membership::RefusalReason::{self, *};
@@ -268,6 +269,37 @@ fn removed_key_is_refused_everywhere_and_its_assignments_cannot_be_claimed() {
     assert_eq!(a.join(&token, &device("n1")), Err(NameReserved));
     cluster.run_until(&[&a], || a.handle.read(|view| view.nodes().is_empty()) == Ok(true));
     assert!(a.join(&token, &device("n1")).is_ok());
+}
+
+#[test]
+fn removed_node_finds_its_last_change_when_it_joins_again_unless_the_store_has_lost_it() {
+    for (name, is_lost) in [("n1", false), ("n2", false), ("n1", true), ("n2", true)] {
+        let (cluster, memory, a) = initialized();
+        let changes = |name| memory.json::<Head>(&Key::Head(node(name))).unwrap().changes;
+        let deploy = |name| {
+            a.handle.execute(apply(&[workload(name, "placement: {selector: {}}")])).unwrap();
+            cluster.run_for(&[&a], Millis::seconds(1));
+        };
+        a.add("n1");
+        cluster.connect("n1", None);
+        deploy("web");
+        let backup = memory.backup();
+        deploy("db");
+        let applied = changes("n1").pop().unwrap();
+        if is_lost {
+            memory.restore(&backup);
+            cluster.run_for(&[&a], Millis::seconds(10));
+        }
+        a.remove("n1");
+        cluster.run_until(&[&a], || a.handle.read(|view| view.nodes().is_empty()) == Ok(true));
+        cluster.run_for(&[&a], Millis::seconds(1));
+        assert_eq!(memory.keys("assign/"), ["assign/n1/head"]);
+
+        a.join(&a.token(|options| options.name = Some(node(name))), &device("n1")).unwrap();
+        cluster.run_for(&[&a], Millis::seconds(1));
+        assert_eq!(changes(name).contains(&applied), !is_lost, "{name}");
+        assert_eq!(a.handle.read(|view| view.is_committed(&node(name))), Ok(true));
+    }
 }
 
 #[test]

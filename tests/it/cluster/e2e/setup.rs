@@ -268,6 +268,8 @@ fn node_keeps_its_containers_when_it_is_upgraded_revoked_joined_again_and_leaves
     let join = |node: &Agent| {
         node.ok(&["join", &cluster.token(&coordinator, &["--name", node.node()])]);
         assert!(node.status().cluster.unwrap().connected);
+        coordinator.until_instance("web", RUNNING);
+        assert_eq!(node.condition("ClusterStoreChanged"), None);
     };
 
     remove();
