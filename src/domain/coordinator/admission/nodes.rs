@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use super::{NodeEdit, Proposal, RequestInputs, tokens};
 use crate::domain::cluster::assignment::Instance;
-use crate::domain::cluster::desired::{NodeSettings, Placement, check_heartbeat, check_label};
+use crate::domain::cluster::desired::{
+    ClusterWorkload, Deletion, NodeSettings, Placement, check_heartbeat, check_label,
+};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::Member;
 use crate::domain::cluster::transaction::{Entry, encode};
@@ -12,7 +14,7 @@ use crate::domain::coordinator::rollout::{self, step::Rollout};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::coordinator::{claims, confirmation, scheduler};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
-use crate::domain::protocol::Rejection;
+use crate::domain::protocol::{Change, Rejection};
 use crate::limits::CLUSTER_TRANSACTION_OPERATIONS;
 use crate::util::text::quoted;
 
@@ -106,7 +108,18 @@ pub(super) fn remove(
         proposal.writes.push(Entry::json(&Key::Revoked(member.key.clone()), name));
         message += " and revoked its key";
     }
-    let placed: Vec<_> = placed_by_name(view, name).map(ToString::to_string).collect();
+    let mut placed = Vec::new();
+    for key in placed_by_name(view, name) {
+        // A one-off job goes with its node, because the next device with the name would run it too.
+        match view.workloads().get(key).filter(|workload| workload.stored.one_off.is_some()) {
+            Some(job) => {
+                let deletion = Some(Deletion { force: true, volumes: false });
+                let job = ClusterWorkload { deletion, ..job.stored.clone() };
+                proposal.set_workload(key, &job, Change::Removed)?;
+            }
+            None => placed.push(key.to_string()),
+        }
+    }
     if !placed.is_empty() {
         let placed = format_names(&placed);
         message += &format!("; it stays listed because the placement of {placed} names it");

@@ -7,14 +7,14 @@ use bargee::cluster::coordinator::{Admission, InitError, initialize};
 use bargee::cluster::pki;
 use bargee::cluster::store::ClusterStoreError;
 use bargee::domain::cluster::assignment::Head;
-use bargee::domain::cluster::desired::NodeSettings;
+use bargee::domain::cluster::desired::{NodeSettings, OneOff, Placement};
 use bargee::domain::cluster::keys::{Key, ObjectKey};
 use bargee::domain::cluster::membership::RefusalReason::{self, *};
 use bargee::domain::cluster::membership::{
     ClusterSettings, JoinRequest, JoinToken, Joined, NodePeer, StoredJoinToken, token_id,
 };
 use bargee::domain::coordinator::admission::tokens::TokenOptions;
-use bargee::domain::coordinator::admission::{ClusterRequest, NodeEdit};
+use bargee::domain::coordinator::admission::{ClusterRequest, NodeEdit, RunRequest};
 use bargee::domain::time::Millis;
 use bargee::limits;
 use bargee::testkit::cluster::{Call, MemoryStore, Phase};
@@ -299,6 +299,25 @@ fn removed_node_finds_its_last_change_when_it_joins_again_unless_the_store_has_l
         cluster.run_for(&[&a], Millis::seconds(1));
         assert_eq!(changes(name).contains(&applied), !is_lost, "{name}");
         assert_eq!(a.handle.read(|view| view.is_committed(&node(name))), Ok(true));
+    }
+}
+
+#[test]
+fn one_off_job_is_removed_with_its_node_and_does_not_reserve_the_name() {
+    let anywhere = Placement::Selector { labels: [].into(), pool: None, replicas: None };
+    for placement in [Placement::Node(node("n1")), anywhere] {
+        let (cluster, memory, a) = initialized();
+        a.add("n1");
+        cluster.connect("n1", None);
+        a.handle.execute(run(placement)).unwrap();
+        cluster.run_for(&[&a], Millis::seconds(1));
+        assert_eq!(memory.keys("assign/n1/").len(), 2);
+        cluster.connect("n2", None);
+        a.remove("n1");
+        cluster.run_until(&[&a], || memory.keys("workloads/").is_empty());
+        a.add("n1");
+        cluster.run_for(&[&a], Millis::seconds(1));
+        assert_eq!(memory.keys("assign/"), ["assign/n1/head"]);
     }
 }
 
