@@ -88,7 +88,9 @@ impl Setup {
             }
             SetupRequest::Leave => return self.leave(&config, &mut has_changed),
         };
-        self.mark_changed(&mut has_changed);
+        if done.restarts {
+            self.mark_changed(&mut has_changed);
+        }
         Ok(done)
     }
 
@@ -281,9 +283,15 @@ impl Setup {
         }
         let joined = join::join(self.identity()?, token, naming)?;
         let node = joined.enrollment.name.to_string();
-        let message = format!("joined the cluster as node {node}");
+        let message = match joined.was_member {
+            true => format!("this device is already node {node}, so the token was not used"),
+            false => format!("joined the cluster as node {node}"),
+        };
+        // A member that is not connected may need the addresses that it has just received.
+        let connection = &self.context.status_cache.status().cluster.connection;
+        let restarts = !joined.was_member || *connection != Some(ClusterConnection::Connected);
         let needs_approval = !joined.approved;
-        Ok(SetupResult { message, node, needs_approval, restarts: true, needs_confirm: false })
+        Ok(SetupResult { message, node, needs_approval, restarts, needs_confirm: false })
     }
 
     fn is_own_token(&self, token: &JoinToken) -> bool {

@@ -235,9 +235,11 @@ impl Coordinator {
         });
         drop(turn);
         committed.map_err(unavailable)?;
-        let NewMember { name, approved } = outcome?;
-        log::info!("cluster: node {name} has joined with key {}", applicant.key);
-        Ok(Joined { enrollment: enroll(&self.trust(), &name, public_key)?, approved })
+        let NewMember { name, approved, was_member } = outcome?;
+        if !was_member {
+            log::info!("cluster: node {name} has joined with key {}", applicant.key);
+        }
+        Ok(Joined { enrollment: enroll(&self.trust(), &name, public_key)?, approved, was_member })
     }
 }
 

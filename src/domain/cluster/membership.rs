@@ -277,6 +277,9 @@ pub struct Joined {
     pub enrollment: Enrollment,
     /// False if the node must wait for `bargee node approve`.
     pub approved: bool,
+    /// True if the node had joined before with another token, so this one was not used.
+    #[serde(default, rename = "wasMember")]
+    pub was_member: bool,
 }
 
 /// The certificate, CAs and addresses of a node. A join creates this value, and a coordinator

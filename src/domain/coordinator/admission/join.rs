@@ -28,9 +28,12 @@ pub struct NewMember {
     pub name: NodeName,
     /// False if the node must wait for `bargee node approve`.
     pub approved: bool,
+    /// True if the node had joined before with another token, so this one was not used.
+    pub was_member: bool,
 }
 
-/// Plans a join. The proposal is empty if the device has already joined with this token.
+/// Plans a join. The proposal is empty if the device has already joined with this token, or is a
+/// member that needs none.
 pub fn plan(
     view: &ClusterView,
     applicant: Applicant,
@@ -48,11 +51,15 @@ pub fn plan(
     {
         return Ok((
             Proposal::default(),
-            NewMember { name: name.clone(), approved: member.approved },
+            NewMember { name: name.clone(), approved: member.approved, was_member: false },
         ));
     }
     let token = applicant.secret.map(|secret| usable_token(view, secret, now_ms)).transpose()?;
+    let is_approved = known.as_ref().is_some_and(|(_, member)| member.approved);
     let name = choose_name(view, applicant.name, known, token.as_ref())?;
+    if is_approved && !may_be_locked_out(view, &name) {
+        return Ok((Proposal::default(), NewMember { name, approved: true, was_member: true }));
+    }
     let approved = !token.as_ref().is_some_and(|token| token.needs_approval);
     let mut proposal = Proposal { expected: vec![revocation], ..Proposal::default() };
     let member = Member { key: applicant.key.to_owned(), approved, token: id.clone() };
@@ -66,7 +73,14 @@ pub fn plan(
         token.uses_left -= 1;
         proposal.replace(view, &Key::JoinToken(id), Some(encode(&token)));
     }
-    Ok((proposal, NewMember { name, approved }))
+    Ok((proposal, NewMember { name, approved, was_member: false }))
+}
+
+/// Returns true if a CA rotation has ended, and the member has not confirmed that yet.
+fn may_be_locked_out(view: &ClusterView, name: &NodeName) -> bool {
+    // The first revision needs no confirmation, because every node has at least that one.
+    let enrolled: u64 = view.get(&Key::Enrolled(name.clone())).unwrap_or(1);
+    view.authority().is_some_and(|ca| ca.next.is_none() && enrolled < ca.revision)
 }
 
 /// Adds the change IDs of the removed node `former` to the `head` of `name`, so that a device which

@@ -99,7 +99,7 @@ fn joined_node_gets_a_certificate_and_labels_and_the_store_gets_no_secret() {
     let (cluster, memory, a) = initialized();
     assert!(matches!(init(&cluster), Err(InitError::AlreadyInitialized)));
     let (token, n1) = (a.token(label("oslo")), device("n1"));
-    let Joined { enrollment, approved } = a.join(&token, &n1).unwrap();
+    let Joined { enrollment, approved, .. } = a.join(&token, &n1).unwrap();
     assert!(approved);
     assert_eq!((&enrollment.name, &enrollment.addresses), (&n1.name, &token.addresses));
     assert_eq!(token.authorities, [enrollment.authorities[0].fingerprint()]);
@@ -217,6 +217,17 @@ fn node_cannot_approve_itself_or_collect_labels_with_another_token() {
     a.join(&a.token(label("oslo")), &n2).unwrap();
     a.join(&a.token(label("secret")), &n2).unwrap();
     assert_eq!(labels(&memory, "n2"), ["oslo"]);
+}
+
+#[test]
+fn member_that_joins_again_uses_no_token_and_gets_no_label() {
+    let (cluster, _, a) = initialized();
+    let (own, n1) = (device("own"), a.add("n1"));
+    a.handle.join_local(&own.name, &own.key).unwrap();
+    let token = a.token(label("oslo"));
+    let before = cluster.store.list("").unwrap();
+    assert!([&own, &n1].iter().all(|member| a.join(&token, member).unwrap().was_member));
+    assert_eq!(cluster.store.list("").unwrap(), before);
 }
 
 #[test]

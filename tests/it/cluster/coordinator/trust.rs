@@ -68,7 +68,8 @@ fn node_that_a_forced_rotation_cuts_off_joins_again_under_its_name() {
     rotate(&a);
     a.handle.execute(ClusterRequest::RetireCa).unwrap();
     assert!(!is_rotating(&cluster, &a));
-    assert!(a.join(&a.token(|_| {}), &n1).unwrap().approved);
+    let joined = a.join(&a.token(|_| {}), &n1).unwrap();
+    assert!(joined.approved && !joined.was_member);
 }
 
 #[test]

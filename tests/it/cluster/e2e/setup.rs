@@ -132,6 +132,8 @@ fn bad_token_or_taken_name_has_a_typed_error_and_changes_nothing() {
         edited(|it| (it.authorities, it.addresses) = (vec!["0".repeat(64)], vec!["a:1".into()]));
     assert_eq!(join_error(&first, &foreign), JoinErrorReason::OtherCluster);
 
+    first.ok(&["join", &good]);
+
     second.restart();
     assert_eq!((second.status().cluster, namesake.status().cluster), (None, None));
     assert_eq!(node_names(&coordinator), [first.node()]);
