@@ -109,7 +109,7 @@ impl<'a, 'io> Context<'a, 'io> {
         for name in names {
             match send(self, name) {
                 Ok(done) if self.format.is_structured() => responses.push(done),
-                Ok(done) => self.io.println(&done.message)?,
+                Ok(done) => self.print_message(&done)?,
                 Err(error) => {
                     errors.report(&error.with_not_found_hint(not_found_hint), self.io.stderr)
                 }
@@ -195,14 +195,21 @@ impl<'a, 'io> Context<'a, 'io> {
     /// Sends an empty POST request to the agent's API and prints the message in the response.
     pub(crate) fn post_and_print(&mut self, path: &str) -> Result {
         let done: MessageResponse = self.post(path, b"")?;
-        self.print_data_or(&done, &done.message)
+        self.print_message(&done)
+    }
+
+    /// Prints the message in a response to stdout, and its warnings to stderr.
+    pub(crate) fn print_message(&mut self, done: &MessageResponse) -> Result {
+        self.print_data_or(done, &done.message)?;
+        done.warnings.iter().for_each(|warning| self.io.warn(warning));
+        Ok(())
     }
 
     /// Sends a DELETE request to the agent's API and prints the message in the response.
     pub(crate) fn delete_and_print(&mut self, path: &str, not_found_hint: &str) -> Result {
         let done: MessageResponse =
             self.delete(path).map_err(|error| error.with_not_found_hint(not_found_hint))?;
-        self.print_data_or(&done, &done.message)
+        self.print_message(&done)
     }
 
     pub(crate) fn print_table<const N: usize>(

@@ -310,7 +310,7 @@ impl Commands for AgentBackend {
 
     fn submit(&self, request: Request) -> BackendResult<MessageResponse> {
         match self.context.send_request(request)? {
-            (Response::Done(message), _) => Ok(MessageResponse { message }),
+            (Response::Done(message), _) => Ok(MessageResponse::new(message)),
             (other, _) => Err(unexpected(&other)),
         }
     }

@@ -38,7 +38,7 @@ pub fn end_session(state: &ApiState, name: &str, id: u64, role: Role) -> ApiResu
     if !state.sessions.terminate(&workload.uid, id) {
         return Err(ApiError::not_found(format!("{key} has no session {id}; it may have ended")));
     }
-    Ok(Reply::ok(&MessageResponse { message: format!("terminating session {id} of {key}") }))
+    Ok(Reply::ok(&MessageResponse::new(format!("terminating session {id} of {key}"))))
 }
 
 /// Runs the command in the request body in the container of the workload `name` and streams its

@@ -18,8 +18,7 @@ pub fn handle(
     route: InventoryRoute,
     body: &mut dyn Read,
 ) -> ApiResult<Reply> {
-    let removed =
-        |kind, name| wire::MessageResponse { message: format!("{kind} {name} was removed") };
+    let removed = |kind, name| wire::MessageResponse::new(format!("{kind} {name} was removed"));
     Ok(match route {
         ListImages => Reply::list(backend.images()?.into_iter().map(image)),
         ListVolumes(name) => Reply::list(backend.volumes(name.as_deref())?.into_iter().map(volume)),

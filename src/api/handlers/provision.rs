@@ -19,12 +19,12 @@ pub fn provision(backend: &dyn Commands, body: &mut dyn Read) -> ApiResult<Reply
         )
     })?;
     let request = validate(body).map_err(ApiError::invalid)?;
-    Ok(Reply::ok(&MessageResponse { message: backend.provision(&request)? }))
+    Ok(Reply::ok(&MessageResponse::new(backend.provision(&request)?)))
 }
 
 pub fn deprovision(backend: &dyn Commands) -> ApiResult<Reply> {
     Feature::Iofog.require()?;
-    Ok(Reply::ok(&MessageResponse { message: backend.deprovision()? }))
+    Ok(Reply::ok(&MessageResponse::new(backend.deprovision()?)))
 }
 
 fn validate(body: ProvisionBody) -> Result<ProvisionRequest, &'static str> {

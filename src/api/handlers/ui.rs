@@ -56,7 +56,7 @@ pub fn handle(context: &RequestContext, route: UiRoute, body: &mut dyn Read) -> 
         UiRoute::LogIn => log_in(context, &body)?,
         UiRoute::LogOut => {
             state.access.log_out(&principal);
-            let mut reply = Reply::ok(&wire::MessageResponse { message: "logged out".into() });
+            let mut reply = Reply::ok(&wire::MessageResponse::new("logged out".into()));
             reply.headers.push(("Set-Cookie", session_cookie(context, "") + "; Max-Age=0"));
             reply
         }

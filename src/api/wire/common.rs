@@ -19,4 +19,14 @@ pub(super) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 pub struct MessageResponse {
     /// A sentence that describes the result of the API request.
     pub message: String,
+    /// Effects of the request that may be unintended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+impl MessageResponse {
+    /// Creates a response without warnings.
+    pub fn new(message: String) -> Self {
+        Self { message, warnings: Vec::new() }
+    }
 }

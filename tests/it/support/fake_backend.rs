@@ -445,7 +445,7 @@ impl Commands for FakeBackend {
             return Err(error.clone());
         }
         state.requests.push(request);
-        Ok(MessageResponse { message: format!("act {} was carried out", state.requests.len()) })
+        Ok(MessageResponse::new(format!("act {} was carried out", state.requests.len())))
     }
 
     fn prune_items(&self, kind: ItemKind, dry_run: bool) -> BackendResult<Vec<ItemStatus>> {

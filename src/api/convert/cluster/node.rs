@@ -59,6 +59,12 @@ pub fn node(
     }
 }
 
+impl From<ClusterResponse> for wire::MessageResponse {
+    fn from(ClusterResponse { message, warnings, .. }: ClusterResponse) -> Self {
+        Self { message, warnings }
+    }
+}
+
 /// Shortens a name that a node reports, so that one node cannot widen the table of all nodes.
 fn reported_name(text: &str) -> String {
     untrusted::text(truncate(text, limits::NODE_REPORTED_NAME_BYTES))

@@ -41,7 +41,7 @@ pub fn handle(coordinator: &Coordinator, route: MembershipRoute, body: &[u8]) ->
         }
         MembershipRoute::UpdateSettings => ClusterRequest::UpdateSettings(parse_patch(body)?),
     };
-    Ok(Reply::ok(&wire::MessageResponse { message: coordinator.execute(request)?.message }))
+    Ok(Reply::ok(&wire::MessageResponse::from(coordinator.execute(request)?)))
 }
 
 /// Returns the cluster's CA for `bargee cluster info`.

@@ -44,7 +44,7 @@ pub fn unary(
     let (options, coordinator) = require_coordinator(cluster)?;
     let files = |body| decode::parse_manifest_files(body, is_json);
     let submit = |request: ClusterRequest| -> ApiResult<Reply> {
-        Ok(Reply::ok(&wire::MessageResponse { message: coordinator.execute(request)?.message }))
+        Ok(Reply::ok(&wire::MessageResponse::from(coordinator.execute(request)?)))
     };
     let set_bypass = |name, bypass| {
         let edit = NodeEdit { bypass: Some(bypass), ..NodeEdit::default() };

@@ -34,7 +34,7 @@ pub fn show_history(coordinator: &Coordinator, name: &str, role: Role) -> ApiRes
 pub fn control(coordinator: &Coordinator, name: &str, action: RolloutAction) -> ApiResult<Reply> {
     let key = coordinator.read(|view| find_key(view, name))??;
     let message = coordinator.execute(ClusterRequest::Rollout(key, action))?.message;
-    Ok(Reply::ok(&wire::MessageResponse { message }))
+    Ok(Reply::ok(&wire::MessageResponse::new(message)))
 }
 
 /// Applies an earlier manifest of the workload `name` as a new generation.

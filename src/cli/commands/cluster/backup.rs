@@ -62,6 +62,6 @@ impl Args {
             message += "; this store accepts no more changes, so run 'bargee cluster restore' on \
                         the new coordinator";
         }
-        cx.print_data_or(&MessageResponse { message: message.clone() }, &message)
+        cx.print_data_or(&MessageResponse::new(message.clone()), &message)
     }
 }

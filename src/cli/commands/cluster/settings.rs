@@ -40,7 +40,7 @@ impl Update {
         let heartbeat = self.heartbeat.map(|interval| interval.to_string());
         let body = serde_json::to_vec(&ClusterPatch { addresses, heartbeat });
         let done: MessageResponse = cx.post("/v1/cluster/set", &body.map_err(io::Error::from)?)?;
-        cx.print_data_or(&done, &done.message)
+        cx.print_message(&done)
     }
 }
 

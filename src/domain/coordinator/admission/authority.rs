@@ -36,8 +36,9 @@ pub(super) fn update_settings(
     }
     let mut proposal = Proposal::with_message("updated the cluster's settings".to_owned());
     if !stored.addresses.iter().all(|old| settings.addresses.contains(old)) {
-        proposal.response.message +=
-            "; nodes that are offline and existing join tokens know only the previous addresses";
+        let warning =
+            "nodes that are offline and existing join tokens know only the previous addresses";
+        proposal.response.warnings.push(warning.to_owned());
     }
     proposal.replace(view, &Key::Settings, Some(encode(&settings)));
     Ok(proposal)
@@ -60,13 +61,13 @@ pub(super) fn rotate(
         )));
     }
     let mut proposal = Proposal::with_message(
-        "introduced a new CA; the old one is retired when every node has the new one, which \
-         `bargee cluster info` shows; take a new backup then"
+        "introduced a new CA; take a new backup once `bargee cluster info` shows that every node \
+         has it"
             .to_owned(),
     );
     if tokens::usable(view, inputs.now_ms).next().is_some() {
-        proposal.response.message +=
-            "; warning: existing join tokens stop working when the old CA is retired";
+        let warning = "existing join tokens stop working when the old CA is retired";
+        proposal.response.warnings.push(warning.to_owned());
     }
     let revision = next_revision(&stored, inputs.now_ms);
     let authority = Authority { revision, next: Some(next.clone()), ..stored };
@@ -89,7 +90,7 @@ pub(super) fn force_retirement(
     let cut_off = names(view, &stored);
     if !cut_off.is_empty() {
         let names = format_names(&cut_off);
-        proposal.response.message += &format!("; {names} must join again with a new token");
+        proposal.response.warnings.push(format!("{names} must join again with a new token"));
     }
     proposal.replace(view, &Key::Authority, Some(encode(&retired)));
     Ok(proposal)

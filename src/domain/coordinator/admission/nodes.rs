@@ -127,14 +127,15 @@ pub(super) fn remove(
     let used = member.and_then(|member| member.token);
     for (id, token) in tokens::usable(view, inputs.now_ms) {
         if used.as_ref() == Some(&id) || token.name.as_ref() == Some(name) {
-            message += &format!(
-                "; warning: the device can join again with its join token, which is still usable, \
-                 unless you run `bargee node token rm {id}`"
-            );
+            proposal.response.warnings.push(format!(
+                "node {name} can join again with its join token, which is still usable, unless you \
+                 run `bargee node token rm {id}`"
+            ));
         }
     }
     if view.member(name).is_some() {
-        message += "; take a new backup, because an older one still lists the node";
+        let warning = format!("existing backups still list node {name}; take a new one");
+        proposal.response.warnings.push(warning);
     }
     proposal.replace(view, &Key::Member(name.clone()), None);
     proposal.writes.push(Entry::absent(&Key::Enrolled(name.clone())));
