@@ -61,6 +61,7 @@ fn health(node: &ClusterNode) -> (Severity, &'static str) {
         NodeState::Up => (Severity::Progressing, "Degraded"),
         NodeState::OutOfSync => (Severity::Progressing, "Out of sync"),
         NodeState::PendingApproval => (Severity::Progressing, "Pending approval"),
+        NodeState::Removed => (Severity::Inactive, "Removed"),
         NodeState::NeverConnected => (Severity::Inactive, "Never connected"),
         NodeState::Down | NodeState::Unknown => (Severity::Failing, "Down"),
     }

@@ -120,9 +120,12 @@ pub struct ClusterInstance {
     /// True if the instance's node only counts as up, so the state may be out of date.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_reconnecting: bool,
-    /// True if the instance's node has never connected.
+    /// True if the instance's node has never connected, or not since it was removed.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_never_connected: bool,
+    /// True if the instance's node was removed, and has not joined again.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub node_removed: bool,
     /// True if the instance's node applies no change until `bargee cluster confirm`, because the
     /// cluster store has lost data.
     #[serde(skip_serializing_if = "is_zero")]
@@ -137,6 +140,7 @@ impl ClusterInstance {
     /// name, or `None` if it can.
     pub fn node_problem(&self) -> Option<&'static str> {
         match self.node_offline {
+            true if self.node_removed => Some("was removed"),
             true if self.node_never_connected => Some("has never connected"),
             true => Some("is down"),
             false => self.needs_confirm.then_some("is waiting for `bargee cluster confirm`"),

@@ -206,7 +206,7 @@ api_enum! {
 api_enum! {
     /// Whether a node of a cluster is up. An `OutOfSync` node is connected, but has not applied the
     /// latest change to its assignments. A `PendingApproval` node receives nothing.
-    NodeState { Up, OutOfSync, Down, NeverConnected, PendingApproval, }
+    NodeState { Up, OutOfSync, Down, NeverConnected, PendingApproval, Removed, }
 }
 
 api_enum! {

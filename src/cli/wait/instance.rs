@@ -69,6 +69,9 @@ pub(crate) fn describe_node(instance: &Workload) -> String {
 /// Returns the error for a change that is stored for an instance whose node cannot apply it.
 pub(crate) fn unavailable_error(instance: &Workload, action: impl Display) -> CliError {
     let hint = match &instance.cluster {
+        Some(ClusterInstance { node_removed: true, .. }) => {
+            "the change is stored; let the node join again, or change the workload's placement"
+        }
         Some(ClusterInstance { node_never_connected: true, .. }) => {
             "the change is stored and will be applied when the node connects; run `bargee node ls` \
              to check its name"

@@ -51,6 +51,8 @@ pub enum InstanceReason {
     WaitingForNode,
     /// The node has never connected.
     NodeNeverConnected,
+    /// The node was removed, and has not joined again.
+    NodeRemoved,
     /// The node is down.
     AgentDisconnected,
     /// The node has the instance, but the cluster has no assignment or no workload for it.
@@ -79,6 +81,7 @@ impl fmt::Display for InstanceReason {
             }
             Self::WaitingForNode => f.write_str("waiting for the node to report"),
             Self::NodeNeverConnected => f.write_str("the node has never connected"),
+            Self::NodeRemoved => f.write_str("the node was removed"),
             Self::AgentDisconnected => f.write_str("the node is down"),
             Self::Unassigned => f.write_str(
                 "the node has this workload without an assignment; deploy it again, restore the \
@@ -288,7 +291,10 @@ fn reason(
     }
     let Some(assignment) = placed.assignment() else { return Some(InstanceReason::Removing) };
     if !node.is_up() {
-        return Some(InstanceReason::NodeNeverConnected);
+        return Some(match view.is_removed(placed.node_name) {
+            true => InstanceReason::NodeRemoved,
+            false => InstanceReason::NodeNeverConnected,
+        });
     }
     let waiting = holds.get(&assignment.workload).and_then(|hold| {
         let on_node = |waits: &Waits| waits.get(placed.node_name).cloned();

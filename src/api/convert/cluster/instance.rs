@@ -32,6 +32,7 @@ pub fn instance(view: &ClusterView, summary: &InstanceSummary, role: Role) -> wi
         node_offline: node.is_some_and(|node| !node.is_connected()),
         node_reconnecting: node.is_some_and(NodeView::is_reconnecting),
         node_never_connected: node.is_some_and(|node| !node.has_connected()),
+        node_removed: summary.reason == Some(InstanceReason::NodeRemoved),
         needs_confirm: node.is_some_and(NodeView::awaits_operator_confirm)
             || summary.reason == Some(InstanceReason::NeedsConfirm) && view.is_restored(),
         ..Default::default()
@@ -147,6 +148,7 @@ fn set_state(item: &mut wire::Workload, summary: &InstanceSummary) {
         }
         InstanceReason::WaitingForNode
         | InstanceReason::NodeNeverConnected
+        | InstanceReason::NodeRemoved
         | InstanceReason::NeedsConfirm => Reason::WaitingForNode,
         InstanceReason::AgentDisconnected => Reason::AgentDisconnected,
         InstanceReason::Unassigned => Reason::Unassigned,

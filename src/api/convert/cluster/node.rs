@@ -35,6 +35,7 @@ pub fn node(
             NodeState::Up if node.is_out_of_sync(now) => wire::NodeState::OutOfSync,
             NodeState::Up => wire::NodeState::Up,
             NodeState::Down => wire::NodeState::Down,
+            NodeState::NeverConnected if view.is_removed(name) => wire::NodeState::Removed,
             NodeState::NeverConnected => wire::NodeState::NeverConnected,
             NodeState::PendingApproval => wire::NodeState::PendingApproval,
         },

@@ -18,10 +18,11 @@ use crate::util::human;
 const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
 const LS_HELP: &str = "\
-STATUS is Up, OutOfSync, Down, NeverConnected or PendingApproval, followed by Reconnecting, \
-Cordoned, Draining, Test and the node's conditions. An OutOfSync node is connected, but has not \
-applied the latest change. A Reconnecting node still counts as up, but has not connected since its \
-coordinator started. CLOCK is the offset of the node's clock, if that is 30 seconds or more.";
+STATUS is Up, OutOfSync, Down, NeverConnected, PendingApproval or Removed, followed by \
+Reconnecting, Cordoned, Draining, Test and the node's conditions. An OutOfSync node is connected, \
+but has not applied the latest change. A Reconnecting node still counts as up, but has not \
+connected since its coordinator started. CLOCK is the offset of the node's clock, if that is 30 \
+seconds or more.";
 
 const LABEL_HELP: &str = "\
 The node need not have connected yet. Instances are added to and removed from the node as its \

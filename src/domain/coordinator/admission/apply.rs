@@ -129,7 +129,8 @@ fn placement_warnings(
         format!("{keys} will not run without a placement; set spec.placement, --node or --selector")
     });
     let unknown = unknown.iter().map(|(name, keys)| {
-        format!("{} will wait for node {name}, which has never connected", format_names(keys))
+        let problem = if view.is_removed(name) { "was removed" } else { "has never connected" };
+        format!("{} will wait for node {name}, which {problem}", format_names(keys))
     });
     unplaced.into_iter().chain(unknown).collect()
 }

@@ -41,6 +41,15 @@ impl ClusterView {
         self.entries(REVOKED_PREFIX).any(|(_, value)| *value == name)
     }
 
+    /// Returns true if the node was removed and has not joined again. A store that has lost data
+    /// cannot tell.
+    pub fn is_removed(&self, name: &NodeName) -> bool {
+        let node = self.nodes.get(name);
+        node.is_none_or(|node| node.member.is_none() && !node.has_connected())
+            && !self.is_unconfirmed()
+            && self.has_revoked_key(name)
+    }
+
     /// Returns the join tokens, sorted by ID.
     pub fn join_tokens(&self) -> impl Iterator<Item = (Token, StoredJoinToken)> {
         self.entries(JOIN_TOKENS_PREFIX).filter_map(|(key, value)| {

@@ -15,6 +15,7 @@ use bargee::domain::cluster::membership::{
 };
 use bargee::domain::coordinator::admission::tokens::TokenOptions;
 use bargee::domain::coordinator::admission::{ClusterRequest, NodeEdit, RunRequest};
+use bargee::domain::coordinator::status::{self, InstanceReason};
 use bargee::domain::time::Millis;
 use bargee::limits;
 use bargee::testkit::cluster::{Call, MemoryStore, Phase};
@@ -330,6 +331,19 @@ fn one_off_job_is_removed_with_its_node_and_does_not_reserve_the_name() {
         cluster.run_for(&[&a], Millis::seconds(1));
         assert_eq!(memory.keys("assign/"), ["assign/n1/head"]);
     }
+}
+
+#[test]
+fn instance_on_a_removed_node_says_so_until_the_node_joins_again() {
+    let (cluster, _, a) = initialized();
+    let reason = || a.handle.read(|view| status::instances(view)[0].reason.clone()).unwrap();
+    a.add("n1");
+    a.handle.execute(apply(&[workload("web", "placement: {node: n1}")])).unwrap();
+    cluster.run_for(&[&a], Millis::seconds(1));
+    a.remove("n1");
+    assert_eq!(reason(), Some(InstanceReason::NodeRemoved));
+    a.join(&a.token(|options| options.name = Some(node("n1"))), &device("n1")).unwrap();
+    assert_eq!(reason(), Some(InstanceReason::NodeNeverConnected));
 }
 
 #[test]
