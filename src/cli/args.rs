@@ -212,7 +212,8 @@ pub(crate) fn parse(
 ) -> Result<(GlobalArgs, Command), clap::Error> {
     let width = terminal_width.map_or(MAX_HELP_WIDTH, |width| width.min(MAX_HELP_WIDTH));
     let mut definition = Cli::command().term_width(width.into());
-    let equivalent = args.first().and_then(|command| compose_equivalent(command.to_str()?));
+    let word = |index: usize| args.get(index).and_then(|word| word.to_str()).unwrap_or_default();
+    let equivalent = equivalent_command(word(0), word(1));
     let args = std::iter::once("bargee".into()).chain(args);
     let matches = definition.try_get_matches_from_mut(args).map_err(|mut error| {
         if let Some(command) = equivalent {
@@ -233,11 +234,15 @@ pub(crate) fn parse(
     Ok((global, command))
 }
 
-/// Returns the bargee command to suggest for a `docker compose` command that bargee does not have.
-fn compose_equivalent(command: &str) -> Option<&'static str> {
-    match command {
-        "up" => Some("deploy"),
-        "down" => Some("delete"),
+/// Returns the bargee command to suggest for a `docker compose` command that bargee does not have,
+/// or for a cluster command under the wrong parent.
+fn equivalent_command(first: &str, second: &str) -> Option<&'static str> {
+    match (first, second) {
+        ("up", _) => Some("deploy"),
+        ("down", _) => Some("delete"),
+        ("cluster" | "node", "join") => Some("bargee join"),
+        ("cluster", "token") => Some("bargee node token"),
+        ("leave", _) | ("node", "leave") => Some("bargee cluster leave"),
         _ => None,
     }
 }

@@ -69,6 +69,22 @@ pub fn is_coordinator(config: &Config) -> bool {
     }
 }
 
+/// Returns the error for an `action` that a coordinator cannot take, with how to give up that role.
+pub fn refusal(config: &Config, action: &str) -> String {
+    let steps = match config.cluster.roles.value {
+        ClusterRoles::Auto => format!(
+            "to undo `bargee cluster init`, which destroys the cluster unless it has a backup, \
+             stop the agent, delete {}, start the agent",
+            directory(config).display()
+        ),
+        _ => "to give up that role, set cluster.roles to node, restart the agent".to_owned(),
+    };
+    format!(
+        "this agent is a coordinator, so it cannot {action}; {steps}, and run `bargee cluster \
+         leave`"
+    )
+}
+
 pub fn directory(config: &Config) -> PathBuf {
     config.data_dir.value.join("cluster/coordinator")
 }

@@ -278,8 +278,8 @@ impl Setup {
             ));
         }
         if is_coordinator(config) && !self.is_own_token(token) {
-            let message = "this agent is a coordinator, so it cannot join another cluster";
-            return Err(BackendError::Join(JoinErrorReason::OtherCluster, message.to_owned()));
+            let message = coordinator::refusal(config, "join another cluster");
+            return Err(BackendError::Join(JoinErrorReason::OtherCluster, message));
         }
         let joined = join::join(self.identity()?, token, naming)?;
         let node = joined.enrollment.name.to_string();
@@ -305,10 +305,7 @@ impl Setup {
     /// for workloads that have become local.
     fn leave(&self, config: &Config, has_changed: &mut bool) -> BackendResult<SetupResult> {
         if self.roles.coordinator.is_some() || is_coordinator(config) {
-            return Err(conflict(
-                "this agent is a coordinator; stop it, or set cluster.roles to node and restart it \
-                 before it leaves",
-            ));
+            return Err(conflict(coordinator::refusal(config, "leave its cluster")));
         }
         let had_token = delete_token_file(config).map_err(conflict)?;
         let enrollment = self.roles.identity.as_ref().ok().and_then(|it| it.enrollment());

@@ -173,7 +173,7 @@ pub fn refusal(status: &WorkloadStatus) -> Option<&'static str> {
             "the workload is managed by the manifests directory; restore its earlier file there"
         }
         Source::Cluster => {
-            "the workload is managed by the cluster; deploy its earlier manifest with `--cluster`"
+            "the workload is managed by the cluster; run `bargee rollout undo` on a coordinator"
         }
         Source::Managed => "the workload is managed by the ioFog Controller; change it there",
         Source::ControlPlane => {

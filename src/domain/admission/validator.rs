@@ -22,6 +22,7 @@ use crate::domain::resources::ResourceManager;
 use crate::domain::runtime::StaleMount;
 use crate::domain::spec::{Registries, Registry, RestartPolicy, WorkloadManifest};
 use crate::domain::state::Cx;
+use crate::domain::status::ConditionType;
 use crate::domain::tasks::Tasks;
 use crate::domain::workload::Workload;
 
@@ -412,7 +413,11 @@ fn needs_restart(workload: &Workload) -> bool {
 /// Returns the advice for a local request to change an object that belongs to the cluster.
 fn cluster_advice(cx: &Cx) -> &'static str {
     match cx.env.cluster_identifier {
-        Some(_) => "repeat the command with `--cluster`",
+        Some(_) if cx.out.conditions.contains(ConditionType::NodeRefused) => {
+            "the cluster refuses this node, so join again, or run `bargee cluster leave` to manage \
+             it locally"
+        }
+        Some(_) => "run the command on a coordinator, with `--cluster`",
         None => {
             "this device is not in a cluster, so run `bargee cluster leave` to manage it locally"
         }

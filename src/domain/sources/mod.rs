@@ -16,6 +16,7 @@ use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
 use crate::domain::status::ConditionType;
 use crate::domain::time::BootInstant;
+use crate::domain::workload::Workload;
 use cluster::ClusterSource;
 use directory::DirectorySource;
 use managed::ManagedSource;
@@ -95,6 +96,16 @@ impl Sources {
         ];
         deadlines.into_iter().flatten().min()
     }
+}
+
+/// Returns why a remote source cannot use the name of the workload `owner`, and how to free it.
+fn name_conflict(owner: &Workload) -> String {
+    let (key, source) = (owner.key(), owner.record().source);
+    let advice = match source {
+        Source::Local => format!("run `bargee rm {key}` on the node"),
+        _ => "remove it there".to_owned(),
+    };
+    format!("the node already has a workload {key} from source {}; {advice}", source.as_str())
 }
 
 /// Sets a source's node condition to `text` and logs that, or clears the condition and logs

@@ -79,6 +79,7 @@ fn invalid_command_lines_exit_with_code_2() {
         ("--loud ps", "unexpected argument '--loud'"),
         ("up -d", "exists: 'deploy'"),
         ("down", "exists: 'delete'"),
+        ("cluster join TOKEN", "exists: 'bargee join'"),
         ("ms", "Usage: bargee ms"),
         ("ms dance", "unrecognized subcommand 'dance'"),
         ("ps web", "unexpected argument 'web'"),

@@ -186,8 +186,8 @@ pub fn revoked() -> Refusal {
 /// Returns the refusal of a name that the store lists with another key.
 pub fn name_taken(name: &NodeName) -> Refusal {
     let message = format!(
-        "another device has joined as node {name}; give this one another name, or remove the other \
-         with `bargee node rm {name}`"
+        "node {name} exists with another key, from another device or from before `bargee cluster \
+         leave`; use another name, or first run `bargee node rm --force {name}` on a coordinator"
     );
     Refusal { reason: RefusalReason::NameTaken, message }
 }

@@ -16,6 +16,7 @@ use crate::domain::record::{AppliedAssignment, Desired, OneOffRun, WorkloadRecor
 use crate::domain::report::AssignmentRejection;
 use crate::domain::resources::ResourceManager;
 use crate::domain::sources::admit::{Admissible, admit};
+use crate::domain::sources::name_conflict;
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
@@ -110,8 +111,7 @@ fn find_adoptable<'a>(
 ) -> Result<Option<&'a Workload>, String> {
     if let Some(owner) = cx.workloads.by_key(key) {
         let Some(previous) = instance_of(owner) else {
-            let source = owner.record().source.as_str();
-            return Err(format!("the node already has a workload {key} from source {source}"));
+            return Err(name_conflict(owner));
         };
         if !snapshot.tombstones.contains_key(previous) {
             return Ok(Some(owner));

@@ -373,7 +373,7 @@ impl<'a> SyncPlanner<'a> {
         };
         if source != Source::Directory {
             let how = match source {
-                Source::Cluster => format!("with `{removal} --cluster`"),
+                Source::Cluster => format!("with `{removal} --cluster` on a coordinator"),
                 Source::Managed => "in the ioFog Controller".to_owned(),
                 Source::ControlPlane => "with `bargee controlplane delete`".to_owned(),
                 Source::Local | Source::Directory => format!("with `{removal}`"),

@@ -13,6 +13,7 @@ use crate::domain::protocol::{Change, ManagedSnapshot, WorkloadAction};
 use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
 use crate::domain::sources::admit::{Admissible, admit};
+use crate::domain::sources::name_conflict;
 use crate::domain::spec::{Registries, Registry, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::status::ManagedRejection;
@@ -116,10 +117,7 @@ fn claim_name<'a>(
     let is_free = match cx.workloads.by_key(key) {
         None => true,
         Some(owner) if existing.map(Workload::uid) == Some(owner.uid()) => return Ok(()),
-        Some(owner) if !is_managed(owner) => {
-            let source = owner.record().source.as_str();
-            return Err(format!("the node already has a workload {key} from source {source}"));
-        }
+        Some(owner) if !is_managed(owner) => return Err(name_conflict(owner)),
         // Two microservices may swap names, because both are removed before either is created.
         Some(owner) => snapshot.workloads.get(owner.uid()).is_none_or(|other| {
             existing.is_some() && other.manifest.as_ref().is_ok_and(|new| new.key != *key)

@@ -79,6 +79,16 @@ fn connection_state_sets_one_condition_that_is_not_reported() {
 }
 
 #[test]
+fn revoked_node_advises_leaving_to_change_a_cluster_workload() {
+    let (mut world, _) = node_with(&[&plain("web")]);
+    world.feed(Event::ClusterJoin(JoinStatus::Joined("identifier".to_owned())));
+    let revoked = Refusal { reason: RefusalReason::Revoked, message: "removed".into() };
+    world.feed(Event::ClusterConnection(ClusterConnection::Refused(revoked)));
+    let response = world.send_request(Request::Action(WorkloadAction::Remove, Uid::new("web")));
+    assert!(format!("{response:?}").contains("bargee cluster leave"), "{response:?}");
+}
+
+#[test]
 fn join_clears_its_condition_and_labels_cluster_containers() {
     let (mut world, _) = node_with(&[&plain("web")]);
     world.apply(&[&plain("local")]);
