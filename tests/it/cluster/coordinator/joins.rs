@@ -7,20 +7,20 @@ use bargee::cluster::coordinator::{Admission, InitError, initialize};
 use bargee::cluster::pki;
 use bargee::cluster::store::ClusterStoreError;
 use bargee::domain::cluster::assignment::Head;
-use bargee::domain::cluster::desired::{NodeSettings, OneOff, Placement};
+use bargee::domain::cluster::desired::{NodeSettings, Placement};
 use bargee::domain::cluster::keys::{Key, ObjectKey};
 use bargee::domain::cluster::membership::RefusalReason::{self, *};
 use bargee::domain::cluster::membership::{
     ClusterSettings, JoinRequest, JoinToken, Joined, NodePeer, StoredJoinToken, token_id,
 };
 use bargee::domain::coordinator::admission::tokens::TokenOptions;
-use bargee::domain::coordinator::admission::{ClusterRequest, NodeEdit, RunRequest};
+use bargee::domain::coordinator::admission::{ClusterRequest, NodeEdit};
 use bargee::domain::coordinator::status::{self, InstanceReason};
 use bargee::domain::time::Millis;
 use bargee::limits;
 use bargee::testkit::cluster::{Call, MemoryStore, Phase};
 
-use super::harness::{Cluster, Member, apply, node, workload};
+use super::harness::{Cluster, Member, apply, node, run_job, workload};
 
 pub fn init(cluster: &Cluster) -> Result<(), InitError> {
     let settings = ClusterSettings { addresses: vec!["fleet:7443".into()], heartbeat: None };
@@ -321,7 +321,9 @@ fn one_off_job_is_removed_with_its_node_and_does_not_reserve_the_name() {
         let (cluster, memory, a) = initialized();
         a.add("n1");
         cluster.connect("n1", None);
-        a.handle.execute(run(placement)).unwrap();
+        let ClusterRequest::Run(mut job) = run_job("job") else { unreachable!() };
+        job.placement = placement;
+        a.handle.execute(ClusterRequest::Run(job)).unwrap();
         cluster.run_for(&[&a], Millis::seconds(1));
         assert_eq!(memory.keys("assign/n1/").len(), 2);
         cluster.connect("n2", None);
