@@ -3745,6 +3745,13 @@ components:
       description: The effects of `bargee cluster confirm`.
       type: object
       properties:
+        changes:
+          description: >-
+            The assigned instances that nodes start, replace or remove after the
+            confirmation.
+          type: array
+          items:
+            $ref: "#/components/schemas/ConfirmedChange"
         claims:
           description: The workloads that nodes claim to run without an assignment.
           type: array
@@ -3870,14 +3877,20 @@ components:
           type: string
         needsConfirm:
           description: >-
-            True if the instance's node ignores changes until `bargee cluster confirm`,
+            True if the instance's node applies no change until `bargee cluster confirm`,
             because the cluster store has lost data.
           type: boolean
         nodeNeverConnected:
-          description: True if the instance's node has never connected.
+          description: True if the instance's node has never connected, or not since it was removed.
           type: boolean
         nodeOffline:
           description: True if the instance's node has no heartbeat, so it cannot apply a change.
+          type: boolean
+        nodeReconnecting:
+          description: True if the instance's node only counts as up, so the state may be out of date.
+          type: boolean
+        nodeRemoved:
+          description: True if the instance's node was removed, and has not joined again.
           type: boolean
         pending:
           description: >-
@@ -4011,6 +4024,9 @@ components:
         pool:
           description: The pool that the node is in.
           type: string
+        reconnecting:
+          description: "Whether the node only counts as up: it has not connected since its coordinator started or regained the cluster store."
+          type: boolean
         resources:
           description: The node's CPU and memory capacity, and how much of it is reserved.
           allOf:
@@ -4305,6 +4321,30 @@ components:
         - ControllerUnauthorized
         - MicroservicesRejected
         - Draining
+    ConfirmedChange:
+      description: An instance that a node starts, replaces or removes after a confirmation.
+      type: object
+      properties:
+        from:
+          description: The generation that the node reports. Omitted if it does not have the workload.
+          type: integer
+          format: uint64
+          minimum: 0
+        key:
+          description: The workload's `application/name`.
+          type: string
+        node:
+          description: The node's name.
+          type: string
+        to:
+          description: The generation that the node gets. Omitted if it removes the workload.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - node
+        - key
     ControllerErrorReason:
       description: |-
         Why a request to the ioFog Controller failed.
@@ -5244,6 +5284,11 @@ components:
         message:
           description: A sentence that describes the result of the API request.
           type: string
+        warnings:
+          description: Effects of the request that may be unintended.
+          type: array
+          items:
+            type: string
       additionalProperties: false
       required:
         - message
@@ -5364,6 +5409,7 @@ components:
         - Down
         - NeverConnected
         - PendingApproval
+        - Removed
     NodeUsage:
       description: Limits and reservations summed over all workloads.
       type: object
