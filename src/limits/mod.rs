@@ -16,6 +16,7 @@ mod cluster;
 mod dashboard;
 mod download;
 mod engine;
+mod images;
 mod iofog;
 mod iofog_client;
 mod manifest;
@@ -25,7 +26,8 @@ mod telemetry;
 
 pub use self::{
     agent::*, alerts::*, api::*, catalog::*, cli::*, cluster::*, dashboard::*, download::*,
-    engine::*, iofog::*, iofog_client::*, manifest::*, reconciler::*, store::*, telemetry::*,
+    engine::*, images::*, iofog::*, iofog_client::*, manifest::*, reconciler::*, store::*,
+    telemetry::*,
 };
 
 // Compile-time checks between limits that are defined in different modules.

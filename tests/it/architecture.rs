@@ -19,7 +19,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("manifest", &["limits", "util", "yaml", "domain"]),
     ("compose", &["limits", "util", "os", "yaml", "domain", "manifest"]),
     ("engine", &["limits", "util", "os", "domain"]),
-    ("catalog", &["limits", "util", "os", "domain"]),
+    ("registry", &["limits", "util", "os", "domain"]),
+    ("delta", &["limits", "util", "os", "domain", "registry"]),
+    ("catalog", &["limits", "util", "os", "domain", "registry"]),
     ("store", &["limits", "util", "os", "domain"]),
     ("cluster", &["limits", "util", "os", "domain", "manifest"]),
     ("iofog", &["limits", "util", "os", "domain"]),
@@ -37,6 +39,8 @@ const LAYERS: &[(&str, &[&str])] = &[
             "manifest",
             "compose",
             "engine",
+            "registry",
+            "delta",
             "catalog",
             "store",
             "cluster",
@@ -45,7 +49,13 @@ const LAYERS: &[(&str, &[&str])] = &[
             "testkit",
         ],
     ),
-    ("cli", &["limits", "util", "os", "yaml", "domain", "config", "manifest", "compose", "api"]),
+    (
+        "cli",
+        &[
+            "limits", "util", "os", "yaml", "domain", "config", "manifest", "compose", "registry",
+            "delta", "api",
+        ],
+    ),
 ];
 
 /// Path prefixes that would give `domain` access to I/O, a clock or shared mutable state.

@@ -26,6 +26,19 @@ pub fn path_of(image: &str) -> String {
     }
 }
 
+/// Returns the repository of an image reference in its full form, such as
+/// `docker.io/library/nginx`.
+pub fn repository_of(image: &str) -> String {
+    format!("{}/{}", host_of(image), path_of(image))
+}
+
+/// Returns what a registry is asked for: the digest of an image reference, or else its tag.
+pub fn version_of(image: &str) -> &str {
+    let last_component = image.rsplit('/').next().unwrap_or(image);
+    let version = last_component.split_once('@').or_else(|| last_component.split_once(':'));
+    version.map_or("latest", |(_, version)| version)
+}
+
 /// The host name of Docker Hub in image references.
 pub const DOCKER_HUB: &str = "docker.io";
 
@@ -34,7 +47,7 @@ pub const DOCKER_HUB: &str = "docker.io";
 pub fn normalize(image: &str) -> String {
     let last_component = image.rsplit('/').next().unwrap_or(image);
     let version = last_component.find([':', '@']).map_or(":latest", |at| &last_component[at..]);
-    format!("{}/{}{version}", host_of(image), path_of(image))
+    format!("{}{version}", repository_of(image))
 }
 
 /// Returns true if `a` and `b` are spellings of one reference. A digest makes the tag irrelevant.
@@ -43,7 +56,7 @@ pub fn is_same(a: &str, b: &str) -> bool {
         let short = image.strip_prefix("index.docker.io/").map(|path| format!("docker.io/{path}"));
         let image = short.as_deref().unwrap_or(image);
         match image.split_once('@') {
-            Some((_, digest)) => format!("{}/{}@{digest}", host_of(image), path_of(image)),
+            Some((_, digest)) => format!("{}@{digest}", repository_of(image)),
             None => normalize(image),
         }
     };
