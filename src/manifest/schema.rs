@@ -154,7 +154,7 @@ pub const RESTART: Schema = Schema {
 /// The keys allowed under `spec.update` in a workload manifest.
 pub const UPDATE: Schema = Schema {
     path: "spec.update",
-    keys: &["strategy", "verifyFor", "progressDeadline", "onFailure", "snapshot"],
+    keys: &["strategy", "verifyFor", "progressDeadline", "onFailure", "snapshot", "poll"],
 };
 
 /// The keys allowed under `spec.stop` in a workload manifest.

@@ -94,7 +94,7 @@ impl World {
             }
             Action::PullImage(n) => {
                 let name = workloads::all_images().swap_remove(usize::from(*n));
-                self.send_request(Request::Pull(Image { name, platform: None, registry: None }));
+                self.send_request(Request::Pull(Image::new(name)));
             }
             Action::FillDisk(percent) => self.engine.disk_used_percent = Some(*percent),
             Action::MountDisk(mounted) => self.faults.disk_missing = !mounted,

@@ -137,6 +137,7 @@ impl PullJournal {
             name: entry.image.as_str().into(),
             platform: entry.platform.as_deref().map(Into::into),
             registry: entry.registry.clone(),
+            digest: None,
         });
         let others: Vec<Image> = others.collect();
         (self.has_orphaned_layers(image) || !others.is_empty()).then_some(others)

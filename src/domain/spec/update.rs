@@ -19,6 +19,8 @@ pub struct UpdateSpec {
     pub on_failure: OnUpdateFailure,
     /// The paths in the container of the mounts that an update copies and a rollback restores.
     pub snapshot: Vec<String>,
+    /// How often the registry is asked whether the image's tag has moved. `None` never asks.
+    pub poll: Option<Millis>,
 }
 
 /// How an update to another image replaces a workload's container.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::catalog::{CatalogMounts, ItemKey};
 use super::compose::ComposeService;
 use super::dependency::Dependency;
+use super::digest::Digest;
 use super::health_check::HealthCheck;
 use super::image_ref;
 use super::mount::{InlineConfig, MountOptions, VolumeNaming};
@@ -193,12 +194,15 @@ pub struct Image {
     /// The name of the Registry resource whose credentials are used. `None` selects the Registry by
     /// the image's host.
     pub registry: Option<DnsLabel>,
+    /// The index or manifest to pull, which then gets the tag `name`. `None` pulls whatever `name`
+    /// refers to in the registry.
+    pub digest: Option<Digest>,
 }
 
 impl Image {
     /// Returns the image `name` for the device's platform, with the registry selected by host.
     pub fn new(name: impl Into<Arc<str>>) -> Self {
-        Self { name: name.into(), platform: None, registry: None }
+        Self { name: name.into(), platform: None, registry: None, digest: None }
     }
 }
 
@@ -513,7 +517,7 @@ impl Spec {
     /// Returns the image to pull for this spec.
     pub fn image_ref(&self) -> Image {
         let platform = self.platform.as_deref().map(Arc::from);
-        Image { name: self.image.as_str().into(), platform, registry: self.registry.clone() }
+        Image { platform, registry: self.registry.clone(), ..Image::new(self.image.as_str()) }
     }
 
     /// Returns the models and knowledge bases that the container mounts.

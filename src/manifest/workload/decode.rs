@@ -342,6 +342,7 @@ fn update(field: &Field, pull: PullPolicy) -> Option<UpdateSpec> {
         progress_deadline: members.optional("progressDeadline", duration(MIN_UPDATE_PERIOD_MS)),
         on_failure: members.or_default("onFailure", choice(enums::ON_UPDATE_FAILURE)),
         snapshot: members.or_default("snapshot", volumes::snapshot_paths),
+        poll: members.optional("poll", duration(MIN_UPDATE_PERIOD_MS)),
     };
     if strategy == UpdateStrategy::RemoveFirst && pull == PullPolicy::Never {
         return field.reject("the strategy remove-first has to pull images, but pull is never");

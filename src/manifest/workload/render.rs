@@ -160,7 +160,7 @@ fn compose_json(compose: &ComposeService) -> Object {
 /// Renders `spec.update` without its defaults, so that manifests which an older agent has stored
 /// keep their text.
 fn update_json(update: &UpdateSpec) -> Object {
-    let UpdateSpec { strategy, verify_for, progress_deadline, on_failure, snapshot } = update;
+    let UpdateSpec { strategy, verify_for, progress_deadline, on_failure, snapshot, poll } = update;
     let default = UpdateSpec::default();
     let strategy = Some(strategy).filter(|one| **one != default.strategy);
     let on_failure = Some(on_failure).filter(|one| **one != default.on_failure);
@@ -170,6 +170,7 @@ fn update_json(update: &UpdateSpec) -> Object {
         .with("progressDeadline", progress_deadline.map(|period| period.to_string()))
         .with("onFailure", on_failure.map(|one| enums::name_of(enums::ON_UPDATE_FAILURE, one)))
         .with("snapshot", snapshot)
+        .with("poll", poll.map(|period| period.to_string()))
 }
 
 fn env_json<'a>(
