@@ -41,6 +41,7 @@ pub mod pty;
 pub mod recorded;
 pub mod registry;
 pub mod registry_proxy;
+pub mod relay;
 pub mod scripted_engine;
 pub mod strace;
 pub mod timing;

@@ -14,7 +14,6 @@ mod links;
 mod networks;
 mod nodes;
 mod partition;
-mod relay;
 mod replicas;
 mod rollouts;
 mod setup;

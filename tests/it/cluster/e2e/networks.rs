@@ -4,11 +4,11 @@ use bargee::api::wire::NodeState;
 use bargee::os::clock;
 
 use super::harness::{RUNNING, STEADY, TestCluster, assert_untouched, fingerprint};
-use super::relay::Relay;
 use crate::support::engine::IMAGE;
 use crate::support::link::Link;
 use crate::support::manifest::Manifest;
 use crate::support::pty::Pty;
+use crate::support::relay::Relay;
 use crate::support::timing::faketime_library;
 use crate::support::{free_port, run_each_in_parallel};
 

@@ -14,9 +14,9 @@ use bargee::domain::cluster::membership::JoinToken;
 use serde_json::json;
 
 use super::harness::{RUNNING, STEADY, TestCluster, fingerprint, service, until};
-use super::relay::Relay;
 use crate::support::agent::{Agent, write_file};
 use crate::support::manifest::Manifest;
+use crate::support::relay::Relay;
 use crate::support::{DEADLINE, free_port};
 
 const NOT_JOINED: &str = "ClusterNotJoined";

@@ -14,11 +14,11 @@ use super::harness::{
     RUNNING, SHORT_LEADERSHIP, STEADY, TestCluster, assert_untouched, cut_power, fingerprint,
     service, until,
 };
-use super::relay::Relay;
 use crate::support::agent::{Agent, write_file};
 use crate::support::cluster_store::{Backup, StoreServer};
 use crate::support::frozen::Frozen;
 use crate::support::manifest::Manifest;
+use crate::support::relay::Relay;
 use crate::support::{pause, timing};
 
 const CHANGED: &str = "ClusterStoreChanged";
