@@ -31,6 +31,7 @@ pub mod docker_registry;
 pub mod engine;
 pub mod fake_backend;
 pub mod frozen;
+pub mod images;
 pub mod link;
 pub mod manifest;
 pub mod model_registry;

@@ -55,15 +55,15 @@ fn node_joins_reconnects_and_opens_streams_through_an_http_proxy() {
     let proxy = Relay::http_proxy(PUBLIC_ADDRESS, coordinator.cluster_address());
     let mut node = cluster.agent("node");
     for variable in ["HTTPS_PROXY", "https_proxy"] {
-        node.set_env(variable, format!("http://{}", proxy.address));
+        node.set_env(variable, format!("http://{}", proxy.host));
     }
     let node = cluster.start_node(&coordinator, node);
     coordinator.assert_reaches(&node, "web");
     let before = fingerprint(&node);
 
-    proxy.cut();
+    proxy.refuse(true);
     node.until_connected(false);
-    proxy.heal();
+    proxy.refuse(false);
     coordinator.assert_reaches(&node, "db");
     assert_eq!(coordinator.ok(&["exec", "--cluster", "web", "--", "echo", "hello"]), "hello\n");
     assert_untouched(&node, &before);

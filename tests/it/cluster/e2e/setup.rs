@@ -241,8 +241,8 @@ fn token_file_is_used_once_the_network_is_up_and_then_deleted() {
     let cluster = TestCluster::start(STEADY);
     let coordinator = cluster.coordinator();
     let network = Relay::to(coordinator.cluster_address());
-    coordinator.ok(&["cluster", "update", "--address", &network.address]);
-    network.cut();
+    coordinator.ok(&["cluster", "update", "--address", &network.host]);
+    network.refuse(true);
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     write_file(&file, format!("{}\n", cluster.token(&coordinator, &[])).as_bytes());
@@ -251,7 +251,7 @@ fn token_file_is_used_once_the_network_is_up_and_then_deleted() {
     node.start();
     node.until_condition(NOT_JOINED, true);
 
-    network.heal();
+    network.refuse(false);
     coordinator.until_node(&node, NodeState::Up);
     assert!(!file.exists());
     assert_eq!(node.condition(NOT_JOINED), None);

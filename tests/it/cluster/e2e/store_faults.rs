@@ -194,13 +194,13 @@ fn changes_whose_history_was_compacted_during_a_disconnect_arrive() {
     let url = cluster.server().url();
     let endpoint = StoreUrl::parse(&url).unwrap().endpoints()[0].clone();
     let (relay, mut follower) = (Relay::to(&endpoint), cluster.agent("coordinator"));
-    follower.set_env("BARGEE_CLUSTER_STORE", url.replace(&endpoint, &relay.address));
+    follower.set_env("BARGEE_CLUSTER_STORE", url.replace(&endpoint, &relay.host));
     let follower = cluster.start_coordinator(follower);
     leader.publish(&[&follower]);
     let node = cluster.node(&leader);
     leader.assert_reaches(&node, "old");
 
-    relay.cut();
+    relay.refuse(true);
     follower.until_connected(false);
     leader.deploy_with(&["--cluster", "--prune"], &[service("new", &node)]).expect(0, &[]);
     until("the leader to assign the workload", || {
@@ -208,7 +208,7 @@ fn changes_whose_history_was_compacted_during_a_disconnect_arrive() {
     });
     cluster.server().compact();
 
-    relay.heal();
+    relay.refuse(false);
     follower.until_instance("new", RUNNING);
     follower.until_no_instance("old");
     assert_eq!(node.containers().len(), 1);
