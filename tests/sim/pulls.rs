@@ -6,6 +6,7 @@ use bargee::domain::ids::{ImageId, PullId};
 use bargee::domain::protocol::Event;
 use bargee::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use bargee::domain::status::PullProgress;
+use bargee::domain::workload::PullPhase;
 use bargee::limits;
 
 use super::images::{IMAGE_SIZE_PERCENT, image_id, tag_of};
@@ -64,7 +65,7 @@ impl World {
             self.engine.model.images.insert(tag_of(image).into());
             self.engine.disk_used_percent = used_percent;
             self.checkers.image_gc.on_image_pulled(image);
-            self.deliver_after(agent_id, 0, Event::PullSyncing(id));
+            self.deliver_after(agent_id, 0, Event::PullPhase(id, PullPhase::Syncing));
         }
         let latency = self.random_latency();
         let event = if is_new { Event::ImagePulled } else { Event::ImageUpToDate };

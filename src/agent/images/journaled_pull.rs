@@ -18,7 +18,8 @@ use crate::domain::images::pull_journal::{PullEntry, PullJournal, PullState};
 use crate::domain::runtime::EngineErrorKind::{Conflict, ImageNotFound, Transient, Unreachable};
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::Image;
-use crate::domain::status::PullProgress;
+use crate::domain::status::{PullProgress, PullTraffic};
+use crate::domain::workload::PullPhase;
 use crate::engine::Engine;
 use crate::limits;
 use crate::os::cancel::Cancel;
@@ -65,12 +66,10 @@ pub struct Puller<'a> {
 pub enum Report {
     /// The image pull made progress.
     Progress(PullProgress),
-    /// The pull is cleaning up after an interrupted pull, or waits for another thread that does.
-    Repairing,
-    /// The cleanup has ended, and the pull continues with a download.
-    Downloading,
-    /// The download has ended, and its layers are being synced to disk.
-    Syncing,
+    /// The pull has entered another phase.
+    Phase(PullPhase),
+    /// An attempt to download has ended, with or without success.
+    Traffic(PullTraffic),
 }
 
 /// The image that a completed download resolved to.
@@ -204,7 +203,7 @@ impl<'a> Puller<'a> {
                 // stays in the journal, so the next agent process syncs them.
                 return pulled;
             }
-            report(Report::Syncing);
+            report(Report::Phase(PullPhase::Syncing));
             let started_at = clock::boot_ms();
             synced = self.engine.sync_images();
             let elapsed_ms = clock::boot_ms().saturating_sub(started_at);
@@ -389,8 +388,8 @@ impl<'a> Puller<'a> {
 /// Runs `cleanup` without counting its duration toward the pull's stall timeout. Removing an image
 /// can take over a minute on a slow device, and reports no progress.
 fn while_repairing<T>(report: &mut dyn FnMut(Report), cleanup: impl FnOnce() -> T) -> T {
-    report(Report::Repairing);
+    report(Report::Phase(PullPhase::Repairing));
     let result = cleanup();
-    report(Report::Downloading);
+    report(Report::Phase(PullPhase::Downloading));
     result
 }

@@ -77,9 +77,8 @@ pub fn trigger(event: &Event) -> &'static str {
         }
         Event::OperationDone(..) => "operation",
         Event::PullProgress(..)
-        | Event::PullRepairing(_)
-        | Event::PullDownloading(_)
-        | Event::PullSyncing(_)
+        | Event::PullPhase(..)
+        | Event::PullTraffic(..)
         | Event::ImagePulled(..)
         | Event::ImageUpToDate(..)
         | Event::PullDone(..) => "pull",

@@ -40,14 +40,11 @@ fn pull_image(context: &AgentContext, job: &PullJob) -> EngineResult<()> {
                 context.try_send(Event::PullProgress(job.pull, progress));
             }
         }
-        Report::Repairing => {
-            context.send(Event::PullRepairing(job.pull));
+        Report::Phase(phase) => {
+            context.send(Event::PullPhase(job.pull, phase));
         }
-        Report::Downloading => {
-            context.send(Event::PullDownloading(job.pull));
-        }
-        Report::Syncing => {
-            context.send(Event::PullSyncing(job.pull));
+        Report::Traffic(traffic) => {
+            context.send(Event::PullTraffic(job.pull, traffic));
         }
     };
     let puller = Puller::new(context, context.engine.get()?);

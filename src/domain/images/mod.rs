@@ -11,7 +11,7 @@ use crate::domain::record::{BootScopedInstant, ManagedImages};
 use crate::domain::runtime::ImageGcThresholds;
 use crate::domain::spec::Registries;
 use crate::domain::state::Cx;
-use crate::domain::status::LastPull;
+use crate::domain::status::{LastPull, PullTraffic};
 use crate::domain::time::Millis;
 use crate::limits;
 use gc::ImageGc;
@@ -31,6 +31,8 @@ pub(crate) struct ImageManager {
     registries: Arc<Registries>,
     /// The latest pull result by registry name.
     last_pull: BTreeMap<DnsLabel, LastPull>,
+    /// The traffic of all pulls since the agent started.
+    traffic: PullTraffic,
 }
 
 impl ImageManager {

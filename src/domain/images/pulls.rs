@@ -14,7 +14,7 @@ use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::Image;
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::state::{Cx, Outbox};
-use crate::domain::status::{PullProgress, TaskAction, TaskState};
+use crate::domain::status::{PullProgress, PullTraffic, TaskAction, TaskState};
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::workload::PullPhase;
@@ -297,6 +297,11 @@ impl ImageManager {
                 Waiter::Workload(uid) => cx.workloads.mark(uid),
             }
         }
+    }
+
+    /// Counts the traffic of an attempt to download, even if its pull was canceled.
+    pub fn on_traffic(&mut self, traffic: PullTraffic) {
+        self.traffic.add(traffic);
     }
 
     /// Records that a pull fetched an image that was not on the device before, so bargee may prune

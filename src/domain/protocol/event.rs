@@ -16,9 +16,11 @@ use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, MountCheck, ProbeResult};
 use crate::domain::status::{
-    ClusterConnection, ControllerConnection, JoinStatus, PullProgress, TransitionReason,
+    ClusterConnection, ControllerConnection, JoinStatus, PullProgress, PullTraffic,
+    TransitionReason,
 };
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::workload::PullPhase;
 
 /// An input to the reconciler.
 #[derive(Debug)]
@@ -74,12 +76,10 @@ pub enum Event {
     OperationDone(OperationId, Result<OperationResult, EngineError>),
     /// An image pull made progress.
     PullProgress(PullId, PullProgress),
-    /// A pull has begun to clean up after an earlier pull that was interrupted.
-    PullRepairing(PullId),
-    /// A pull has finished the cleanup that [`Event::PullRepairing`] announced.
-    PullDownloading(PullId),
-    /// A pull's download has succeeded or failed, and its layers are now being synced to disk.
-    PullSyncing(PullId),
+    /// An image pull has entered another phase.
+    PullPhase(PullId, PullPhase),
+    /// An attempt to download an image has ended, with or without success.
+    PullTraffic(PullId, PullTraffic),
     /// A pull fetched an image that was not on the device under that name before.
     ImagePulled(PullId, ImageId),
     /// A pull found that the device already had this image.

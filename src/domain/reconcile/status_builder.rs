@@ -523,6 +523,7 @@ fn pull(workload: &Workload) -> Pull {
             last_failure: workload.pull().error_reason.filter(|_| record.backoff.failures > 0),
         },
         Some(PullPhase::Repairing) => PullStage::Repairing,
+        Some(PullPhase::Unpacking) => PullStage::Unpacking,
         Some(PullPhase::Syncing) => PullStage::Syncing,
     };
     Pull { image: record.manifest.spec.image.clone(), stage }

@@ -46,7 +46,7 @@ use crate::domain::status::{ConditionType, NodeStatus, TransitionReason};
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
-use crate::domain::workload::{PullPhase, Workload};
+use crate::domain::workload::Workload;
 
 pub use pass::PassStats;
 
@@ -258,9 +258,8 @@ impl Reconciler {
             }
             Event::OperationDone(operation, result) => self.on_operation_done(operation, result),
             Event::PullProgress(pull, progress) => images.on_progress(cx, tasks, pull, progress),
-            Event::PullRepairing(pull) => images.set_phase(cx, tasks, pull, PullPhase::Repairing),
-            Event::PullDownloading(id) => images.set_phase(cx, tasks, id, PullPhase::Downloading),
-            Event::PullSyncing(pull) => images.set_phase(cx, tasks, pull, PullPhase::Syncing),
+            Event::PullPhase(pull, phase) => images.set_phase(cx, tasks, pull, phase),
+            Event::PullTraffic(pull, traffic) => images.on_traffic(traffic),
             Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
             Event::ImageUpToDate(pull, id) => images.on_image_resolved(cx, pull, id.as_str()),
             Event::ImageLoaded(id) => images.on_image_loaded(cx, id.as_str()),

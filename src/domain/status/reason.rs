@@ -222,13 +222,15 @@ pub enum PullStage {
     Queued,
     /// The agent is cleaning up after an earlier pull that was interrupted.
     Repairing,
-    /// The engine is downloading the image.
+    /// The image is being downloaded.
     Downloading {
         /// The number of this attempt to pull the image, counting from 1.
         attempt: u32,
         /// Why the previous pull attempt failed, if there was one and the reason is known.
         last_failure: Option<PullErrorReason>,
     },
+    /// The layers are being prepared and unpacked.
+    Unpacking,
     /// The downloaded layers are being synced to disk.
     Syncing,
 }
@@ -364,6 +366,7 @@ impl fmt::Display for Pull {
                 let last_failure = last_failure.map(PullErrorReason::as_str);
                 last_failure.map_or(Ok(()), |reason| write!(f, " (last failure: {reason})"))
             }
+            PullStage::Unpacking => write!(f, "unpacking {image}"),
             PullStage::Syncing => write!(f, "syncing the layers of {image} to disk"),
         }
     }

@@ -302,3 +302,20 @@ pub struct PullProgress {
     /// Total size in bytes of the image layers known so far.
     pub total_bytes: u64,
 }
+
+/// The network traffic of image pulls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PullTraffic {
+    /// Bytes received from registries.
+    pub downloaded_bytes: u64,
+    /// Bytes that were not downloaded, because of deltas and of layers copied from other images.
+    pub saved_bytes: u64,
+}
+
+impl PullTraffic {
+    /// Adds `other` to this traffic.
+    pub fn add(&mut self, other: Self) {
+        self.downloaded_bytes = self.downloaded_bytes.saturating_add(other.downloaded_bytes);
+        self.saved_bytes = self.saved_bytes.saturating_add(other.saved_bytes);
+    }
+}

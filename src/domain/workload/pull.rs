@@ -51,8 +51,10 @@ pub enum PullPhase {
     Queued,
     /// The agent is cleaning up after an earlier pull that was interrupted.
     Repairing,
-    /// The engine is downloading the image.
+    /// The engine or the agent is downloading the image.
     Downloading,
+    /// Layers are being exported, rebuilt from deltas, loaded or extracted, without the network.
+    Unpacking,
     /// The download has ended, and its layers are being synced to disk.
     Syncing,
 }

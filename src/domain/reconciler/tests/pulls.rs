@@ -5,6 +5,7 @@ use super::*;
 
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::status::PullProgress;
+use crate::domain::workload::PullPhase;
 use crate::limits::PULL_STALL_MS;
 
 /// Returns a test world in which pulls hang until the test releases their responses.
@@ -137,8 +138,8 @@ fn pull_that_waits_for_the_thread_of_a_canceled_pull_does_not_stall() {
     for (name, image) in [("a", "r1:5000/a"), ("b", "r2:5000/b"), ("c", "r3:5000/c")] {
         apply_with_missing_image(&mut world, name, image);
     }
-    world.feed(Event::PullSyncing(PullId(1)));
-    world.feed(Event::PullSyncing(PullId(2)));
+    world.feed(Event::PullPhase(PullId(1), PullPhase::Syncing));
+    world.feed(Event::PullPhase(PullId(2), PullPhase::Syncing));
     world.request_action("a", WorkloadAction::Stop);
     world.advance(10 * PULL_STALL_MS);
     assert_eq!((cancels(&world), world.status_of("c").failures.attempts), (vec!["1"], 0));
@@ -264,9 +265,9 @@ fn stall_timeout_grows_after_each_stalled_pull() {
 fn stall_timeout_starts_again_after_a_slow_repair() {
     let mut world = world_with_hanging_pulls();
     apply_with_missing_image(&mut world, "a", "image:2");
-    world.feed(Event::PullRepairing(PullId(1)));
+    world.feed(Event::PullPhase(PullId(1), PullPhase::Repairing));
     world.advance(10 * PULL_STALL_MS);
-    world.feed(Event::PullDownloading(PullId(1)));
+    world.feed(Event::PullPhase(PullId(1), PullPhase::Downloading));
     world.advance(PULL_STALL_MS - 1);
     assert_eq!(world.call_count("cancel"), 0);
     world.advance(1);
@@ -277,7 +278,7 @@ fn stall_timeout_starts_again_after_a_slow_repair() {
 fn slow_disk_sync_is_not_a_stall() {
     let mut world = world_with_hanging_pulls();
     apply_with_missing_image(&mut world, "a", "image:2");
-    world.feed(Event::PullSyncing(PullId(1)));
+    world.feed(Event::PullPhase(PullId(1), PullPhase::Syncing));
     assert_reason!(
         world.status_of("a"),
         StatusReason::Pulling(Pull { stage: PullStage::Syncing, .. })

@@ -8,6 +8,7 @@ use crate::domain::runtime::{Health, MountCheck, StaleMount};
 use crate::domain::spec::{
     Check, Condition, Dependency, HealthCheck, OnUnhealthy, OnUpdateFailure, RestartSpec, Test,
 };
+use crate::domain::workload::PullPhase;
 
 pub(super) fn base_manifest(
     policy: RestartPolicy,
@@ -218,7 +219,7 @@ pub(super) fn pulling(policy: RestartPolicy) -> World {
 
 pub(super) fn repairing(policy: RestartPolicy) -> World {
     let mut world = pulling(policy);
-    world.feed(Event::PullRepairing(PullId(1)));
+    world.feed(Event::PullPhase(PullId(1), PullPhase::Repairing));
     world
 }
 
@@ -238,7 +239,7 @@ pub(super) fn waiting_for_engine_restart(policy: RestartPolicy) -> World {
 
 pub(super) fn syncing(policy: RestartPolicy) -> World {
     let mut world = pulling(policy);
-    world.feed(Event::PullSyncing(PullId(1)));
+    world.feed(Event::PullPhase(PullId(1), PullPhase::Syncing));
     world
 }
 
