@@ -10,12 +10,13 @@ use crate::domain::status::{ControllerError, ControllerErrorReason};
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::os::clock;
+use crate::os::http::proxy;
 use crate::os::tls::{self, CertificateProblem, ClientOptions};
 
 const BUFFER_BYTES: usize = 16 << 10;
 
-/// Sends requests to one ioFog Controller. Never follows a redirect and never uses a proxy, so
-/// credentials reach no other host.
+/// Sends requests to one ioFog Controller. Never follows a redirect, and uses a proxy only as a
+/// tunnel for TLS, so credentials reach no other host.
 pub struct Client {
     url: String,
     agent: Agent,
@@ -32,8 +33,9 @@ impl Client {
         ca: Option<&str>,
         timeout: Millis,
     ) -> Result<Self, ControllerError> {
+        let proxy = url.parse().map_or(Ok(None), |url| proxy::for_url(&url));
         let mut config = Agent::config_builder()
-            .proxy(None)
+            .proxy(proxy.map_err(|error| describe_failure(&error.into()))?)
             .http_status_as_error(false)
             .max_redirects(0)
             .user_agent(concat!("bargee/", env!("CARGO_PKG_VERSION")))

@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
+use ureq::http::Uri;
+
+use crate::os::http::proxy;
 use crate::os::tls;
 
-/// Returns a client that follows no redirects. `tls` is `None` for plain HTTP. Callers drop the
-/// client after each request, so that the trust store is not kept in memory in between.
-pub fn new(timeout_ms: u64, tls: Option<&tls::ClientOptions>) -> Result<ureq::Agent, String> {
+/// Returns a client for `url` that follows no redirects. Callers drop the client after each
+/// request, so that the trust store is not kept in memory in between.
+pub fn new(url: &Uri, timeout_ms: u64, tls: &tls::ClientOptions) -> Result<ureq::Agent, String> {
+    let proxy = proxy::for_url(url).map_err(|error| error.to_string())?;
     let timeout = Some(Duration::from_millis(timeout_ms));
-    let config = ureq::Agent::config_builder().proxy(None).timeout_global(timeout);
-    let config = match tls {
+    let config = ureq::Agent::config_builder().proxy(proxy).timeout_global(timeout);
+    let config = match (url.scheme_str() == Some("https")).then_some(tls) {
         None => config,
         #[cfg(feature = "tls")]
         Some(options) => config.tls_config(tls::ureq_config(options).map_err(|e| e.to_string())?),

@@ -117,7 +117,7 @@ impl Webhook {
             return Err("alerts.caFile requires an https:// webhook URL".to_owned());
         }
         let options = tls::ClientOptions { ca_file: self.ca_file.clone(), ..Default::default() };
-        let client = client::new(WEBHOOK_TIMEOUT_MS, uses_tls.then_some(&options))?;
+        let client = client::new(&url.0, WEBHOOK_TIMEOUT_MS, &options)?;
         Ok((client, url, token))
     }
 }

@@ -1,16 +1,15 @@
 //! Opens tunnels through the HTTP proxy that `HTTPS_PROXY` names.
 
-use std::env;
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{IpAddr, TcpStream};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ureq::ProxyProtocol;
 
 use crate::limits::{CLUSTER_HANDSHAKE_TIMEOUT_MS, CLUSTER_PROXY_RESPONSE_BYTES};
 use crate::os::clock;
+use crate::os::http::proxy;
 use crate::util::text::digits;
 
 /// An HTTP proxy that supports `CONNECT`.
@@ -24,31 +23,16 @@ pub(super) struct Proxy {
 impl Proxy {
     /// Returns the proxy through which the environment says to reach `host`.
     pub fn from_env(host: &str) -> io::Result<Option<Self>> {
-        let variable = |name: &str| {
-            let names = [name.to_owned(), name.to_lowercase()];
-            names.into_iter().filter_map(|name| env::var(name).ok()).find(|text| !text.is_empty())
-        };
-        if variable("NO_PROXY").is_some_and(|list| is_excluded(host, &list)) {
-            return Ok(None);
-        }
-        variable("HTTPS_PROXY").map(|url| Self::parse(&url)).transpose()
+        Ok(proxy::for_host(host)?.as_ref().map(Self::new))
     }
 
-    /// Parses a proxy's URL. The error does not include it, because it may contain a password.
-    fn parse(url: &str) -> io::Result<Self> {
-        let parsed = ureq::Proxy::new(url.trim()).ok();
-        let proxy =
-            parsed.filter(|proxy| proxy.protocol() == ProxyProtocol::Http).ok_or_else(|| {
-                io::Error::other(
-                    "HTTPS_PROXY must have the form http://[USER:PASSWORD@]HOST[:PORT]",
-                )
-            })?;
+    fn new(proxy: &ureq::Proxy) -> Self {
         let authorization = proxy.username().map(|user| {
             let pair = format!("{user}:{}", proxy.password().unwrap_or_default());
             format!("Proxy-Authorization: Basic {}\r\n", STANDARD.encode(pair))
         });
         let address = format!("{}:{}", proxy.host(), proxy.port());
-        Ok(Self { address, authorization: authorization.unwrap_or_default() })
+        Self { address, authorization: authorization.unwrap_or_default() }
     }
 
     /// Asks the proxy at the other end of `socket` for a tunnel to the `host:port` in `target`.
@@ -95,30 +79,6 @@ fn read_head(mut socket: &TcpStream) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&head).into_owned())
 }
 
-/// Returns true if the `NO_PROXY` value `list` covers `host`. As in curl, an entry is `*`, a domain
-/// with its subdomains, an IP address, or a network in CIDR notation.
-fn is_excluded(host: &str, list: &str) -> bool {
-    let (host, list) = (host.to_ascii_lowercase(), list.to_ascii_lowercase());
-    list.split([',', ' ']).filter(|entry| !entry.is_empty()).any(|entry| {
-        let domain = entry.trim_start_matches(['*', '.']);
-        entry == "*"
-            || match host.parse::<IpAddr>() {
-                Ok(ip) => is_in_network(ip, entry) == Some(true),
-                Err(_) => host == domain || host.ends_with(&format!(".{domain}")),
-            }
-    })
-}
-
-fn is_in_network(ip: IpAddr, network: &str) -> Option<bool> {
-    let (base, prefix) = network.split_once('/').unwrap_or((network, "128"));
-    let (common_bits, width) = match (ip, base.trim_matches(['[', ']']).parse::<IpAddr>().ok()?) {
-        (IpAddr::V4(a), IpAddr::V4(b)) => ((a.to_bits() ^ b.to_bits()).leading_zeros(), 32),
-        (IpAddr::V6(a), IpAddr::V6(b)) => ((a.to_bits() ^ b.to_bits()).leading_zeros(), 128),
-        _ => return None,
-    };
-    Some(common_bits >= digits::<u32>(prefix)?.min(width))
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
@@ -126,27 +86,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_proxy_covers_domains_addresses_and_networks() {
-        let list = "Example.com, .lan,*.corp,10.0.0.0/8,192.168.1.1,[::1]";
-        for host in ["example.com", "a.example.com", "a.lan", "a.corp", "10.9.8.7", "::1"] {
-            assert!(is_excluded(host, list), "{host}");
-        }
-        for host in ["badexample.com", "plan", "11.0.0.1", "192.168.1.10", "::2"] {
-            assert!(!is_excluded(host, list), "{host}");
-            assert!(is_excluded(host, "*"));
-        }
-    }
-
-    #[test]
-    fn unsupported_proxy_is_an_error_without_its_password() {
-        let error = Proxy::parse("socks5://user:hunter2@proxy:1080").err().unwrap();
-        assert!(!error.to_string().contains("hunter2"));
-    }
-
-    #[test]
     fn tunnel_opens_only_after_a_success_and_loses_no_data() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let proxy = Proxy::parse("http://a:b%40c@proxy:3128").unwrap();
+        let proxy = Proxy::new(&ureq::Proxy::new("http://a:b%40c@proxy:3128").unwrap());
         assert_eq!(proxy.address, "proxy:3128");
         for (status, is_open) in [("HTTP/1.0 200 OK", true), ("HTTP/1.1 403 No", false)] {
             let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

@@ -1,6 +1,7 @@
 //! HTTP client support for Unix sockets and remote agents, including uploads and the multiplexed
 //! streams of Docker.
 
+pub mod proxy;
 pub mod remote;
 pub mod stdcopy;
 #[cfg(test)]

@@ -139,9 +139,9 @@ fn send_all(dsn: &Dsn, node: &str, messages: &Receiver<Message>) {
 }
 
 fn send(dsn: &Dsn, envelope: &str) -> Result<(), String> {
-    let options = tls::ClientOptions::default();
-    let client = client::new(SEND_TIMEOUT_MS, dsn.uses_tls().then_some(&options))?;
-    let request = client.post(dsn.url()).header("X-Sentry-Auth", dsn.auth_header());
+    let url = dsn.url().parse::<ureq::http::Uri>().map_err(|error| error.to_string())?;
+    let client = client::new(&url, SEND_TIMEOUT_MS, &tls::ClientOptions::default())?;
+    let request = client.post(url).header("X-Sentry-Auth", dsn.auth_header());
     let sent = request.content_type("application/x-sentry-envelope").send(envelope);
     sent.map(drop).map_err(|error| tls::explain(&error))
 }
