@@ -23,14 +23,19 @@ use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::StoreRead;
 use crate::api::backend::BackendError;
 use crate::catalog::Catalog;
+use crate::config::ImagesConfig;
 use crate::domain::ids::StoreId;
 use crate::domain::protocol::{Event, Rejection, Request, Response};
-use crate::domain::spec::{Spec, ValidationError, WorkloadManifest};
+use crate::domain::runtime::EngineResult;
+use crate::domain::spec::{DownloadSettings, Image, Spec, ValidationError, WorkloadManifest};
 use crate::domain::timing::Timing;
 use crate::limits;
 use crate::manifest::Documents;
+use crate::os::cancel::Cancel;
 use crate::os::thread;
 use crate::os::writable_mounts::WritableMounts;
+use crate::registry::logins::Logins;
+use crate::registry::{Meter, Repository};
 use crate::store::RemovalReserve;
 
 /// The handles that most of the agent's threads need. Cloning is cheap.
@@ -52,6 +57,10 @@ pub struct AgentContext {
     pub volume_names: Arc<VolumeNames>,
     pub snapshots: Arc<SnapshotJournal>,
     pub pull_journals: Arc<PullJournals>,
+    /// The `images` section of the configuration, as last reloaded.
+    pub images_config: Arc<Mutex<ImagesConfig>>,
+    /// Limits the rate of all downloads together.
+    pub meter: Arc<Meter>,
     pub removal_reserve: Arc<RemovalReserve>,
     /// Locked while an image or volume is being removed, so that only one removal runs at a time.
     pub removal_lock: Arc<Mutex<()>>,
@@ -121,6 +130,28 @@ impl AgentContext {
             Err(RecvTimeoutError::Timeout) => Err(BackendError::Timeout),
             Err(RecvTimeoutError::Disconnected) => Err(stopping_error()),
         }
+    }
+
+    /// Applies the `images` section of the configuration. The rate limit also applies to the
+    /// downloads that are running.
+    pub fn set_images_config(&self, config: &ImagesConfig) {
+        self.meter.set_rate(config.max_download_rate.value);
+        self.credentials.set_logins(Logins {
+            file: config.auth_file.value.clone(),
+            helpers: config.credential_helpers.value.clone(),
+        });
+        *self.images_config.lock() = config.clone();
+    }
+
+    pub fn download_settings(&self) -> DownloadSettings {
+        self.images_config.lock().download_settings()
+    }
+
+    /// Returns a client for the repository of `image`, with its credentials and the rate limit.
+    pub fn open_repository(&self, image: &Image, cancel: &Cancel) -> EngineResult<Repository> {
+        let registry = self.credentials.registry_for(image, &self.writable_mounts())?;
+        Repository::open(&registry, &image.name, self.meter.clone(), cancel)
+            .map_err(|error| error.into_engine_error(&image.name))
     }
 
     /// Parses manifest files and validates them against the engine's capabilities, if the engine

@@ -47,6 +47,7 @@ impl OwnFiles {
             ("alerts.urlFile", &alerts.url_file),
             ("alerts.tokenFile", &alerts.token_file),
             ("alerts.caFile", &alerts.ca_file),
+            ("images.authFile", &config.images.auth_file),
             ("cluster.joinTokenFile", &cluster.join_token_file),
             ("cluster.credentialsFile", &cluster.credentials_file),
             ("cluster.caFile", &cluster.ca_file),

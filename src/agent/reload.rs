@@ -26,6 +26,7 @@ fn apply(
     let before = backend.config.lock().clone();
     let mut next = before.clone();
     (next.log_level, next.manifests_dir) = (new.log_level.clone(), new.manifests_dir.clone());
+    next.images = new.images.clone();
     // API token files are in the data directory by default, and a reload cannot move that
     // directory. If a token file's path changed only because `dataDir` changed, keep the old path.
     let is_reloadable =
@@ -66,6 +67,7 @@ fn apply(
         log::warn!("SIGHUP: restart the agent to apply these settings: {keys}");
     }
     *backend.context.own_files.lock() = OwnFiles::new(&next);
+    backend.context.set_images_config(&next.images);
     *backend.config.lock() = next;
     Ok(())
 }

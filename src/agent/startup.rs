@@ -212,11 +212,14 @@ fn create_context(
         volume_names: Arc::new(VolumeNames::new(&config.data_dir.value)),
         snapshots: Arc::new(SnapshotJournal::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
+        images_config: Arc::new(config.images.clone().into()),
+        meter: Arc::default(),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         removal_lock: Arc::default(),
         store_reads,
         timing: timing().map_err(AgentError::Config)?,
     };
+    context.set_images_config(&config.images);
     Ok((context, messages, reads))
 }
 

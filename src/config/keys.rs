@@ -17,6 +17,7 @@ pub(super) const ROOT: Schema = Schema {
         "memory",
         "log",
         "shutdown",
+        "images",
         "imageGc",
         "statsd",
         "sentryDsn",
@@ -46,6 +47,18 @@ pub(super) const LOG: Schema =
     Schema { path: "log", keys: &["level", "file", "maxSize", "reconcileEvery"] };
 
 pub(super) const SHUTDOWN: Schema = Schema { path: "shutdown", keys: &["policy", "perContainer"] };
+
+pub(super) const IMAGES: Schema = Schema {
+    path: "images",
+    keys: &[
+        "download",
+        "maxDownloadRate",
+        "deltas",
+        "maxDeltaWriteRatio",
+        "authFile",
+        "credentialHelpers",
+    ],
+};
 
 pub(super) const IMAGE_GC: Schema =
     Schema { path: "imageGc", keys: &["highThresholdPercent", "lowThresholdPercent"] };
@@ -89,7 +102,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 46] = [
+pub(super) const KEYS: [&Key; 52] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -114,6 +127,12 @@ pub(super) const KEYS: [&Key; 46] = [
     &key("memory", "BARGEE_MEMORY", ""),
     &key("shutdown.policy", "BARGEE_SHUTDOWN_POLICY", ""),
     &key("shutdown.perContainer", "BARGEE_SHUTDOWN_PER_CONTAINER", ""),
+    &key("images.download", "BARGEE_IMAGES_DOWNLOAD", ""),
+    &key("images.maxDownloadRate", "BARGEE_IMAGES_MAX_DOWNLOAD_RATE", ""),
+    &key("images.deltas", "BARGEE_IMAGES_DELTAS", ""),
+    &key("images.maxDeltaWriteRatio", "BARGEE_IMAGES_MAX_DELTA_WRITE_RATIO", ""),
+    &key("images.authFile", "BARGEE_IMAGES_AUTH_FILE", ""),
+    &key("images.credentialHelpers", "BARGEE_IMAGES_CREDENTIAL_HELPERS", ""),
     &key("imageGc.highThresholdPercent", "BARGEE_IMAGE_GC_HIGH_THRESHOLD_PERCENT", ""),
     &key("imageGc.lowThresholdPercent", "BARGEE_IMAGE_GC_LOW_THRESHOLD_PERCENT", ""),
     &key("statsd", "BARGEE_STATSD", ""),

@@ -29,6 +29,7 @@ mod alerts;
 mod api;
 mod cluster;
 mod engine_recovery;
+mod images;
 mod keys;
 mod telemetry;
 mod values;
@@ -37,8 +38,10 @@ pub use alerts::AlertsConfig;
 pub use api::AccessConfig;
 pub use cluster::{ClusterConfig, ClusterRoles};
 pub use engine_recovery::EngineRecoveryConfig;
+pub use images::ImagesConfig;
 use keys::{
-    ALERTS, API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, KEYS, Key, LOG, ROOT, SHUTDOWN,
+    ALERTS, API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, IMAGES, KEYS, Key, LOG, ROOT,
+    SHUTDOWN,
 };
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
@@ -146,6 +149,8 @@ pub struct Config {
     /// The grace period for each container when workloads are stopped at shutdown, or `None` to use
     /// each manifest's `stop.grace`.
     pub shutdown_per_container: Setting<Option<Duration>>,
+    /// The settings for downloading images.
+    pub images: ImagesConfig,
     /// The disk usage in percent at which unused images are removed. 100 disables the removal.
     pub image_gc_high_percent: Setting<u8>,
     /// The disk usage in percent down to which unused images are removed.
@@ -288,11 +293,14 @@ impl Config {
             self.shutdown_policy.entry("shutdown.policy", |policy| policy.as_str().to_owned()),
             self.shutdown_per_container
                 .entry("shutdown.perContainer", |grace| values::format_per_container(*grace)),
+        ];
+        entries.extend(self.images.entries());
+        entries.extend([
             self.image_gc_high_percent.entry("imageGc.highThresholdPercent", u8::to_string),
             self.image_gc_low_percent.entry("imageGc.lowThresholdPercent", u8::to_string),
             telemetry.statsd.entry("statsd", |server| or_none(server.as_slice())),
             telemetry.sentry_dsn.entry("sentryDsn", |dsn| or_none(dsn.as_slice())),
-        ];
+        ]);
         entries.extend(self.alerts.entries());
         entries.extend([
             telemetry.debug.entry("debug", bool::to_string),
@@ -393,6 +401,7 @@ impl ConfigBuilder {
                 &ENGINE_RECOVERY,
                 &LOG,
                 &SHUTDOWN,
+                &IMAGES,
                 &IMAGE_GC,
                 &ALERTS,
                 &CONTROLLER,
@@ -411,6 +420,7 @@ impl ConfigBuilder {
                     engine_recovery::command_text(&value)
                 }
                 cluster::ROLES_KEY if value.is_list() => cluster::roles_text(&value),
+                images::HELPERS_KEY if value.is_mapping() => images::helpers_text(&value),
                 _ => value.text("a value").map(str::to_owned),
             };
             if let Some(text) = text {
@@ -475,6 +485,7 @@ impl ConfigBuilder {
                 None,
                 values::per_container,
             ),
+            images: self.images(),
             image_gc_high_percent,
             image_gc_low_percent,
             telemetry: self.telemetry(),

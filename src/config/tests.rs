@@ -68,6 +68,12 @@ fn empty_config_uses_defaults() {
             "memory=80%",
             "shutdown.policy=leave-running",
             "shutdown.perContainer=stop.grace",
+            "images.download=auto",
+            "images.maxDownloadRate=none",
+            "images.deltas=auto",
+            "images.maxDeltaWriteRatio=100",
+            "images.authFile=none",
+            "images.credentialHelpers=none",
             "imageGc.highThresholdPercent=85",
             "imageGc.lowThresholdPercent=75",
             "statsd=none",
@@ -114,7 +120,9 @@ fn every_key_is_read_from_the_file() {
                 streamDrainTimeout: 1m, credentialsFile: /u, caFile: /ca, certFile: /c, \
                 keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f]}\n\
                 alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
-                tokenFile: /t, caFile: /ca}\n";
+                tokenFile: /t, caFile: /ca}\n\
+                images: {download: agent, maxDownloadRate: 2Mi/s, deltas: never, \
+                maxDeltaWriteRatio: 7, authFile: /a, credentialHelpers: {'a.b:1': x, c.d: /y}}\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
@@ -143,6 +151,12 @@ fn every_key_is_read_from_the_file() {
             "memory=512Mi",
             "shutdown.policy=drain",
             "shutdown.perContainer=20s",
+            "images.download=agent",
+            "images.maxDownloadRate=2Mi/s",
+            "images.deltas=never",
+            "images.maxDeltaWriteRatio=7",
+            "images.authFile=/a",
+            "images.credentialHelpers=a.b:1=x, c.d=/y",
             "imageGc.highThresholdPercent=70",
             "imageGc.lowThresholdPercent=60",
             "statsd=s:1",
@@ -171,8 +185,8 @@ fn every_key_is_read_from_the_file() {
     let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
     assert_eq!(
         lines.join(" "),
-        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 18 19 20 21 \
-         26 26 26 26 22 25 24 24 24 24 24 24 24 24 24 24 24 24"
+        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 \
+         27 27 27 27 27 27 18 19 20 21 26 26 26 26 22 25 24 24 24 24 24 24 24 24 24 24 24 24"
     );
 }
 
@@ -188,6 +202,16 @@ fn alert_settings_need_one_url_and_errors_do_not_quote_it() {
         ("tokenFile: /t", "alerts.tokenFile requires alerts.url or alerts.urlFile"),
     ] {
         assert_rejected(&format!("alerts: {{{keys}}}"), &[&format!("c.yaml:1: {error}")]);
+    }
+}
+
+#[test]
+fn download_rate_is_in_bytes_and_needs_the_agent_to_download() {
+    for (keys, is_valid) in
+        [("1M", true), ("1Mbit", false), ("10", false), ("1M, download: engine", false)]
+    {
+        let file = format!("images: {{maxDownloadRate: {keys}}}");
+        assert_eq!(load_from(&file, &[], &Flags::default()).is_ok(), is_valid, "{keys}");
     }
 }
 
@@ -216,6 +240,9 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "log.maxSize" => "32Ki",
         "log.reconcileEvery" => "1",
         "memory" => "1Gi",
+        "images.download" | "images.deltas" => "auto",
+        "images.maxDownloadRate" | "images.maxDeltaWriteRatio" => "5000",
+        "images.credentialHelpers" => "a.b=x",
         "imageGc.highThresholdPercent" => "90",
         "imageGc.lowThresholdPercent" => "80",
         "shutdown.policy" => "drain",
@@ -284,7 +311,7 @@ fn file_errors_include_line_number() {
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
              engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, log, \
-             shutdown, imageGc, statsd, sentryDsn, alerts, debug, controller, cluster"],
+             shutdown, images, imageGc, statsd, sentryDsn, alerts, debug, controller, cluster"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",

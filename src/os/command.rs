@@ -1,10 +1,12 @@
 //! Runs a command that the user has configured, with a timeout.
 
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
@@ -19,22 +21,80 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// Returns a message if the program cannot be started, fails or times out.
 pub fn run(program: &str, arguments: &[String], timeout_ms: u64) -> Result<(), String> {
-    let mut command = Command::new(program);
-    command.args(arguments).stdin(Stdio::null()).process_group(0);
-    let mut child = command.spawn().map_err(|error| format!("failed to run {program}: {error}"))?;
+    let child = spawn(program, Command::new(program).args(arguments).stdin(Stdio::null()))?;
+    let status = wait(program, child, timeout_ms, || Ok(()))?;
+    if status.success() { Ok(()) } else { Err(format!("{program} ended with {status}")) }
+}
+
+/// Runs `program` with the short text `input` on stdin, and returns its exit status and stdout.
+///
+/// # Errors
+/// Returns a message if the program cannot be started, times out or prints more than `max_bytes`.
+pub fn output(
+    program: &str,
+    arguments: &[&str],
+    input: &str,
+    max_bytes: usize,
+    timeout_ms: u64,
+) -> Result<(ExitStatus, Vec<u8>), String> {
+    let failed = |error: std::io::Error| format!("failed to run {program}: {error}");
+    let ((stdin, mut to_child), (from_child, stdout)) =
+        (std::io::pipe().map_err(failed)?, std::io::pipe().map_err(failed)?);
+    to_child.write_all(input.as_bytes()).map_err(failed)?;
+    drop(to_child);
+    // Never block on the output: a process that the program leaves behind may keep the pipe open.
+    fcntl(&from_child, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(|e| failed(e.into()))?;
+    let child = spawn(program, Command::new(program).args(arguments).stdin(stdin).stdout(stdout))?;
+    let (mut from_child, mut output) = (from_child.take(max_bytes as u64 + 1), Vec::new());
+    let status = wait(program, child, timeout_ms, || match from_child.read_to_end(&mut output) {
+        Err(error) if error.kind() != ErrorKind::WouldBlock => Err(failed(error)),
+        _ if output.len() > max_bytes => Err(format!("{program} printed over {max_bytes} bytes")),
+        _ => Ok(()),
+    })?;
+    Ok((status, output))
+}
+
+fn spawn(program: &str, command: &mut Command) -> Result<Child, String> {
+    command.process_group(0).spawn().map_err(|error| format!("failed to run {program}: {error}"))
+}
+
+/// Waits for `child` to exit, and calls `poll` meanwhile and once afterward. Kills the process
+/// group if `poll` fails or the time is up.
+fn wait(
+    program: &str,
+    mut child: Child,
+    timeout_ms: u64,
+    mut poll: impl FnMut() -> Result<(), String>,
+) -> Result<ExitStatus, String> {
     let deadline_ms = clock::boot_ms() + timeout_ms;
-    while clock::boot_ms() < deadline_ms {
-        match child.try_wait() {
-            Ok(None) => thread::park_timeout(EXIT_POLL_INTERVAL),
-            Ok(Some(status)) if status.success() => return Ok(()),
-            Ok(Some(status)) => return Err(format!("{program} ended with {status}")),
-            Err(error) => return Err(format!("failed to wait for {program}: {error}")),
+    let message = loop {
+        let status = child.try_wait().map_err(|e| format!("failed to wait for {program}: {e}"))?;
+        match (poll(), status) {
+            (polled, Some(status)) => return polled.map(|()| status),
+            (Err(message), None) => break message,
+            _ if clock::boot_ms() < deadline_ms => thread::park_timeout(EXIT_POLL_INTERVAL),
+            _ => break format!("{program} timed out after {}", format_ms(timeout_ms)),
         }
-    }
-    // Killing the timed-out command fails if it switched to another user. Waiting for it to exit
-    // could then block forever.
+    };
+    // Killing the command fails if it switched to another user. Waiting for it to exit could then
+    // block forever.
     if killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL).is_ok() {
         let _ = child.wait();
     }
-    Err(format!("{program} timed out after {}", format_ms(timeout_ms)))
+    Err(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[ignore = "test.sh system"]
+    fn output_is_limited_in_size_and_time() {
+        let run = |script, timeout_ms| output("sh", &["-c", script], "in", 10, timeout_ms);
+        let (status, printed) = run("cat; sleep 5 2>&- & exit 3", 60_000).unwrap();
+        assert_eq!((status.code(), printed), (Some(3), b"in".to_vec()));
+        assert_eq!(run("yes", 60_000).unwrap_err(), "sh printed over 10 bytes");
+        assert_eq!(run("sleep 600", 1).unwrap_err(), "sh timed out after 1ms");
+    }
 }

@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("yaml", &["limits", "util"]),
     ("domain", &["limits", "util"]),
     ("telemetry", &["limits", "util", "os"]),
-    ("config", &["limits", "util", "os", "yaml", "telemetry"]),
+    ("config", &["limits", "util", "os", "yaml", "domain", "telemetry"]),
     ("manifest", &["limits", "util", "yaml", "domain"]),
     ("compose", &["limits", "util", "os", "yaml", "domain", "manifest"]),
     ("engine", &["limits", "util", "os", "domain"]),

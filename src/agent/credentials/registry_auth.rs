@@ -11,6 +11,7 @@ use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
 use crate::domain::ids::DnsLabel;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
+use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::{
     CaCertificate, Image, Login, PEM_CERTIFICATE_HEADER, Password, Registries, Registry, Secret,
     registry_for,
@@ -19,6 +20,7 @@ use crate::engine::trust::Trust;
 use crate::engine::{Engine, PullRequest, RegistryAuth};
 use crate::os::thread;
 use crate::os::writable_mounts::WritableMounts;
+use crate::registry::logins::Logins;
 use crate::util::text::BOM;
 
 /// The configured image registries as of the last committed change, and the files written to make
@@ -26,6 +28,8 @@ use crate::util::text::BOM;
 #[derive(Debug)]
 pub struct RegistryCredentials {
     registries: Mutex<Arc<Registries>>,
+    /// The device's own credentials, for the registries whose resource has none.
+    logins: Mutex<Logins>,
     /// Locked while the files that make the engine trust a registry are written or removed. Lock
     /// order: this mutex first, then `registries`.
     trust_files: Mutex<RegistryTrustFiles>,
@@ -36,7 +40,11 @@ impl RegistryCredentials {
     /// trust a registry is kept in `data_dir`.
     pub fn new(data_dir: &Path) -> Self {
         let trust_files = Mutex::new(RegistryTrustFiles::new(data_dir));
-        Self { registries: Mutex::default(), trust_files }
+        Self { registries: Mutex::default(), logins: Mutex::default(), trust_files }
+    }
+
+    pub fn set_logins(&self, logins: Logins) {
+        *self.logins.lock() = logins;
     }
 
     /// Replaces the configured image registries. Files that made the engine trust a registry and
@@ -82,19 +90,63 @@ impl RegistryCredentials {
         // that the engine stops trusting those registries. Errors are ignored because
         // `set_registries` logs them.
         let _ = self.remove_obsolete_trust_files();
+        let registry = self.resource_for(image)?;
+        self.apply_trust(engine, &registry, &image.name, mounts)?;
+        let credentials = self.credentials_for(&registry, &image.name, mounts)?;
+        Ok(RegistryAuth { credentials, insecure: registry.insecure })
+    }
+
+    /// Returns the settings with which the agent itself connects to the registry of `image`, with
+    /// the password and the CA already read from their files. Fails like [`Self::prepare_pull`].
+    pub fn registry_for(&self, image: &Image, mounts: &WritableMounts) -> EngineResult<Registry> {
+        self.complete(self.resource_for(image)?, &image.name, mounts)
+    }
+
+    /// Like [`Self::registry_for`], for a Registry resource that the caller has selected.
+    pub fn complete(
+        &self,
+        mut registry: Registry,
+        image: &str,
+        mounts: &WritableMounts,
+    ) -> EngineResult<Registry> {
+        let credentials = self.credentials_for(&registry, image, mounts)?;
+        registry.login =
+            credentials.map(|(username, text)| Login { username, password: Password::Text(text) });
+        if let Some(CaCertificate::File(path)) = &registry.ca {
+            let text = read_certificate(path, mounts).map_err(|error| {
+                EngineError::pull(PullErrorReason::Tls, image, error.to_string())
+            })?;
+            registry.ca = Some(CaCertificate::Pem(text));
+        }
+        Ok(registry)
+    }
+
+    fn resource_for(&self, image: &Image) -> EngineResult<Registry> {
         let registries = self.registries.lock().clone();
-        let (registry, image) = (registry_for(&registries, image), &*image.name);
-        let registry = registry.map_err(|mismatch| {
-            EngineError::new(EngineErrorKind::Transient, "pull", image, mismatch.to_string())
+        let found = registry_for(&registries, image).map_err(|mismatch| {
+            EngineError::new(EngineErrorKind::Transient, "pull", &*image.name, mismatch.to_string())
         })?;
-        let Some(registry) = registry else { return Ok(RegistryAuth::default()) };
-        self.apply_trust(engine, registry, image, mounts)?;
-        let mut auth = RegistryAuth { credentials: None, insecure: registry.insecure };
-        let Some(Login { username, password }) = &registry.login else { return Ok(auth) };
-        let password = read_password(password, &registry.name, mounts)
-            .map_err(|text| EngineError::pull(PullErrorReason::Auth, image, text))?;
-        auth.credentials = Some((username.clone(), password));
-        Ok(auth)
+        Ok(found.cloned().unwrap_or_else(|| Registry::unnamed(host_of(&image.name))))
+    }
+
+    /// Returns the user name and password of the Registry resource, or else the device's own.
+    fn credentials_for(
+        &self,
+        registry: &Registry,
+        image: &str,
+        mounts: &WritableMounts,
+    ) -> EngineResult<Option<(String, Secret)>> {
+        let failed = |text| EngineError::pull(PullErrorReason::Auth, image, text);
+        let login = match registry.login.clone() {
+            Some(login) => Some(login),
+            None => {
+                // Do not hold the lock while a credential helper runs.
+                let logins = self.logins.lock().clone();
+                logins.find(&registry.host).map_err(failed)?
+            }
+        };
+        let Some(Login { username, password }) = login else { return Ok(None) };
+        Ok(Some((username, read_password(&password, &registry.name, mounts).map_err(failed)?)))
     }
 
     fn apply_trust(

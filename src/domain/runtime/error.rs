@@ -130,7 +130,8 @@ impl PullErrorReason {
                  behind; set the clock"
             }
             Self::Auth => {
-                "the registry denied access; check the credentials and that the image exists"
+                "the registry denied access; check that the image exists, and the credentials in a \
+                 Registry, images.authFile or images.credentialHelpers"
             }
             Self::NotFound => {
                 "the image was not found in the registry; push it or correct the image reference"

@@ -55,6 +55,11 @@ impl Registry {
         }
     }
 
+    /// Returns the settings for a host that has no Registry resource.
+    pub fn unnamed(host: &str) -> Self {
+        Self::new(DnsLabel::lowest(), host)
+    }
+
     /// Returns the host whose images are pulled with this registry's settings if the workload has
     /// no `spec.registry`. No two Registry resources may return the same host. Returns `None` for
     /// Hugging Face and for the ioFog Controller's registries, which are selected only by name.

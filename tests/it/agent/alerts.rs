@@ -20,7 +20,7 @@ fn device_with_webhook(port: u16) -> Device {
     device
 }
 
-fn crash_three_times(device: &Device, name: &str) {
+pub fn crash_three_times(device: &Device, name: &str) {
     let restart = "restart: {delay: 100ms, maxDelay: 100ms, recreate: false}";
     device.deploy(&workload(name, "serve", restart));
     device.until_running(&[name]);

@@ -7,7 +7,7 @@ mod trust;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::time::Duration;
 
 use bargee::api::wire::{self, List, Workload};
@@ -15,7 +15,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
 use crate::support::agent::{Agent, write_file};
-use crate::support::engine::{Kind, shared_of};
+use crate::support::engine::{Kind, shared, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::registry::{BYTES_BEFORE_DISCONNECT, LAYER_BYTES, Registry};
 use crate::support::within;
@@ -50,6 +50,39 @@ fn deploy_registry(agent: &Agent, name: &str, registry: &Registry, password: &st
 fn last_pull(agent: &Agent, name: &str) -> String {
     let all = agent.json::<List<wire::Registry>>(&["registry", "ls"]).items;
     all.into_iter().find(|registry| registry.name == name).unwrap().last_pull
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn engine_and_agent_log_in_with_a_login_file_or_a_credential_helper() {
+    let directory = tempfile::tempdir().unwrap();
+    let (file, helper) = (directory.path().join("config.json"), directory.path().join("helper"));
+    for (downloader, uses_helper) in [("engine", true), ("agent", false), ("agent", true)] {
+        let registry = Registry::start_with_unique_repository();
+        registry.require_login("me:secret");
+        let (host, engine) = (registry.host(), shared());
+        let mut agent = Agent::new(engine, &engine.url());
+        agent.set_env("BARGEE_IMAGES_DOWNLOAD", downloader);
+        if uses_helper {
+            let script = format!(
+                "#!/bin/sh\n[ \"$1 $(cat)\" = 'get {host}' ] && \
+                 echo '{{\"Username\": \"me\", \"Secret\": \"secret\"}}'\n"
+            );
+            write_file(&helper, script.as_bytes());
+            fs::set_permissions(&helper, PermissionsExt::from_mode(0o755)).unwrap();
+            agent.set_env(
+                "BARGEE_IMAGES_CREDENTIAL_HELPERS",
+                format!("{host}={}", helper.display()),
+            );
+        } else {
+            let text = format!(r#"{{"auths": {{"{host}": {{"auth": "bWU6c2VjcmV0"}}}}}}"#);
+            write_file(&file, text.as_bytes());
+            agent.set_env("BARGEE_IMAGES_AUTH_FILE", file.display().to_string());
+        }
+        agent.start();
+        agent.deploy(&[from_registry("web", &registry, "1")]);
+        agent.until_running(&["web"]);
+    }
 }
 
 /// Asserts that each kind of pull failure is reported with its reason, is retried, and succeeds
