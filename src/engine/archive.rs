@@ -1,11 +1,55 @@
-//! Streams the entries of an untrusted tar archive, with bounded memory.
+//! Reads untrusted tar archives and writes image archives, as streams and with bounded memory.
 
 use std::cell::Cell;
 use std::io::{self, ErrorKind, Read};
 
+use serde::Deserialize;
 use tar::EntryType;
 
 use crate::limits::MAX_ARCHIVE_METADATA_BYTES;
+
+const BLOCK_BYTES: u64 = 512;
+
+/// The entry for one image in the `manifest.json` of a `docker save` archive.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct ArchiveManifest {
+    pub config: String,
+    pub repo_tags: Option<Vec<String>>,
+    pub layers: Vec<String>,
+}
+
+/// A tar archive whose files are read only when the archive is.
+pub(super) struct StreamedArchive(Box<dyn Read>);
+
+impl Default for StreamedArchive {
+    fn default() -> Self {
+        Self(Box::new(io::empty()))
+    }
+}
+
+impl StreamedArchive {
+    /// Appends a file. `name` must be at most 100 bytes long.
+    pub fn add(&mut self, name: &str, size: u64, content: impl Read + 'static) {
+        let mut header = tar::Header::new_gnu();
+        header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+        header.set_entry_type(EntryType::Regular);
+        header.set_mode(0o644);
+        header.set_size(size);
+        header.set_cksum();
+        let padding = io::repeat(0).take(size.next_multiple_of(BLOCK_BYTES) - size);
+        let entry = io::Cursor::new(*header.as_bytes()).chain(content.take(size)).chain(padding);
+        self.0 = Box::new(std::mem::take(self).0.chain(entry));
+    }
+
+    pub fn add_bytes(&mut self, name: &str, content: &[u8]) {
+        self.add(name, content.len() as u64, io::Cursor::new(content.to_vec()));
+    }
+
+    pub fn finish(self) -> impl Read {
+        self.0.chain(io::repeat(0).take(2 * BLOCK_BYTES))
+    }
+}
 
 /// The type of an archive entry.
 #[derive(PartialEq, Eq, Debug)]

@@ -30,6 +30,7 @@ use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;
 use crate::os::{conntrack, sync, unix_socket};
 pub use docker::NetworkLease;
+pub use layers::{ImageLoad, LayerData};
 pub use logs::entries::LogEntries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};
@@ -40,6 +41,7 @@ mod containerd;
 mod docker;
 pub mod exec;
 pub(crate) mod host;
+mod layers;
 mod logs;
 mod pull_errors;
 
@@ -133,6 +135,7 @@ macro_rules! dispatch {
         }
     };
 }
+use dispatch;
 
 impl Engine {
     /// Creates a client for the engine on `socket`, without connecting. On containerd, container
@@ -515,8 +518,9 @@ impl Engine {
         dispatch!(self, client => client.remove_unused_image(image))
     }
 
-    /// Points the tag `image` at the image with this ID again.
-    pub(crate) fn restore_tag(&self, id: &str, image: &str) -> EngineResult<()> {
+    /// Points the tag `image` at the image with this ID. Only containerd can give an image a name
+    /// with a digest; the other engines ignore such a name.
+    pub fn restore_tag(&self, id: &str, image: &str) -> EngineResult<()> {
         match self {
             Self::Docker(docker) => docker.tag_image(id, image),
             Self::Containerd(containerd) => containerd.restore_tag(id, image),

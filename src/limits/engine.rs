@@ -26,6 +26,9 @@ pub const ENGINE_PULL_MS: u64 = 2 * PULL_STALL_MAX_MS;
 /// unpacks the downloaded layers, and while Podman downloads from a source without progress
 /// information. It also covers containerd unpacking a loaded image for its first container.
 pub const SILENT_PULL_TIMEOUT_MS: u64 = 15 * 60_000;
+/// How long the engine may take to unpack a loaded image or to prepare an export. It reports no
+/// progress meanwhile, and an SD card takes several minutes per gigabyte.
+pub const ENGINE_UNPACK_MS: u64 = 60 * 60_000;
 /// The largest share of the backoff delay by which the retry of a failed pull may come early.
 pub const PULL_JITTER_PERCENT: u64 = 20;
 /// Minimum interval between progress updates of an image pull.

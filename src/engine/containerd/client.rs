@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http::{HeaderValue, Request};
+use http::Request;
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -36,6 +36,8 @@ pub(super) struct Rpc<'a> {
     pub is_write: bool,
     /// The containerd namespace that a native service acts in.
     pub namespace: &'a str,
+    /// The lease that protects what the call creates from garbage collection.
+    pub lease: Option<&'a str>,
 }
 
 /// The containerd namespace that holds the CRI's objects. containerd's native services require it
@@ -45,12 +47,12 @@ const NAMESPACE: &str = "k8s.io";
 impl<'a> Rpc<'a> {
     /// Describes a read-only gRPC call to containerd, which uses the short read timeout.
     pub fn read(call: &'static str, object: &'a str, method: &'static str) -> Self {
-        Self { call, object, method, is_write: false, namespace: NAMESPACE }
+        Self { call, object, method, is_write: false, namespace: NAMESPACE, lease: None }
     }
 
     /// Describes a gRPC call to containerd that changes state and uses the longer write timeout.
     pub fn write(call: &'static str, object: &'a str, method: &'static str) -> Self {
-        Self { call, object, method, is_write: true, namespace: NAMESPACE }
+        Self { call, object, method, is_write: true, namespace: NAMESPACE, lease: None }
     }
 
     /// Builds an engine error that names this gRPC call and the object that it acts on.
@@ -81,6 +83,9 @@ impl<'a> Rpc<'a> {
             .header("te", "trailers")
             .header("user-agent", concat!("bargee/", env!("CARGO_PKG_VERSION")))
             .header("containerd-namespace", self.namespace);
+        if let Some(lease) = self.lease {
+            head = head.header("containerd-lease", lease);
+        }
         if let Some(timeout) = timeout {
             head = head.header("grpc-timeout", format!("{}m", timeout.as_millis()));
         }
@@ -170,18 +175,9 @@ impl Client {
         stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))
     }
 
-    /// Starts a bidirectional streaming gRPC call on a new connection, with one additional request
-    /// header.
-    pub fn bidi_stream(
-        &self,
-        rpc: &Rpc,
-        header: &'static str,
-        value: &str,
-    ) -> EngineResult<Stream> {
-        let mut head = rpc.request_head(None)?;
-        let value = HeaderValue::from_str(value)
-            .map_err(|error| rpc.error(InvalidSpec, error.to_string()))?;
-        head.headers_mut().insert(header, value);
+    /// Starts a bidirectional streaming gRPC call on a new connection.
+    pub fn bidi_stream(&self, rpc: &Rpc) -> EngineResult<Stream> {
+        let head = rpc.request_head(None)?;
         let connection = self.connect(rpc)?;
         let stream = connection.bidi_stream(head, clock::boot_ms_after(self.timeouts.read));
         stream.map_err(|failure| self.to_engine_error(rpc, &failure, self.timeouts.read))

@@ -237,6 +237,7 @@ mod tests {
         cgroup_driver: CgroupDriver,
     ) -> (PodSandboxConfig, ContainerConfig) {
         let image = Image {
+            diff_ids: Vec::new(),
             id: "sha256:1".into(),
             size: 1,
             created_ms: 0,

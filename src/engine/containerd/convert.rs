@@ -13,6 +13,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::runtime::{
     ContainerDetails, ContainerState, ContainerSummary, OwnerLabels, UserName,
 };
+use crate::domain::spec::Digest;
 use crate::limits::MAX_ENGINE_MESSAGE_BYTES;
 use crate::util::rfc3339;
 use crate::util::text::truncate;
@@ -180,6 +181,8 @@ pub(super) struct Image {
     pub volumes: Vec<String>,
     /// The image's `CMD`.
     pub command: Vec<String>,
+    /// The digests of the uncompressed layers.
+    pub diff_ids: Vec<Digest>,
 }
 
 /// containerd-specific fields from the verbose part of a CRI image status.
@@ -194,6 +197,21 @@ struct ImageInfo {
 struct ImageSpec {
     created: String,
     config: ImageConfig,
+    rootfs: RootFs,
+}
+
+/// The layers in an image's configuration.
+#[derive(Deserialize, Debug, Default)]
+pub(super) struct RootFs {
+    diff_ids: Option<Vec<String>>,
+}
+
+impl RootFs {
+    /// Returns the diff IDs, or none if any of them is not a SHA-256 digest.
+    pub fn diff_ids(&self) -> Vec<Digest> {
+        let parsed = self.diff_ids.iter().flatten().map(|text| Digest::parse(text));
+        parsed.collect::<Option<_>>().unwrap_or_default()
+    }
 }
 
 #[derive(Deserialize, Debug, Default)]
@@ -213,7 +231,8 @@ pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
     let created_ms = rfc3339::unix_ns(&info.image_spec.created).unwrap_or(0) / 1_000_000;
     let volumes = info.image_spec.config.volumes.unwrap_or_default().into_keys().collect();
     let command = info.image_spec.config.cmd.unwrap_or_default();
-    Some(Image { id, size, created_ms, stop_signal, volumes, command })
+    let diff_ids = info.image_spec.rootfs.diff_ids();
+    Some(Image { id, size, created_ms, stop_signal, volumes, command, diff_ids })
 }
 
 /// containerd's configuration, from the verbose part of the CRI status. Fields that containerd does
@@ -290,8 +309,6 @@ pub(super) struct RegistrySettings {
 #[derive(Deserialize, Debug, Default)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct RuntimeSettings {
-    /// The snapshotter that stores container file systems. containerd 2 does not report it.
-    pub snapshotter: String,
     default_runtime_name: String,
     /// The settings of each OCI runtime that containerd is configured with, by name. They stay
     /// untyped because their `options` differ by runtime and can be null.
@@ -485,7 +502,6 @@ mod tests {
         let parsed = settings(&BTreeMap::from([("config".to_owned(), config.to_owned())]));
         assert_eq!(parsed.containerd_root_dir, "/var/lib/containerd");
         assert_eq!(parsed.sandbox_image, "pause:1");
-        assert_eq!(parsed.containerd.snapshotter, "native");
         assert_eq!(settings(&BTreeMap::new()).containerd_root_dir, "");
     }
 

@@ -1,29 +1,33 @@
-//! Loads images from a `docker save` archive into containerd.
+//! Loads images into containerd, from a `docker save` archive or from layer files.
 //!
 //! containerd has no RPC for this, so this module does what containerd's own client does. It
 //! streams each file into the content store, writes a manifest for each image, and gives the
-//! manifest a name. The layers are unpacked when the first container is created from the image.
+//! manifest a name. The layers of an archive are unpacked when the first container is created.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::Containerd;
 use super::client::{Client, Rpc, decode};
+use super::convert::RootFs;
 use super::grpc::Code;
 use super::wire::containerd::{self, WriteContentRequest};
 use crate::domain::runtime::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::image_ref;
-use crate::engine::archive::{self, Kind};
+use crate::engine::ImageLoad;
+use crate::engine::archive::{self, ArchiveManifest, Kind};
+use crate::engine::layers::{self, Blob, Interruptible, MANIFEST_MEDIA_TYPE};
 use crate::limits::{
     ENGINE_STATE_LAG_MS, ENGINE_STATE_LAG_POLL_INTERVAL_MS, MAX_ARCHIVE_METADATA_BYTES,
     UPLOAD_CHUNK_BYTES,
 };
+use crate::os::cancel::Cancel;
 use crate::os::clock;
 
 /// How long to wait for containerd's CRI to register an image after it was loaded.
@@ -31,71 +35,92 @@ const ENGINE_LOADED_MS: u64 = 15_000;
 /// Maximum number of files in an image archive. A layer takes up to five files, and an image has at
 /// most 127 layers.
 const ARCHIVE_FILES: usize = 10_000;
-const MANIFEST_MEDIA_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
-const CONFIG_MEDIA_TYPE: &str = "application/vnd.docker.container.image.v1+json";
-/// The media type used for every layer, however it is compressed. containerd detects the
-/// compression itself, and containerd 1.x has no media type for some formats that it can unpack.
-const LAYER_MEDIA_TYPE: &str = "application/vnd.docker.image.rootfs.diff.tar";
+const WRITE: &str = "/containerd.services.content.v1.Content/Write";
+/// How long a load waits for the load lock at a time. `delete_stale_lease` holds it briefly.
+const LOCK_WAIT: Duration = Duration::from_millis(ENGINE_STATE_LAG_MS);
 
-/// The entry for one image in the `manifest.json` of a `docker save` archive.
+/// An image's configuration.
 #[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ArchiveManifest {
-    config: String,
-    repo_tags: Option<Vec<String>>,
-    layers: Vec<String>,
+struct Config {
+    rootfs: RootFs,
 }
 
-/// A file that has been written to containerd's content store.
-#[derive(Clone, Debug)]
-struct Blob {
-    digest: String,
-    size: u64,
-}
-
-/// Creates the image name `name`, or points it at another image if it exists.
+/// Points the name `image` at `target`, then waits until the CRI reports the image `id` under that
+/// name. The CRI learns of new names asynchronously, through an event.
 fn name_image(
     client: &Client,
-    name: &str,
-    request: &containerd::NameImageRequest,
+    image: &str,
+    target: containerd::Descriptor,
+    id: &str,
 ) -> EngineResult<()> {
+    // The CRI ignores the tag of a reference that has a digest.
+    let name = &match image.split_once('@') {
+        Some((_, digest)) => format!("{}@{digest}", image_ref::repository_of(image)),
+        None => image_ref::normalize(image),
+    };
+    let image = containerd::NamedImage { name: name.clone(), target: Some(target) };
+    let request = &containerd::NameImageRequest { image: Some(image) };
     let create = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Create");
     let update = Rpc::write("tag image", name, "/containerd.services.images.v1.Images/Update");
     match client.call::<()>(&create, request)? {
-        Ok(()) => Ok(()),
-        Err(status) if status.code == Code::AlreadyExists => client.request(&update, request),
-        Err(status) => Err(create.status_error(Transient, status)),
+        Ok(()) => {}
+        Err(status) if status.code == Code::AlreadyExists => client.request(&update, request)?,
+        Err(status) => return Err(create.status_error(Transient, status)),
     }
+    let deadline_ms = clock::boot_ms() + ENGINE_LOADED_MS;
+    while client.image_status(name)?.is_none_or(|image| image.id != id) {
+        if clock::boot_ms() > deadline_ms {
+            let message = "timed out waiting for the image to appear in the CRI";
+            return Err(create.error(Timeout, message));
+        }
+        thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
+    }
+    Ok(())
 }
 
 impl Containerd {
-    /// Points the tag `image` at the image with this ID, which is one of its names.
+    /// Points the name `image` at the image with this ID.
     pub(crate) fn restore_tag(&self, id: &str, image: &str) -> EngineResult<()> {
-        let get = Rpc::read("find image", id, "/containerd.services.images.v1.Images/Get");
-        let found: containerd::NameImageRequest =
-            self.client.request(&get, &containerd::GetImageRequest { name: id.to_owned() })?;
-        let name = image_ref::normalize(image);
-        let image = found.image.map(|old| containerd::NamedImage { name: name.clone(), ..old });
-        name_image(&self.client, &name, &containerd::NameImageRequest { image })
+        name_image(&self.client, image, self.client.image_target(id)?, id)
     }
 
     /// Loads the images in `archive` into containerd and returns their names. See
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
     pub(crate) fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
-        let rpc = Rpc::write("load images", "", "/containerd.services.content.v1.Content/Write");
-        // Wait briefly for the image load lock, because `delete_stale_lease` also takes it for a
-        // short time.
-        let Some(_guard) = self.load_lock.try_lock_for(Duration::from_millis(ENGINE_STATE_LAG_MS))
-        else {
-            return Err(rpc.error(Conflict, "another archive is being loaded; try again later"));
+        let rpc = Rpc::write("load images", "", WRITE);
+        let Some(_guard) = self.load_lock.try_lock_for(LOCK_WAIT) else {
+            return Err(rpc.error(Conflict, "another image is being loaded; try again later"));
         };
+        self.with_lease(rpc, |loader| loader.load_archive(archive))
+    }
+
+    pub(in crate::engine) fn load_image(
+        &self,
+        image: &ImageLoad,
+        cancel: &Cancel,
+    ) -> EngineResult<String> {
+        while !cancel.is_cancelled() {
+            if let Some(_guard) = self.load_lock.try_lock_for(LOCK_WAIT) {
+                let rpc = Rpc::write("load", image.name, WRITE);
+                return self.with_lease(rpc, |loader| loader.load_image(image, cancel));
+            }
+        }
+        Err(image.error("the pull was canceled"))
+    }
+
+    /// Runs `load` under a new lease. The caller holds the load lock.
+    fn with_lease<T>(
+        &self,
+        rpc: Rpc,
+        load: impl FnOnce(Loader) -> EngineResult<T>,
+    ) -> EngineResult<T> {
         let lease = self.dirs.lease_name();
         delete_lease(&self.client, &lease);
         let create = Rpc { method: "/containerd.services.leases.v1.Leases/Create", ..rpc };
         let request = containerd::Lease { id: lease.clone(), sync: false };
         self.client.request::<()>(&create, &request)?;
-        let loader = ArchiveLoader { client: &self.client, rpc, lease: &lease, blob_count: 0 };
-        let loaded = loader.load(archive);
+        let rpc = Rpc { lease: Some(&lease), ..rpc };
+        let loaded = load(Loader { client: &self.client, rpc, blob_count: 0 });
         delete_lease(&self.client, &lease);
         loaded
     }
@@ -118,18 +143,39 @@ fn delete_lease(client: &Client, name: &str) {
     let _ = client.call::<()>(&rpc, &containerd::Lease { id: name.to_owned(), sync: true });
 }
 
-/// The state of an image archive that is being loaded into containerd.
-struct ArchiveLoader<'a> {
+/// The state of a load in progress.
+struct Loader<'a> {
     client: &'a Client,
     rpc: Rpc<'a>,
-    lease: &'a str,
     /// The number of blobs written to containerd so far during the image load, used to give each
     /// write a unique reference.
     blob_count: usize,
 }
 
-impl ArchiveLoader<'_> {
-    fn load(mut self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
+impl Loader<'_> {
+    fn load_image(mut self, image: &ImageLoad, cancel: &Cancel) -> EngineResult<String> {
+        let parsed = serde_json::from_slice::<Config>(image.config);
+        let diff_ids = parsed.map(|config| config.rootfs.diff_ids()).unwrap_or_default();
+        if diff_ids.len() != image.layers.len() {
+            return Err(image.error("the image's configuration does not match its layers"));
+        }
+        let client = self.client;
+        let list = |base: &str| Ok(client.layer_blobs(base)?.into_iter().map(Some).collect());
+        let layers = image.blobs(list, |path: &Path| {
+            let (file, size) = image.open(path)?;
+            self.write_blob(size, &mut Interruptible(file, cancel), BTreeMap::new())
+        })?;
+        let size = image.config.len() as u64;
+        let config = self.write_blob(size, &mut &*image.config, BTreeMap::new())?;
+        // Unpack now and not at the first create, so that a full disk fails an update before it
+        // stops anything, and the sync after the load covers the unpacked files.
+        let snapshot_label = client.unpack(self.rpc, &layers, &diff_ids, cancel)?;
+        let manifest = self.write_manifest(&config, &layers, Some(snapshot_label))?;
+        name_image(client, image.name, manifest, &config.digest)?;
+        Ok(config.digest)
+    }
+
+    fn load_archive(mut self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
         let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
         let mut manifests = None;
         let rpc = self.rpc;
@@ -186,14 +232,7 @@ impl ArchiveLoader<'_> {
         };
         let config = blob(&image.config)?;
         let layers = image.layers.iter().map(blob).collect::<Result<Vec<_>, _>>()?;
-        let manifest = manifest(&config, &layers).to_string();
-        // containerd's `gc.ref` labels on the image manifest keep the config and layers from being
-        // garbage collected after the image load's lease is deleted.
-        let referenced = [&config].into_iter().chain(&layers).enumerate();
-        let gc_labels = referenced
-            .map(|(n, blob)| (format!("containerd.io/gc.ref.content.{n}"), blob.digest.clone()));
-        let size = manifest.len() as u64;
-        let manifest = self.write_blob(size, &mut manifest.as_bytes(), gc_labels.collect())?;
+        let manifest = self.write_manifest(&config, &layers, None)?;
         let repo_tags = image.repo_tags.iter().flatten();
         let names: Vec<String> = repo_tags.map(|tag| image_ref::fully_qualified(tag)).collect();
         if names.is_empty() {
@@ -201,31 +240,28 @@ impl ArchiveLoader<'_> {
             return Err(self.invalid_archive(text));
         }
         for name in &names {
-            self.tag_image(name, &manifest, &config.digest)?;
+            name_image(self.client, name, manifest.clone(), &config.digest)?;
         }
         Ok(names)
     }
 
-    /// Gives an image manifest a name in containerd, then waits until the CRI reports the image.
-    /// The CRI learns of new images asynchronously, through an event.
-    fn tag_image(&self, name: &str, manifest: &Blob, id: &str) -> EngineResult<()> {
-        let target = containerd::Descriptor {
-            media_type: MANIFEST_MEDIA_TYPE.to_owned(),
-            digest: manifest.digest.clone(),
-            size: i64::try_from(manifest.size).unwrap_or(i64::MAX),
-        };
-        let image = containerd::NamedImage { name: name.to_owned(), target: Some(target) };
-        let request = containerd::NameImageRequest { image: Some(image) };
-        name_image(self.client, name, &request)?;
-        let deadline_ms = clock::boot_ms() + ENGINE_LOADED_MS;
-        while self.client.image_status(name)?.is_none_or(|image| image.id != id) {
-            if clock::boot_ms() > deadline_ms {
-                let message = "timed out waiting for the image to appear in the CRI";
-                return Err(EngineError::new(Timeout, "tag image", name, message));
-            }
-            thread::park_timeout(Duration::from_millis(ENGINE_STATE_LAG_POLL_INTERVAL_MS));
-        }
-        Ok(())
+    /// Writes an image's manifest, with an additional label if one is given.
+    fn write_manifest(
+        &mut self,
+        config: &Blob,
+        layers: &[Blob],
+        label: Option<(String, String)>,
+    ) -> EngineResult<containerd::Descriptor> {
+        let manifest = layers::manifest(config, layers);
+        // containerd's `gc.ref` labels on the image manifest keep the config and layers from being
+        // garbage collected after the image load's lease is deleted.
+        let referenced = [config].into_iter().chain(layers).enumerate();
+        let gc_labels = referenced
+            .map(|(n, blob)| (format!("containerd.io/gc.ref.content.{n}"), blob.digest.clone()));
+        let size = manifest.len() as u64;
+        let blob =
+            self.write_blob(size, &mut manifest.as_bytes(), gc_labels.chain(label).collect())?;
+        Ok(containerd::Descriptor::new(MANIFEST_MEDIA_TYPE, &blob))
     }
 
     /// Streams `size` bytes into containerd's content store as one blob.
@@ -236,13 +272,13 @@ impl ArchiveLoader<'_> {
         labels: BTreeMap<String, String>,
     ) -> EngineResult<Blob> {
         self.blob_count += 1;
-        let reference = format!("{}-{}", self.lease, self.blob_count);
+        let reference = format!("{}-{}", self.rpc.lease.unwrap_or_default(), self.blob_count);
         let total = i64::try_from(size).unwrap_or(i64::MAX);
         let action = containerd::WRITE;
         let mut request = WriteContentRequest { action, reference, total, ..Default::default() };
         let timeout = self.client.timeouts.stall;
         let failed = |failure| self.client.to_engine_error(&self.rpc, &failure, timeout);
-        let mut stream = self.client.bidi_stream(&self.rpc, "containerd-lease", self.lease)?;
+        let mut stream = self.client.bidi_stream(&self.rpc)?;
         let mut blob = Blob { digest: String::new(), size };
         let mut chunk = vec![0; UPLOAD_CHUNK_BYTES];
         loop {
@@ -281,16 +317,4 @@ fn read_error(rpc: &Rpc, error: &io::Error) -> EngineError {
         _ => format!("the upload was interrupted: {error}"),
     };
     rpc.error(InvalidSpec, text)
-}
-
-fn manifest(config: &Blob, layers: &[Blob]) -> Value {
-    let describe = |kind: &str, Blob { digest, size }: &Blob| -> Value {
-        json!({"mediaType": kind, "digest": digest, "size": size})
-    };
-    json!({
-        "schemaVersion": 2,
-        "mediaType": MANIFEST_MEDIA_TYPE,
-        "config": describe(CONFIG_MEDIA_TYPE, config),
-        "layers": layers.iter().map(|layer| describe(LAYER_MEDIA_TYPE, layer)).collect::<Vec<_>>(),
-    })
 }

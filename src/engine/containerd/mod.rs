@@ -17,6 +17,7 @@ mod events;
 mod exec;
 mod grpc;
 mod inventory;
+mod layers;
 mod load;
 mod log_rotation;
 mod log_watcher;
@@ -70,7 +71,7 @@ pub struct Containerd {
     /// moved to their workloads' volumes.
     volume_adoption: Once,
     events: Mutex<EventSlot>,
-    /// Held while an archive is loaded, because all loads use the same containerd lease.
+    /// Held while an image is loaded, because all loads use the same containerd lease.
     load_lock: Mutex<()>,
     /// The data directory that the engine last reported, or an empty path.
     pub(super) data_root: Mutex<PathBuf>,

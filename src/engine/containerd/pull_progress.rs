@@ -167,10 +167,7 @@ fn list_content(client: &Client, label: &str) -> EngineResult<Vec<containerd::Co
 /// Returns true if containerd is unpacking any image.
 fn is_unpacking(client: &Client) -> EngineResult<bool> {
     let rpc = Rpc::read("list snapshots of", "an image", LIST_SNAPSHOTS);
-    let snapshotter = match client.settings()?.containerd.snapshotter {
-        unset if unset.is_empty() => "overlayfs".to_owned(),
-        name => name,
-    };
+    let snapshotter = client.snapshotter()?;
     let filters = vec!["kind==active,name~=/^extract-/".to_owned()];
     let request = containerd::ListSnapshotsRequest { snapshotter, filters };
     Ok(!collect_stream::<()>(client, &rpc, &request)?.is_empty())

@@ -155,6 +155,26 @@ impl Client {
         self.request(&rpc, &request).map(convert::image)
     }
 
+    /// Returns the manifest or index of the image with this ID, which is one of its names.
+    pub fn image_target(&self, id: &str) -> EngineResult<containerd::Descriptor> {
+        let rpc = Rpc::read("find image", id, "/containerd.services.images.v1.Images/Get");
+        let found: containerd::NameImageRequest =
+            self.request(&rpc, &containerd::GetImageRequest { name: id.to_owned() })?;
+        let target = found.image.and_then(|image| image.target);
+        target.ok_or_else(|| rpc.error(InvalidResponse, "the image has no manifest"))
+    }
+
+    /// Returns the name of the snapshotter that holds the CRI's unpacked images. containerd 2
+    /// reveals it only in the name of the snapshotter's directory.
+    pub fn snapshotter(&self) -> EngineResult<String> {
+        let method = "/runtime.v1.ImageService/ImageFsInfo";
+        let info: cri::ImageFsInfoResponse =
+            self.request(&Rpc::read("get containerd snapshotter", "", method), &())?;
+        let directory = info.image_filesystems.first().and_then(|usage| usage.fs_id.as_ref());
+        let name = directory.and_then(|it| it.mountpoint.rsplit_once(".snapshotter.v1."));
+        Ok(name.map_or("overlayfs", |(_, name)| name).to_owned())
+    }
+
     /// Sends an RPC whose only argument is the ID of a container or sandbox, taken from
     /// `rpc.object`. A `NotFound` status counts as success, and `kind` classifies any other error
     /// status.

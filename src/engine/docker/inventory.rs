@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::anonymous_volumes::{self, Volume};
-use super::transport::ApiRequest;
+use super::transport::{ApiRequest, TimeoutClass};
 use super::wire::{MountPoint, PullLine};
 use super::{Docker, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
@@ -82,7 +82,8 @@ impl Docker {
     /// Uploads an image archive to the engine and returns the names of the loaded images. See
     /// [`Engine::load_images`](crate::engine::Engine::load_images) for the errors.
     pub(crate) fn load_images(&self, archive: &mut dyn Read) -> EngineResult<Vec<String>> {
-        let request = ApiRequest::post("load images", "", "/images/load?quiet=1");
+        let request = ApiRequest::post("load images", "", "/images/load?quiet=1")
+            .with_timeout_class(TimeoutClass::Archive);
         // Check the image archive's format before uploading it, because the engine reports an
         // invalid archive like an internal error.
         let mut header = Vec::new();
@@ -93,16 +94,26 @@ impl Docker {
             let message = "the upload is not an image archive; create one with `docker save`";
             return Err(request.error(InvalidSpec, message));
         }
-        let reply = self.transport.upload(&request, &mut header.as_slice().chain(archive))?;
+        let archive = &mut header.as_slice().chain(archive);
+        let reply = self.transport.upload(&request, archive, &self.cancel_set)?;
         let reply = reply.check(&request, &[200], &[])?;
         // Docker sends status 200 before it reads the uploaded image archive, so errors appear in
         // the response body.
         let lines = reply.body.split(|byte| *byte == b'\n');
         let lines = lines.filter_map(|line| serde_json::from_slice::<PullLine>(line).ok());
-        let mut names = Vec::new();
+        let mut names: Vec<String> = Vec::new();
         for line in lines {
             if let Some(message) = line.failure() {
                 return Err(request.error(Transient, message));
+            }
+            // The containerd image store keeps an image that it failed to unpack, and reports
+            // success. The image would fail only when a container is created.
+            if line.stream.starts_with("Error unpacking image ") {
+                if let Some(id) = names.last().filter(|name| name.starts_with("sha256:")) {
+                    // If this fails, the image is left to garbage collection.
+                    let _ = self.remove_unused_image(id);
+                }
+                return Err(request.error(Transient, line.stream.trim()));
             }
             names.extend(loaded_images(&line.stream));
         }

@@ -13,6 +13,7 @@ mod health;
 mod image_store;
 mod inventory;
 mod json_file;
+mod layers;
 mod lines;
 mod logs;
 mod mounts;

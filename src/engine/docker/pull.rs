@@ -9,7 +9,7 @@ use ureq::Agent;
 
 use super::lines::Lines;
 use super::transport::{ApiRequest, TimeoutClass};
-use super::wire::{IdResponse, Info, PullLine};
+use super::wire::{IdResponse, PullLine};
 use super::{Docker, Flavor, podman, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Timeout, Transient};
 use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason, StoredImage};
@@ -175,8 +175,7 @@ impl Docker {
     /// Returns the engine's data directory, if images are stored there and it has the expected
     /// layout.
     pub(crate) fn image_root(&self) -> Option<String> {
-        let request = ApiRequest::get("get engine data directory", "", "/info");
-        let info: Info = self.transport.get_json(&request).ok()?;
+        let info = self.info().ok()?;
         let root = Path::new(&info.docker_root_dir);
         let has_expected_layout = match self.transport.flavor {
             Flavor::Docker => root.join("containers").is_dir(),
@@ -196,8 +195,11 @@ impl Docker {
         }
     }
 
-    /// Points the tag `image` at the image with this ID.
+    /// Points the tag `image` at the image with this ID. Ignores a name with a digest.
     pub(crate) fn tag_image(&self, id: &str, image: &str) -> EngineResult<()> {
+        if image.contains('@') {
+            return Ok(());
+        }
         let (name, tag) = split_reference(image);
         let [id, name, tag] = [id, name, tag].map(url::escape);
         let target = format!("/images/{id}/tag?repo={name}&tag={tag}");

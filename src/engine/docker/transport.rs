@@ -2,8 +2,10 @@
 //! converts connection failures to engine errors.
 
 use std::io::{self, Read};
+use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -20,16 +22,39 @@ use crate::domain::runtime::EngineErrorKind::{
 };
 use crate::domain::runtime::{Capabilities, EngineError, EngineInfo, EngineResult};
 use crate::domain::spec::Secret;
-use crate::engine::cancel_set::Cancelable;
+use crate::engine::cancel_set::{CancelSet, Cancelable};
 use crate::engine::timeouts::Timeouts;
 use crate::limits;
-use crate::os::http::unix::{self, Failure};
+use crate::os::http::unix::{self, Endpoint, Failure};
 use crate::os::http::upload::{self, UploadError, UploadTimeouts};
+
+const UNPACK_TIMEOUT: Duration = Duration::from_millis(limits::ENGINE_UNPACK_MS);
 
 /// A dedicated HTTP client is canceled by closing all its connections.
 impl Cancelable for Agent {
     fn cancel(&self) {
         self.clone().shutdown();
+    }
+}
+
+/// The connection of an upload, which another thread can close.
+#[derive(Debug)]
+struct UploadConnection(UnixStream);
+
+impl Endpoint for UploadConnection {
+    fn connect(&self, _: Option<Duration>) -> Result<UnixStream, ureq::Error> {
+        Ok(self.0.try_clone()?)
+    }
+
+    fn headers(&self) -> Vec<(&'static str, String)> {
+        vec![("Host", "local".to_owned())]
+    }
+}
+
+impl Cancelable for UploadConnection {
+    fn cancel(&self) {
+        // This fails only if the connection is already closed.
+        let _ = self.0.shutdown(Shutdown::Both);
     }
 }
 
@@ -47,6 +72,8 @@ pub(super) enum TimeoutClass {
     /// An image pull that may send no data for a long time although it is making progress. Each
     /// read times out after `Timeouts::read`, and the caller decides whether to keep waiting.
     QuietPull,
+    /// The load or export of an image, which may be idle for `ENGINE_UNPACK_MS`.
+    Archive,
     /// A stream whose response headers must arrive within `Timeouts::read`, and which may then be
     /// idle indefinitely.
     Stream,
@@ -185,7 +212,7 @@ impl Reply {
 #[derive(Debug)]
 pub(super) struct Transport {
     pub flavor: Flavor,
-    socket: PathBuf,
+    pub socket: PathBuf,
     pub timeouts: Timeouts,
     agent: Agent,
     version: Mutex<Option<ApiVersion>>,
@@ -384,15 +411,24 @@ impl Transport {
         Err(reply.classify(request, errors))
     }
 
-    /// Streams `source` to the engine as a POST body and reads the whole response. The timeout for
-    /// the response is `SILENT_PULL_TIMEOUT_MS`, as for unpacking a pulled image. Fails with
-    /// `InvalidSpec` if reading `source` fails.
-    pub fn upload(&self, request: &ApiRequest, source: &mut dyn Read) -> EngineResult<Reply> {
+    /// Streams `source` to the engine as a POST body and reads the whole response, unless
+    /// `cancel_set` is shut down. Fails with `InvalidSpec` if reading `source` fails.
+    pub fn upload(
+        &self,
+        request: &ApiRequest,
+        source: &mut dyn Read,
+        cancel_set: &CancelSet,
+    ) -> EngineResult<Reply> {
         let target = format!("/v{}{}", self.version()?, request.target);
-        let Timeouts { connect, stall: chunk, .. } = self.timeouts;
-        let response = Duration::from_millis(limits::SILENT_PULL_TIMEOUT_MS);
-        let waits = UploadTimeouts { connect, chunk, response };
-        match upload::upload(&self.socket, &target, source, waits) {
+        let connect = self.timeouts.connect;
+        let stream = self.socket.connect(Some(connect));
+        let stream = stream.map_err(|error| self.to_engine_error(request, &error))?;
+        let connection = Arc::new(UploadConnection(stream));
+        if !cancel_set.add(&connection) {
+            return Err(request.error(Unreachable, "the agent is stopping"));
+        }
+        let waits = UploadTimeouts { connect, chunk: UNPACK_TIMEOUT, response: UNPACK_TIMEOUT };
+        match upload::upload(&*connection, &target, source, waits) {
             Ok((status, body)) => Ok(Reply { status, body }),
             Err(UploadError::Request(error)) => Err(self.to_engine_error(request, &error)),
             Err(error @ UploadError::Source(_)) => {
@@ -439,6 +475,9 @@ impl Transport {
             TimeoutClass::Pull => {
                 config.timeout_per_read(Some(stall)).timeout_per_write(Some(read))
             }
+            TimeoutClass::Archive => {
+                config.timeout_per_read(Some(UNPACK_TIMEOUT)).timeout_per_write(Some(read))
+            }
             TimeoutClass::Stream => {
                 config.timeout_recv_response(Some(read)).timeout_per_write(Some(read))
             }
@@ -469,6 +508,7 @@ impl Transport {
                 let waited = match request.timeout_class {
                     TimeoutClass::Write => self.timeouts.write,
                     TimeoutClass::Pull => self.timeouts.stall,
+                    TimeoutClass::Archive => UNPACK_TIMEOUT,
                     _ => self.timeouts.read,
                 };
                 let message =

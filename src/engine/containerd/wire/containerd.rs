@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
+use crate::engine::layers::Blob;
+
 /// The request to send a signal to a container's process (`services.tasks.v1`).
 #[derive(Clone, PartialEq, Message)]
 pub struct KillRequest {
@@ -377,4 +379,71 @@ pub struct Descriptor {
     pub digest: String,
     #[prost(int64, tag = "3")]
     pub size: i64,
+}
+
+impl Descriptor {
+    pub(in crate::engine) fn new(media_type: &str, blob: &Blob) -> Self {
+        let size = i64::try_from(blob.size).unwrap_or(i64::MAX);
+        Self { media_type: media_type.to_owned(), digest: blob.digest.clone(), size }
+    }
+}
+
+/// The request to read a blob (`services.content.v1`).
+#[derive(Clone, PartialEq, Message)]
+pub struct ReadContentRequest {
+    #[prost(string, tag = "1")]
+    pub digest: String,
+}
+
+/// One chunk of a blob.
+#[derive(Clone, PartialEq, Message)]
+pub struct ReadContentResponse {
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: prost::bytes::Bytes,
+}
+
+/// The request to look up a snapshot, which ignores `parent`, or to prepare a writable one
+/// (`services.snapshots.v1`).
+#[derive(Clone, PartialEq, Message)]
+pub struct SnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub snapshotter: String,
+    #[prost(string, tag = "2")]
+    pub key: String,
+    #[prost(string, tag = "3")]
+    pub parent: String,
+}
+
+/// The mounts of a writable snapshot. They stay encoded, because bargee only passes them on.
+#[derive(Clone, PartialEq, Message)]
+pub struct PrepareSnapshotResponse {
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub mounts: Vec<Vec<u8>>,
+}
+
+/// The request to turn the writable snapshot `key` into the read-only snapshot `name`.
+#[derive(Clone, PartialEq, Message)]
+pub struct CommitSnapshotRequest {
+    #[prost(string, tag = "1")]
+    pub snapshotter: String,
+    #[prost(string, tag = "2")]
+    pub name: String,
+    #[prost(string, tag = "3")]
+    pub key: String,
+}
+
+/// The request to unpack a layer into a writable snapshot (`services.diff.v1`).
+#[derive(Clone, PartialEq, Message)]
+pub struct ApplyRequest {
+    #[prost(message, optional, tag = "1")]
+    pub diff: Option<Descriptor>,
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub mounts: Vec<Vec<u8>>,
+}
+
+/// The digest and size of an unpacked layer, without its compression.
+#[derive(Clone, PartialEq, Message)]
+pub struct ApplyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub applied: Option<Descriptor>,
 }

@@ -572,3 +572,24 @@ pub mod state {
     /// The container's process has exited, or the container failed to start.
     pub const EXITED: i32 = 2;
 }
+
+/// The file systems that hold images. The first one is that of the default snapshotter.
+#[derive(Clone, PartialEq, Message)]
+pub struct ImageFsInfoResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub image_filesystems: Vec<ImageFilesystem>,
+}
+
+/// A file system that holds images (`FilesystemUsage`).
+#[derive(Clone, PartialEq, Message)]
+pub struct ImageFilesystem {
+    #[prost(message, optional, tag = "2")]
+    pub fs_id: Option<FilesystemIdentifier>,
+}
+
+/// The directory of a snapshotter.
+#[derive(Clone, PartialEq, Message)]
+pub struct FilesystemIdentifier {
+    #[prost(string, tag = "1")]
+    pub mountpoint: String,
+}

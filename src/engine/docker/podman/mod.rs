@@ -5,6 +5,7 @@
 pub(super) mod addresses;
 pub(crate) mod conmon;
 pub(super) mod damage;
+pub(super) mod policy;
 
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;

@@ -15,7 +15,7 @@ use crate::support::registry::{LAYER_BYTES, archive};
 
 /// Serializes the conformance cases that list and remove images. Podman fails to list images if
 /// another client removes one at the same time.
-static IMAGE_CASES: Mutex<()> = Mutex::new(());
+pub(super) static IMAGE_CASES: Mutex<()> = Mutex::new(());
 
 fn find_image(engine: &EngineUnderTest, image: &str) -> Option<StoredImage> {
     let id = engine.image_id(image).unwrap()?;

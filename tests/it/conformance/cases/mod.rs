@@ -7,6 +7,7 @@ pub mod exec;
 pub mod fields;
 pub mod health;
 pub mod inventory;
+pub mod layers;
 pub mod lifecycle;
 pub mod mounts;
 pub mod network;
