@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use super::trust::{self, TrustRules};
 use super::values::{NONE, absolute_path, list, optional, or_none};
 use super::{ConfigBuilder, Entry, Setting};
 use crate::domain::spec::{DeltaLookup, DownloadMode, DownloadSettings};
@@ -36,6 +37,8 @@ pub struct ImagesConfig {
     pub auth_file: Setting<Option<PathBuf>>,
     /// The credential helper of each registry host.
     pub credential_helpers: Setting<BTreeMap<String, String>>,
+    /// The images that may run, and the files of the keys that must have signed them.
+    pub trust: Setting<TrustRules>,
 }
 
 impl ImagesConfig {
@@ -64,6 +67,7 @@ impl ImagesConfig {
                 let pairs = helpers.iter().map(|(host, helper)| format!("{host}={helper}"));
                 or_none(&pairs.collect::<Vec<_>>())
             }),
+            self.trust.entry(trust::KEY, trust::format),
         ]
     }
 }
@@ -83,6 +87,7 @@ impl ConfigBuilder {
             credential_helpers: self.resolve(HELPERS_KEY, BTreeMap::new(), |text| {
                 Ok(list(text, host_and_helper)?.into_iter().collect())
             }),
+            trust: self.resolve(trust::KEY, TrustRules::new(), trust::parse),
         };
         if images.download.value == DownloadMode::Engine && images.max_download_rate.value.is_some()
         {

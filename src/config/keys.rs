@@ -57,6 +57,7 @@ pub(super) const IMAGES: Schema = Schema {
         "maxDeltaWriteRatio",
         "authFile",
         "credentialHelpers",
+        "trust",
     ],
 };
 
@@ -102,7 +103,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 52] = [
+pub(super) const KEYS: [&Key; 53] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -133,6 +134,7 @@ pub(super) const KEYS: [&Key; 52] = [
     &key("images.maxDeltaWriteRatio", "BARGEE_IMAGES_MAX_DELTA_WRITE_RATIO", ""),
     &key("images.authFile", "BARGEE_IMAGES_AUTH_FILE", ""),
     &key("images.credentialHelpers", "BARGEE_IMAGES_CREDENTIAL_HELPERS", ""),
+    &key("images.trust", "BARGEE_IMAGES_TRUST", ""),
     &key("imageGc.highThresholdPercent", "BARGEE_IMAGE_GC_HIGH_THRESHOLD_PERCENT", ""),
     &key("imageGc.lowThresholdPercent", "BARGEE_IMAGE_GC_LOW_THRESHOLD_PERCENT", ""),
     &key("statsd", "BARGEE_STATSD", ""),

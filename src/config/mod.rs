@@ -32,6 +32,7 @@ mod engine_recovery;
 mod images;
 mod keys;
 mod telemetry;
+mod trust;
 mod values;
 
 pub use alerts::AlertsConfig;
@@ -421,6 +422,7 @@ impl ConfigBuilder {
                 }
                 cluster::ROLES_KEY if value.is_list() => cluster::roles_text(&value),
                 images::HELPERS_KEY if value.is_mapping() => images::helpers_text(&value),
+                trust::KEY if value.is_mapping() => trust::text(&value),
                 _ => value.text("a value").map(str::to_owned),
             };
             if let Some(text) = text {

@@ -74,6 +74,7 @@ fn empty_config_uses_defaults() {
             "images.maxDeltaWriteRatio=100",
             "images.authFile=none",
             "images.credentialHelpers=none",
+            "images.trust=none",
             "imageGc.highThresholdPercent=85",
             "imageGc.lowThresholdPercent=75",
             "statsd=none",
@@ -122,7 +123,8 @@ fn every_key_is_read_from_the_file() {
                 alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
                 tokenFile: /t, caFile: /ca}\n\
                 images: {download: agent, maxDownloadRate: 2Mi/s, deltas: never, \
-                maxDeltaWriteRatio: 7, authFile: /a, credentialHelpers: {'a.b:1': x, c.d: /y}}\n";
+                maxDeltaWriteRatio: 7, authFile: /a, credentialHelpers: {'a.b:1': x, c.d: /y}, \
+                trust: {default: reject, A.b/c/: /k, d.e: [/l, /m], f.g: allow}}\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
@@ -157,6 +159,7 @@ fn every_key_is_read_from_the_file() {
             "images.maxDeltaWriteRatio=7",
             "images.authFile=/a",
             "images.credentialHelpers=a.b:1=x, c.d=/y",
+            r#"images.trust={"a.b/c":["/k"],"d.e":["/l","/m"],"default":"reject","f.g":"allow"}"#,
             "imageGc.highThresholdPercent=70",
             "imageGc.lowThresholdPercent=60",
             "statsd=s:1",
@@ -186,7 +189,7 @@ fn every_key_is_read_from_the_file() {
     assert_eq!(
         lines.join(" "),
         "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 \
-         27 27 27 27 27 27 18 19 20 21 26 26 26 26 22 25 24 24 24 24 24 24 24 24 24 24 24 24"
+         27 27 27 27 27 27 27 18 19 20 21 26 26 26 26 22 25 24 24 24 24 24 24 24 24 24 24 24 24"
     );
 }
 
@@ -212,6 +215,22 @@ fn download_rate_is_in_bytes_and_needs_the_agent_to_download() {
     {
         let file = format!("images: {{maxDownloadRate: {keys}}}");
         assert_eq!(load_from(&file, &[], &Flags::default()).is_ok(), is_valid, "{keys}");
+    }
+}
+
+#[test]
+fn unclear_trust_policy_is_rejected() {
+    for (rules, place) in [
+        ("a.b: /k", "c.yaml:3: images.trust: "),
+        ("default: allow\n    shop/api: /k", "c.yaml:4: images.trust"),
+        ("default: allow\n    a.b: cosign.pub", "c.yaml:4: images.trust"),
+        ("default: allow\n    a.b: []", "c.yaml:4: images.trust"),
+        ("default: allow\n    a.b:", "c.yaml:4: images.trust"),
+        ("default: allow\n    a.b: /k\n    a.b/: allow", "c.yaml:3: images.trust: "),
+    ] {
+        let file = format!("images:\n  trust:\n    {rules}\n");
+        let errors = load_from(&file, &[], &Flags::default()).unwrap_err();
+        assert!(errors[0].starts_with(place), "{errors:?}");
     }
 }
 
@@ -243,6 +262,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "images.download" | "images.deltas" => "auto",
         "images.maxDownloadRate" | "images.maxDeltaWriteRatio" => "5000",
         "images.credentialHelpers" => "a.b=x",
+        "images.trust" => "none",
         "imageGc.highThresholdPercent" => "90",
         "imageGc.lowThresholdPercent" => "80",
         "shutdown.policy" => "drain",

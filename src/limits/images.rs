@@ -11,6 +11,15 @@ pub const DELTA_WRITE_RATIO: u64 = 100;
 
 // Signatures
 
+/// Maximum size of a file with a public key.
+pub const PUBLIC_KEY_BYTES: u64 = 4 << 10;
+/// Maximum size of a signed document or a Sigstore bundle.
+pub const SIGNATURE_BYTES: u64 = 256 << 10;
+/// Maximum number of lookups in one search for an image's signature.
+pub const SIGNATURE_REQUESTS: usize = 64;
+/// Number of recorded image origins at which those of the images that are gone are dropped.
+pub const IMAGE_ORIGINS_BEFORE_CLEANUP: usize = 256;
+
 // Credentials
 
 /// Maximum size of the file that `docker login` writes.

@@ -15,6 +15,7 @@ pub mod network;
 mod registry;
 pub mod secret_digest;
 pub mod security;
+pub mod trust;
 mod update;
 pub mod workload;
 
