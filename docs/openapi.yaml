@@ -1026,6 +1026,12 @@ paths:
   /v1/images:load:
     post:
       description: Loads an image archive in the format of `docker save`. The size is not limited.
+      parameters:
+        - name: trust
+          in: query
+          example: false
+          description: Lets the images run whatever `images.trust` says. Allowed only on the Unix socket.
+          schema: {type: boolean}
       requestBody:
         required: true
         content: {application/octet-stream: {schema: {type: string, format: binary}}}

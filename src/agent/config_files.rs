@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::images::trust;
 use super::server::{listeners, tokens};
 use super::{AgentError, alerts, cluster};
 use crate::config::{Config, ConfigLoader};
@@ -22,7 +23,10 @@ pub fn check_config_files(config: &Config) -> Result<Vec<String>, Vec<String>> {
     if !errors.is_empty() {
         return Err(errors);
     }
-    Ok(cluster::credentials_warning(config).into_iter().collect())
+    Ok(cluster::credentials_warning(config)
+        .into_iter()
+        .chain(trust::read_policy(config).1)
+        .collect())
 }
 
 /// Returns a loader that also fails if [`check_config_files`] does.

@@ -14,6 +14,7 @@ use super::credentials::secret_files::Secrets;
 use super::engine::detect::EngineHandle;
 use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
+use super::images::origins::Origins;
 use super::monitor::message::Message;
 use super::own_files::OwnFiles;
 use super::pools::PoolActivity;
@@ -27,6 +28,7 @@ use crate::config::ImagesConfig;
 use crate::domain::ids::StoreId;
 use crate::domain::protocol::{Event, Rejection, Request, Response};
 use crate::domain::runtime::EngineResult;
+use crate::domain::spec::trust::TrustPolicy;
 use crate::domain::spec::{DownloadSettings, Image, Spec, ValidationError, WorkloadManifest};
 use crate::domain::timing::Timing;
 use crate::limits;
@@ -59,6 +61,9 @@ pub struct AgentContext {
     pub pull_journals: Arc<PullJournals>,
     /// The `images` section of the configuration, as last reloaded.
     pub images_config: Arc<Mutex<ImagesConfig>>,
+    /// `images.trust` with its keys, as last reloaded.
+    pub trust_policy: Arc<Mutex<TrustPolicy>>,
+    pub origins: Arc<Origins>,
     /// Limits the rate of all downloads together.
     pub meter: Arc<Meter>,
     pub removal_reserve: Arc<RemovalReserve>,

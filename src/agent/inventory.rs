@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::MutexGuard;
 
+use super::images::origins;
 use super::{AgentContext, now};
 use crate::api::backend::{BackendResult, PruneResult};
 use crate::domain::ids::ImageId;
@@ -38,7 +39,8 @@ pub fn list_users(
         resource_users.push(anonymous_volume_usage(&status, &containers, volumes));
         resource_users.extend(workload_usage(&status, |image| -> EngineResult<String> {
             if !ids.contains_key(image) {
-                ids.insert(image.to_owned(), engine.image_id(image)?.unwrap_or_default());
+                let id = origins::image_id(context, engine, image)?;
+                ids.insert(image.to_owned(), id.unwrap_or_default());
             }
             Ok(ids[image].clone())
         })?);
@@ -103,6 +105,7 @@ pub fn remove(
     let engine = context.engine.get()?;
     context.removal_reserve.make_room(requester);
     engine.remove_image(image)?;
+    context.origins.forget(&image.id);
     log::info!("removed image {} ({})", image.tags.join(", "), image.id);
     // Telling the reconciler that an image was removed fails only during shutdown. The removed
     // image then stays on the list of images that bargee pulled, which is harmless.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::snapshots::STORE_NAME;
 use crate::config::Config;
 use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::trust::TrustRule;
 use crate::os::links::RemoteMounts;
 
 /// The file from which the service scripts read the agent's environment.
@@ -55,6 +56,11 @@ impl OwnFiles {
             ("cluster.keyFile", &cluster.key_file),
         ];
         paths.extend(optional.iter().filter_map(|(key, file)| Some((*key, file.value.clone()?))));
+        for rule in config.images.trust.value.values() {
+            if let TrustRule::SignedBy(files) = rule {
+                paths.extend(files.iter().map(|file| ("images.trust key", file.clone())));
+            }
+        }
         Self { data_dir, manifests_dir, paths }
     }
 

@@ -1,6 +1,7 @@
 //! Reloads the configuration on SIGHUP. Either all settings that can change at run time are
 //! applied, or none are.
 
+use super::images::trust;
 use super::own_files::OwnFiles;
 use super::server::backend::AgentBackend;
 use super::sources::directory::Watcher;
@@ -68,6 +69,8 @@ fn apply(
     }
     *backend.context.own_files.lock() = OwnFiles::new(&next);
     backend.context.set_images_config(&next.images);
+    let policy = trust::load_policy(&next);
+    *backend.context.trust_policy.lock() = policy;
     *backend.config.lock() = next;
     Ok(())
 }

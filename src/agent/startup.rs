@@ -19,6 +19,8 @@ use super::engine::previous::{self, PreviousEngine};
 use super::engine::recovery::RecoveryCommand;
 use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
+use super::images::origins::Origins;
+use super::images::trust;
 use super::iofog::ControllerLink;
 use super::monitor::message::Message;
 use super::monitor::{self, EffectSenders};
@@ -213,6 +215,8 @@ fn create_context(
         snapshots: Arc::new(SnapshotJournal::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),
         images_config: Arc::new(config.images.clone().into()),
+        trust_policy: Arc::new(trust::load_policy(config).into()),
+        origins: Arc::new(Origins::load(&config.data_dir.value)),
         meter: Arc::default(),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         removal_lock: Arc::default(),

@@ -151,6 +151,14 @@ impl AccessControl {
             return Ok(Principal::new(listener, Role::Proxy));
         }
         self.check_host(head)?;
+        if let Some(Route::Streaming(StreamingRoute::Inventory(route))) = route
+            && *route == (InventoryRoute::LoadImages { trust: true })
+            && listener != Listener::Unix
+        {
+            let text = "only a client of the local socket may trust an image; run the command on \
+                        the device";
+            return Err(ApiError::new(Code::Forbidden, text));
+        }
         let is_from_web_page = head.initiator != Initiator::NoWebPage;
         let is_dashboard = matches!(listener, Listener::UiProxy(_))
             || head.csrf_token.is_some()

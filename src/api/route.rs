@@ -151,7 +151,9 @@ pub enum InventoryRoute {
         dry_run: bool,
     },
     /// Load the images from the archive in the request body.
-    LoadImages,
+    LoadImages {
+        trust: bool,
+    },
     /// Lists bargee's volumes, or only the engine's volume with this name, which may be any volume.
     ListVolumes(Option<String>),
     /// Remove a volume, given as `application/name` or by its name in the engine.
@@ -198,7 +200,7 @@ impl Route {
     /// Returns true if the request body is streamed to its consumer and therefore has no size
     /// limit.
     pub fn has_unlimited_body(&self) -> bool {
-        matches!(self, Streaming(Inventory(LoadImages) | Setup(SetupRoute::Restore)))
+        matches!(self, Streaming(Inventory(LoadImages { .. }) | Setup(SetupRoute::Restore)))
     }
 }
 
@@ -269,7 +271,7 @@ fn local_route(
         ["v1", "images:prune"] => {
             ("POST", inventory(PruneImages { dry_run: query.flag("dryRun")? }))
         }
-        ["v1", "images:load"] => ("POST", inventory(LoadImages)),
+        ["v1", "images:load"] => ("POST", inventory(LoadImages { trust: query.flag("trust")? })),
         ["v1", "volumes"] => ("GET", inventory(ListVolumes(query::engine_name(query)?))),
         ["v1", "volumes", name] => ("DELETE", inventory(RemoveVolume(name.into()))),
         ["v1", "registries"] => ("GET", Unary(ListRegistries)),

@@ -9,6 +9,7 @@ use crossbeam_channel::{Receiver, bounded};
 
 use super::detect::{EngineDetector, EngineHandle};
 use crate::agent::images::journaled_pull::Puller;
+use crate::agent::images::trust;
 use crate::agent::panic::catch_panic;
 use crate::agent::stats::usage::is_process_alive;
 use crate::agent::{AgentContext, AgentError, now};
@@ -109,13 +110,18 @@ impl PendingMigration {
         let engine = self.target.get()?;
         let puller = Puller::new(context, engine);
         puller.recover();
-        if engine.has_image(&image.name)? && puller.check_is_synced(&image.name).is_ok() {
+        let is_present = trust::trusted_id(context, engine, &image.name)?.is_some();
+        if is_present && puller.check_is_synced(&image.name).is_ok() {
             return Ok(());
         }
         if !may_pull {
             let (name, kind) = (&image.name, engine.kind().as_str());
-            let text =
-                format!("image {name} is not present on {kind} and is never pulled; load it there");
+            let text = match engine.has_image(name)? {
+                true => format!("images.trust refuses the image {name} that is on {kind}"),
+                false => format!(
+                    "image {name} is not present on {kind} and is never pulled; load it there"
+                ),
+            };
             return Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", "", text));
         }
         let pulled = puller.pull(image, &Cancel::default(), &mut |_| {})?;

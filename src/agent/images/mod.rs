@@ -3,3 +3,5 @@
 
 pub(crate) mod gc;
 pub(crate) mod journaled_pull;
+pub(crate) mod origins;
+pub(crate) mod trust;

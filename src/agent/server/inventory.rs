@@ -7,12 +7,13 @@ use std::path::Path;
 
 use super::backend::AgentBackend;
 use crate::agent::images::journaled_pull::Puller;
+use crate::agent::images::{origins, trust};
 use crate::agent::inventory::{
     check_not_quiesced, list_resource_users, list_users, lock_for_removal, prune_images, remove,
 };
 use crate::agent::snapshots;
-use crate::api::backend::{BackendResult, Inventory, PruneResult, WithUsers};
-use crate::domain::ids::ImageId;
+use crate::api::backend::{BackendError, BackendResult, Inventory, PruneResult, WithUsers};
+use crate::domain::ids::{ImageId, WorkloadKey};
 use crate::domain::protocol::{Event, Rejection};
 use crate::domain::runtime::inventory::{users_of_image, users_of_volume, volume_name};
 use crate::domain::runtime::{EngineResult, StoredImage, StoredVolume, UserName};
@@ -56,7 +57,7 @@ impl Inventory for AgentBackend {
     fn remove_image(&self, name: &str) -> BackendResult<()> {
         let _lock = lock_for_removal(&self.context)?;
         let engine = self.context.engine.get()?;
-        let id = engine.image_id(name)?;
+        let id = origins::image_id(&self.context, engine, name)?;
         let image = engine.images()?.into_iter().find(|image| Some(&image.id) == id.as_ref());
         let image = image.ok_or_else(|| Rejection::NotFound(format!("image {name} not found")))?;
         let users = users_of_image(&image.id, &list_resource_users(&self.context)?);
@@ -68,14 +69,30 @@ impl Inventory for AgentBackend {
         prune_images(&self.context, dry_run)
     }
 
-    fn load_images(&self, archive: &mut dyn Read) -> BackendResult<Vec<StoredImage>> {
+    fn untrusted_workloads(&self) -> Vec<(WorkloadKey, String)> {
+        trust::refused_workloads(&self.context)
+    }
+
+    fn load_images(&self, archive: &mut dyn Read, trust: bool) -> BackendResult<Vec<StoredImage>> {
         check_not_quiesced(&self.context, "loaded")?;
         let engine = self.context.engine.get()?;
         let names = engine.load_images(archive)?;
+        // Look the IDs up before the slow sync, during which another client could move a tag.
+        let to_trust =
+            names.iter().filter(|_| trust).filter_map(|name| engine.image_id(name).transpose());
+        let to_trust = to_trust.collect::<EngineResult<Vec<_>>>()?;
         let puller = Puller::new(&self.context, engine);
         let checks: Vec<_> = names.iter().map(|name| puller.check_loaded(name)).collect();
         engine.sync_images()?;
         checks.into_iter().collect::<EngineResult<()>>()?;
+        if trust {
+            log::info!("trusting the loaded images {}", to_trust.join(", "));
+            self.context.origins.vouch_for(to_trust).map_err(|error| {
+                BackendError::Unavailable(format!(
+                    "failed to record the images as trusted: {error}"
+                ))
+            })?;
+        }
         log::info!("loaded images from an archive: {}", names.join(", "));
         let is_named = |image: &StoredImage| {
             names.contains(&image.id) || image.tags.iter().any(|tag| names.contains(tag))

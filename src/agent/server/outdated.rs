@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::agent::AgentContext;
+use crate::agent::images::trust;
 use crate::api::backend::Commands;
 use crate::domain::protocol::Found;
 use crate::domain::spec::{StringMap, WorkloadManifest};
@@ -33,8 +34,8 @@ pub fn find(
     }
 }
 
-/// Returns the image ID of each reference in `manifests` that is on the device. Gives up early if
-/// the engine does not respond, because a deploy must not depend on the engine.
+/// Returns the image ID of each reference in `manifests` that is on the device and trusted. Gives
+/// up early if the engine does not respond, because a deploy must not depend on the engine.
 fn image_ids(
     context: &AgentContext,
     manifests: &[Arc<WorkloadManifest>],
@@ -44,10 +45,10 @@ fn image_ids(
     if images.is_empty() || !context.status_cache.status().engine_up {
         return ids;
     }
-    let (engine, (sender, receiver)) = (context.engine.clone(), bounded(1));
+    let (context, (sender, receiver)) = (context.clone(), bounded(1));
     let look_up = move || {
         images.into_iter().try_for_each(|image| {
-            let id = engine.get().and_then(|engine| engine.image_id(&image));
+            let id = context.engine.get().and_then(|it| trust::trusted_id(&context, it, &image));
             sender.send((image, id)).ok()
         })
     };

@@ -1,6 +1,7 @@
 //! Removes an image to make room for another one, for the update strategy `remove-first`.
 
 use crate::agent::AgentContext;
+use crate::agent::images::origins;
 use crate::agent::inventory::{list_resource_users, remove};
 use crate::domain::protocol::ImageSwap;
 use crate::domain::runtime::inventory::users_of_image;
@@ -15,16 +16,16 @@ pub fn find_removable(
     swap: &ImageSwap,
 ) -> EngineResult<Option<(StoredImage, String)>> {
     let engine = context.engine.get()?;
-    if engine.has_image(&swap.needed)? {
+    if origins::image_id(context, engine, &swap.needed)?.is_some() {
         return Ok(None);
     }
-    let Some(id) = engine.image_id(&swap.unneeded)? else { return Ok(None) };
+    let Some(id) = origins::image_id(context, engine, &swap.unneeded)? else { return Ok(None) };
     let users = users_of_image(&id, &list_resource_users(context)?);
     if users.iter().any(|user| *user != UserName::Workload(swap.workload.clone())) {
         return Ok(None);
     }
     let repository = |image: &str| (host_of(image).to_owned(), path_of(image));
-    let mut digests = engine.repo_digests(&id)?.into_iter();
+    let mut digests = origins::repo_digests(context, engine, &id)?.into_iter();
     let digest = digests.find(|digest| repository(digest) == repository(&swap.repository));
     let image = engine.images()?.into_iter().find(|image| image.id == id);
     Ok(image.filter(|image| !image.has_several_tags()).zip(digest))

@@ -13,6 +13,7 @@ use crate::agent::AgentContext;
 use crate::agent::attach::Client;
 use crate::agent::credentials::secret_files::FileValues;
 use crate::agent::images::journaled_pull::Puller;
+use crate::agent::images::trust;
 use crate::agent::inventory::report_disk_usage;
 use crate::agent::other_writers;
 use crate::agent::panic::catch_panic;
@@ -237,6 +238,7 @@ fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<Operati
         let Spec { mounts, configs, .. } = &mut Arc::make_mut(&mut new.manifest).spec;
         mounts.extend(configs.iter().map(|config| context.inline_configs.bind_mount(config)));
     }
+    trust::choose_image(context, context.engine.get()?, &mut new)?;
     context.volume_names.record(&new.manifest.spec);
     let manifest = Arc::clone(&new.manifest);
     path_watch::call_engine(context, Some(&manifest.spec), move |engine| engine.create(&new))
@@ -311,12 +313,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         OperationKind::Preflight(manifest, ports) => {
             check_preconditions(context, &manifest.spec, ports)?;
             engine.check_creatable(&manifest.spec)?;
-            let image = manifest.spec.image.as_str();
-            if engine.has_image(image)? {
-                return Ok(OperationResult::PreflightOk);
-            }
-            let text = "the image is not present on this device";
-            Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, text))
+            trust::find_image(context, engine, &manifest.spec).map(|_| OperationResult::PreflightOk)
         }
         OperationKind::FindRepoDigest(manifest, ports, swap) => {
             check_preconditions(context, &manifest.spec, ports)?;

@@ -16,7 +16,7 @@ use self::counters::Counters;
 use self::role::Role;
 use self::usage_history::UsageHistory;
 use super::wire::{Accepted, JoinErrorReason, MessageResponse, Settings, SetupResult};
-use crate::domain::ids::{ContainerId, TaskId, Uid};
+use crate::domain::ids::{ContainerId, TaskId, Uid, WorkloadKey};
 use crate::domain::protocol::{
     Applied, AppliedItem, AppliedRegistry, Found, ImageChoice, Rejection, Request,
 };
@@ -157,8 +157,11 @@ pub trait Inventory {
     /// Removes unused images that the agent itself pulled. A dry run only reports them. Fails only
     /// while finding the unused images, in which case nothing was removed.
     fn prune_images(&self, dry_run: bool) -> BackendResult<PruneResult>;
-    /// Loads the images in an archive into the engine and returns them.
-    fn load_images(&self, archive: &mut dyn Read) -> BackendResult<Vec<StoredImage>>;
+    /// Returns the workloads that keep an image which `images.trust` would now refuse, with its ID.
+    fn untrusted_workloads(&self) -> Vec<(WorkloadKey, String)>;
+    /// Loads the images in an archive into the engine and returns them. With `trust`, they may run
+    /// whatever `images.trust` says.
+    fn load_images(&self, archive: &mut dyn Read, trust: bool) -> BackendResult<Vec<StoredImage>>;
     /// Removes a named volume with its data. Fails if the volume does not exist or is in use.
     fn remove_volume(&self, name: &str) -> BackendResult<()>;
 }

@@ -16,7 +16,7 @@ pub fn image_without_users(item: StoredImage) -> wire::Image {
 /// Converts an image to its JSON form.
 pub fn image(entry: WithUsers<StoredImage>) -> wire::Image {
     let StoredImage { id, tags, size_bytes: size, created_ms: created_at } = entry.item;
-    wire::Image { id, tags, size, created_at, used_by: used_by(&entry.users) }
+    wire::Image { id, tags, size, created_at, used_by: used_by(&entry.users), ..Default::default() }
 }
 
 /// Converts a volume to its JSON form.

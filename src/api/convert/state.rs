@@ -2,7 +2,7 @@
 
 use crate::api::wire::{self, Reason, Substate};
 use crate::domain::record::{Exit, ExitReason};
-use crate::domain::runtime::StaleMount;
+use crate::domain::runtime::{PullErrorReason, StaleMount};
 use crate::domain::status::{
     Blocker, Pull, PullStage, SnapshotWait, State, StatusReason, StopCause, UpdateStep,
     WorkloadStatus,
@@ -34,6 +34,7 @@ pub(super) fn state_parts(state: State) -> (wire::State, Substate) {
 /// Returns the one-word `reason` of a workload.
 pub(super) fn reason(status: &WorkloadStatus) -> Reason {
     use StatusReason as Detail;
+    let is_refused = status.pull.error_reason == Some(PullErrorReason::NotTrusted);
     match &status.reason {
         Detail::NotInspected => Reason::NotInspected,
         Detail::Accepted | Detail::AboutToStart { .. } => Reason::Queued,
@@ -46,6 +47,10 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Pulling(pull) | Detail::Updating(_, UpdateStep::Pulling(pull)) => pull_reason(pull),
         Detail::Creating => Reason::ContainerCreating,
         Detail::Starting => Reason::ContainerStarting,
+        Detail::StartBackOff { .. } if status.pull.failed && is_refused => Reason::ImageNotTrusted,
+        Detail::RolledBack { .. } | Detail::JobUpdateFailed { .. } if is_refused => {
+            Reason::ImageNotTrusted
+        }
         Detail::StartBackOff { .. } if status.pull.failed => Reason::ImagePullBackOff,
         Detail::StartBackOff { .. } => Reason::StartBackOff,
         Detail::Rejected { .. } => Reason::SpecRejected,

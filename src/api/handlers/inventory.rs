@@ -20,9 +20,17 @@ pub fn handle(
 ) -> ApiResult<Reply> {
     let removed = |kind, name| wire::MessageResponse::new(format!("{kind} {name} was removed"));
     Ok(match route {
-        ListImages => Reply::list(backend.images()?.into_iter().map(image)),
+        ListImages => {
+            let untrusted = backend.untrusted_workloads();
+            Reply::list(backend.images()?.into_iter().map(image).map(|item| {
+                let own = untrusted.iter().filter(|(_, id)| *id == item.id);
+                wire::Image { untrusted_for: own.map(|(key, _)| key.to_string()).collect(), ..item }
+            }))
+        }
         ListVolumes(name) => Reply::list(backend.volumes(name.as_deref())?.into_iter().map(volume)),
-        LoadImages => Reply::list(backend.load_images(body)?.into_iter().map(image_without_users)),
+        LoadImages { trust } => {
+            Reply::list(backend.load_images(body, trust)?.into_iter().map(image_without_users))
+        }
         PruneImages { dry_run } => {
             let PruneResult { removed, failed } = backend.prune_images(dry_run)?;
             let items = removed.into_iter().map(image_without_users).collect();

@@ -108,7 +108,7 @@ fn every_route_is_parsed() {
         ("DELETE", "/v1/images:pull?image=a", submit(Request::CancelPull("a".into()))),
         ("POST", "/v1/images:prune", prune(false)),
         ("POST", "/v1/images:prune?dryRun=true", prune(true)),
-        ("POST", "/v1/images:load", Streaming(Inventory(LoadImages))),
+        ("POST", "/v1/images:load", Streaming(Inventory(LoadImages { trust: false }))),
         ("GET", "/v1/volumes", Streaming(Inventory(ListVolumes(None)))),
         ("DELETE", "/v1/volumes/s%2Fd", Streaming(Inventory(RemoveVolume("s/d".into())))),
         ("GET", "/v1/node/resources", Unary(ShowNodeResources)),

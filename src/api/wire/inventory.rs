@@ -21,6 +21,9 @@ pub struct Image {
     /// The users of the image: workloads as `application/name`, and other containers as `container
     /// NAME`.
     pub used_by: Vec<String>,
+    /// The workloads that keep the image although `images.trust` would now refuse it for them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub untrusted_for: Vec<String>,
 }
 
 /// The result of pruning unused images.

@@ -93,6 +93,7 @@ impl Workload {
                 format!("nothing until you run {}", command("start"))
             }
             Reason::ImagePullBackOff => format!("the image is pulled again {when}"),
+            Reason::ImageNotTrusted => format!("the image is checked again {when}"),
             Reason::StartBackOff => format!("the start is tried again {when}"),
             Reason::CrashLoopBackOff
             | Reason::OomKilled
@@ -229,6 +230,7 @@ fn is_failure(reason: Reason) -> bool {
         | CatalogItemFailed
         | SnapshotRestoreFailed
         | ImagePullBackOff
+        | ImageNotTrusted
         | StartBackOff
         | SpecRejected
         | Unhealthy

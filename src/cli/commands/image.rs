@@ -59,6 +59,9 @@ pub(crate) enum Command {
     Load {
         /// Archive to read, or '-' for stdin
         file: PathBuf,
+        /// Let these images run without a signature; only on the device itself
+        #[arg(long)]
+        trust: bool,
     },
     /// Remove images
     #[command(after_help = RM_HELP)]
@@ -95,7 +98,7 @@ impl Command {
                 let task = pull(cx, &image)?;
                 cx.print_data_or(&task, &task.message)
             }
-            Self::Load { file } => load(cx, &file),
+            Self::Load { file, trust } => load(cx, &file, trust),
             Self::Rm { names } => {
                 cx.delete_each("/v1/images", &names, "run `bargee image ls` to list images")
             }
@@ -130,7 +133,7 @@ fn list(cx: &mut Context) -> Result {
     cx.print_table(["IMAGE", "ID", "SIZE", "BUILT", "USED BY"], rows.collect())
 }
 
-fn load(cx: &mut Context, file: &Path) -> Result {
+fn load(cx: &mut Context, file: &Path, trust: bool) -> Result {
     let is_stdin = file.as_os_str() == "-";
     if is_stdin && cx.io.stdin_is_terminal {
         return Err(CliError::new(Exit::Usage, "cannot read an archive from a terminal")
@@ -146,7 +149,8 @@ fn load(cx: &mut Context, file: &Path) -> Result {
         &mut File::open(file).map_err(|error| read_error(&error))?
     };
     let mut archive = ProgressReader { source, progress, stderr: cx.io.stderr, bytes_read: 0 };
-    let result = cx.client.upload("/v1/images:load", &mut archive, read_error);
+    let path = if trust { "/v1/images:load?trust=true" } else { "/v1/images:load" };
+    let result = cx.client.upload(path, &mut archive, read_error);
     drop(archive);
     let loaded: List<Image> = result.map_err(|error| match error {
         // If loading images fails with a 503, omit the default hint that blames the engine. An

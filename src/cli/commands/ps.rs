@@ -215,7 +215,10 @@ fn message(workload: &Workload) -> String {
     let failure = match &workload.failed_update {
         // The status message (`state_info`) mentions a failed update only if nothing else is wrong.
         Some(_) if workload.reason == Reason::UpdateFailed => String::new(),
-        Some(update) if workload.reason != Reason::RolledBack || workload.state_info.is_empty() => {
+        Some(update)
+            if !matches!(workload.reason, Reason::RolledBack | Reason::ImageNotTrusted)
+                || workload.state_info.is_empty() =>
+        {
             format!("generation {} failed: {}", update.generation, update.message)
         }
         _ if is_retrying(workload) => format!("last error: {}", workload.error_text()),

@@ -8,8 +8,8 @@ use crate::cli::scope::Scope;
 
 const LS_HELP: &str = "\
 Credentials are never shown. LAST PULL is 'ok' or the reason for the failure: dns, connect, tls, \
-clockSkew (this device's clock is behind), auth, notFound, rateLimited, diskFull or stalled. It is \
-empty with --cluster, because each node pulls for itself.";
+clockSkew (this device's clock is behind), auth, notFound, rateLimited, diskFull, stalled or \
+notTrusted. It is empty with --cluster, because each node pulls for itself.";
 
 /// Manage image registries
 #[derive(clap::Subcommand)]

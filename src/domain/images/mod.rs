@@ -18,6 +18,7 @@ use gc::ImageGc;
 use pulls::Pulls;
 
 mod gc;
+pub(crate) mod origins;
 pub(crate) mod pull_journal;
 mod pulls;
 mod registries;

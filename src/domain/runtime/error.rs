@@ -93,6 +93,8 @@ pub enum PullErrorReason {
     DiskFull,
     /// The image pull stopped making progress.
     Stalled,
+    /// The device's `images.trust` refuses the image.
+    NotTrusted,
 }
 
 impl PullErrorReason {
@@ -108,6 +110,7 @@ impl PullErrorReason {
             Self::RateLimited => "rateLimited",
             Self::DiskFull => "diskFull",
             Self::Stalled => "stalled",
+            Self::NotTrusted => "notTrusted",
         }
     }
 
@@ -139,6 +142,9 @@ impl PullErrorReason {
             Self::RateLimited => "the registry's rate limit was exceeded; wait or add credentials",
             Self::DiskFull => "the engine's disk is full; free up some space",
             Self::Stalled => "the download stalled; check the network connection to the registry",
+            Self::NotTrusted => {
+                "the image is not trusted; sign it with a key in this device's images.trust"
+            }
         }
     }
 }

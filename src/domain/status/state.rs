@@ -209,6 +209,8 @@ pub enum Reason {
     PullingImage,
     /// The pull failed and will be retried; see `pullError`.
     ImagePullBackOff,
+    /// The device's `images.trust` refuses the image. A previous generation keeps running.
+    ImageNotTrusted,
     /// The engine is creating the container.
     ContainerCreating,
     /// The engine is starting the container.

@@ -124,6 +124,8 @@ impl Workload {
             self.fallback() == Some(Fallback::Previous) && self.moved_tag().is_some();
         let falls_back = self.must_pull_before_create()
             && record.manifest.spec.pull == PullPolicy::Missing
+            // The user must learn of a refusal, which the older image would hide.
+            && error.kind != EngineErrorKind::Pull(PullErrorReason::NotTrusted)
             && !self.update_in_backoff()
             && !is_tag_restored;
         if falls_back {
@@ -230,12 +232,17 @@ impl Workload {
         let is_wanted = image == self.image_to_pull() && self.needs_pull();
         self.leave_pull();
         if is_wanted && !self.fall_back_to_local_image(&error) {
-            self.fail_before_create(&error, context);
-            self.add_jitter_to_retry(context);
-            self.pull.failed = true;
-            self.pull.error_reason = error.kind.pull_error_reason();
-            self.pull.lacked_image = Some(normalize(&image.name));
+            self.fail_for_image(&image.name, &error, context);
         }
+    }
+
+    /// Counts a failed attempt, because `image` could not be pulled or is not trusted.
+    pub(super) fn fail_for_image(&mut self, image: &str, error: &EngineError, context: Context) {
+        self.fail_before_create(error, context);
+        self.add_jitter_to_retry(context);
+        self.pull.failed = true;
+        self.pull.error_reason = error.kind.pull_error_reason();
+        self.pull.lacked_image = Some(normalize(image));
     }
 
     /// Stops reporting a failed pull, because the workload has got past it or failed in another

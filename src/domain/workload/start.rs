@@ -6,7 +6,7 @@ use crate::domain::ids::{ContainerId, ContainerName, WorkloadKey};
 use crate::domain::protocol::OperationKind;
 use crate::domain::record::{ContainerRecord, ResourceUpdate};
 use crate::domain::runtime::{
-    ContainerDetails, ContainerState, EngineError, EngineErrorKind, Observation,
+    ContainerDetails, ContainerState, EngineError, EngineErrorKind, Observation, PullErrorReason,
 };
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::Blocker;
@@ -124,6 +124,9 @@ impl Workload {
             // against the newer spec.
             _ if self.is_superseded(Slot::Next) => self.mark_stale(Slot::Next),
             EngineErrorKind::ImageNotFound => return self.on_image_not_found(context),
+            EngineErrorKind::Pull(PullErrorReason::NotTrusted) => {
+                self.fail_for_image(&error.object, error, context)
+            }
             EngineErrorKind::NameConflict => return self.on_name_conflict(error, context),
             EngineErrorKind::HostPathSlow => self.wait_for_host_path(error, context),
             EngineErrorKind::HostPath

@@ -109,6 +109,21 @@ fn every_route_enforces_its_role_on_both_listeners() {
 }
 
 #[test]
+fn only_the_local_socket_may_trust_an_image() {
+    let test_server = serve(FakeBackend::new());
+    for (over_tcp, expected) in [(false, 200), (true, 403)] {
+        let mut client = connect(&test_server, over_tcp);
+        client.request(
+            "POST",
+            "/v1/images:load?trust=true",
+            &bearer(Some(ADMIN_TOKEN)),
+            b"archive",
+        );
+        assert_eq!(client.head().status, expected);
+    }
+}
+
+#[test]
 fn anonymous_client_gets_401_except_on_public_routes() {
     let test_server = serve_with(FakeBackend::new(), vec!["health"]);
     let status = |path| get(&test_server, path, "Host: x\r\n").status;

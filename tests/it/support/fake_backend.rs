@@ -24,7 +24,7 @@ use bargee::api::backend::{
 use bargee::api::wire::SetupResult;
 use bargee::api::wire::{Accepted, MessageResponse, Settings};
 use bargee::api::{self, ClusterOptions, Server, ServerOptions};
-use bargee::domain::ids::{ContainerId, TaskId, Uid};
+use bargee::domain::ids::{ContainerId, TaskId, Uid, WorkloadKey};
 use bargee::domain::message::Message;
 use bargee::domain::protocol::catalog::CatalogRequest;
 use bargee::domain::protocol::{Applied, AppliedItem, Request, WorkloadAction};
@@ -513,7 +513,15 @@ impl Inventory for FakeBackend {
         Ok(state.inventory.pruned.clone())
     }
 
-    fn load_images(&self, archive: &mut dyn Read) -> Result<Vec<StoredImage>, BackendError> {
+    fn untrusted_workloads(&self) -> Vec<(WorkloadKey, String)> {
+        Vec::new()
+    }
+
+    fn load_images(
+        &self,
+        archive: &mut dyn Read,
+        _: bool,
+    ) -> Result<Vec<StoredImage>, BackendError> {
         let reject = |reason: String| {
             EngineError::new(EngineErrorKind::InvalidSpec, "load images", "", reason)
         };

@@ -7,7 +7,7 @@ mod host;
 use std::path::Path;
 
 use self::check::{Check, Severity};
-use crate::api::wire::{Engine, List, Settings, Status};
+use crate::api::wire::{Engine, Image, List, Settings, Status};
 use crate::cli::client::Request;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -18,9 +18,9 @@ use crate::limits::DOCTOR_TIMEOUT_MS;
 use crate::os::{cgroup, disk, ffi};
 
 const HELP: &str = "\
-Checks the configuration, the agent, the container engine, cgroups, disk space, the clock and file \
-permissions. Changes nothing. Exits with 1 if a check fails; warnings do not affect the exit code. \
-With --host, only the agent and its engine are checked.";
+Checks the configuration, the agent, the container engine, cgroups, disk space, the clock, file \
+permissions and the trust policy. Changes nothing. Exits with 1 if a check fails; warnings do not \
+affect the exit code. With --host, only the agent and its engine are checked.";
 
 /// Check the device for common problems, and show how to fix them
 #[derive(clap::Args)]
@@ -113,6 +113,32 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
     checks.push(host::clock(cx.io.clock.wall_ms(), ffi::is_clock_synchronized()));
     let paths = ["api.socket", "dataDir", "manifestsDir"].into_iter().filter_map(setting);
     checks.extend(host::permissions(paths.map(Path::new)));
+    if is_agent_up && setting("images.trust").is_some_and(|policy| policy != "none") {
+        checks.extend(trust(cx));
+    }
+    checks
+}
+
+/// Lists the workloads that only run because they were deployed before `images.trust` changed.
+fn trust(cx: &Context) -> Vec<Check> {
+    let images = match cx.client.call::<List<Image>>(Request::Get("/v1/images")) {
+        Ok(images) => images.items,
+        Err(error) => {
+            let message = format!("failed to list images: {}", CliError::from(error).message);
+            return vec![Check::warning("trust", message, "run `bargee image ls`")];
+        }
+    };
+    let refused = images.iter().flat_map(|image| &image.untrusted_for).map(|workload| {
+        let message = format!("{workload} keeps an image that images.trust has not verified");
+        let remedy = format!(
+            "sign the image and run `bargee rebuild {workload}`, or use `bargee image load --trust`"
+        );
+        Check::warning("trust", message, remedy)
+    });
+    let mut checks: Vec<_> = refused.collect();
+    if checks.is_empty() {
+        checks.push(Check::ok("trust", "images.trust accepts the images of all workloads"));
+    }
     checks
 }
 

@@ -162,6 +162,8 @@ impl Workload {
         failure: UpdateFailure,
         context: Context,
     ) {
+        // The pull error of an earlier attempt is not the reason for this failure.
+        self.pull.error_reason = None;
         let failed = self.container_id(Slot::Next).cloned();
         self.retire_slot(Slot::Next);
         if !self.may_be_running(Slot::Current) && !self.keeps_failed_update() {

@@ -1,0 +1,180 @@
+//! Enforces the trust policy. A pull verifies the signature and records the signer with the image's
+//! ID. Every container is then created from an ID with such a record, so that neither a boot nor a
+//! restart needs the registry, and no tag on the device decides what runs.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::origins;
+use crate::agent::AgentContext;
+use crate::config::Config;
+use crate::domain::ids::{ImageId, WorkloadKey};
+use crate::domain::protocol::NewContainer;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
+use crate::domain::spec::image_ref::repository_of;
+use crate::domain::spec::trust::{PublicKey, Signer, TrustPolicy, TrustRule};
+use crate::domain::spec::{PullPolicy, Spec};
+use crate::engine::Engine;
+use crate::limits;
+use crate::registry::signature::{self, Verdict};
+use crate::registry::{Repository, ResolvedImage};
+
+/// Reads the keys of `images.trust`. Returns the policy, and an error for each key that it lacks.
+/// Such a key verifies nothing, but does not keep the deployed workloads from starting.
+pub fn read_policy(config: &Config) -> (TrustPolicy, Vec<String>) {
+    let (mut policy, mut errors) = (TrustPolicy::default(), Vec::new());
+    let mut read = |path: &PathBuf| {
+        let describe = |error| format!("images.trust: failed to read {}: {error}", path.display());
+        read_key(path).map_err(|error| errors.push(describe(error))).ok()
+    };
+    for (prefix, rule) in &config.images.trust.value {
+        let rule = match rule {
+            TrustRule::Allow => TrustRule::Allow,
+            TrustRule::Reject => TrustRule::Reject,
+            TrustRule::SignedBy(files) => {
+                TrustRule::SignedBy(files.iter().filter_map(&mut read).collect())
+            }
+        };
+        policy.0.insert(prefix.clone(), rule);
+    }
+    (policy, errors)
+}
+
+/// Like [`read_policy`], but logs the errors.
+pub fn load_policy(config: &Config) -> TrustPolicy {
+    let (policy, errors) = read_policy(config);
+    errors.iter().for_each(|error| log::error!("{error}; the key is not trusted"));
+    policy
+}
+
+fn read_key(path: &Path) -> Result<PublicKey, String> {
+    let mut text = String::new();
+    File::open(path)
+        .and_then(|file| file.take(limits::PUBLIC_KEY_BYTES).read_to_string(&mut text))
+        .map_err(|error| error.to_string())?;
+    let expected = "expected one ECDSA P-256 public key in PEM format, such as cosign.pub";
+    PublicKey::from_pem(&text).ok_or_else(|| expected.to_owned())
+}
+
+fn rule_for(context: &AgentContext, image: &str) -> TrustRule {
+    context.trust_policy.lock().rule_for(image).clone()
+}
+
+fn not_trusted(image: &str, text: String) -> EngineError {
+    EngineError::pull(PullErrorReason::NotTrusted, image, text)
+}
+
+/// Returns the keys of which one must have signed `image`, or `None` if it needs no signature.
+fn required_keys(context: &AgentContext, image: &str) -> EngineResult<Option<Vec<PublicKey>>> {
+    let problem = match rule_for(context, image) {
+        TrustRule::Allow => return Ok(None),
+        TrustRule::SignedBy(keys) if !keys.is_empty() => return Ok(Some(keys)),
+        TrustRule::SignedBy(_) => "has no readable key for",
+        TrustRule::Reject => "rejects",
+    };
+    Err(not_trusted(image, format!("the policy {problem} {}", repository_of(image))))
+}
+
+/// Returns true if a pull of `image` must be verified. Fails if no signature could help.
+pub fn requires_signature(context: &AgentContext, image: &str) -> EngineResult<bool> {
+    Ok(required_keys(context, image)?.is_some())
+}
+
+/// Verifies the signature of the index or the platform's manifest, and returns its signer. Returns
+/// `None` if `image` needs no signature.
+///
+/// # Errors
+/// `NotTrusted`, or the registry's error if a signature may exist that could not be read.
+pub fn verify(
+    context: &AgentContext,
+    repository: &mut Repository,
+    image: &str,
+    resolved: &ResolvedImage,
+) -> EngineResult<Option<Signer>> {
+    let Some(keys) = required_keys(context, image)? else { return Ok(None) };
+    let mut subjects = vec![&resolved.digest, &resolved.manifest.descriptor.digest];
+    subjects.dedup();
+    let was_verified = |signer: &Signer| {
+        let table = context.origins.table();
+        table.iter().any(|it| it.digest == resolved.digest && it.signer.as_ref() == Some(signer))
+    };
+    if let Some(signer) = keys.iter().map(PublicKey::signer).find(was_verified) {
+        return Ok(Some(signer));
+    }
+    let verdict = signature::verify(repository, &subjects, &keys);
+    let problem = match verdict.map_err(|error| error.into_engine_error(image))? {
+        Verdict::SignedBy(signer) => return Ok(Some(signer)),
+        Verdict::Unsigned => "has no signature",
+        Verdict::NoMatch => "has only signatures of other keys or for other content",
+    };
+    Err(not_trusted(image, format!("{} {problem}", resolved.digest)))
+}
+
+/// Returns true if a new revision that names `image` may run the image `id`.
+fn is_trusted(context: &AgentContext, image: &str, id: &str) -> bool {
+    let rule = rule_for(context, image);
+    context.origins.table().is_trusted(id, &rule)
+}
+
+/// Returns the ID of `image` if it is on the device and a new revision may run it.
+pub fn trusted_id(
+    context: &AgentContext,
+    engine: &Engine,
+    image: &str,
+) -> EngineResult<Option<String>> {
+    Ok(origins::image_id(context, engine, image)?.filter(|id| is_trusted(context, image, id)))
+}
+
+/// Returns the ID of the image from which a new revision of `spec` is created.
+///
+/// # Errors
+/// `ImageNotFound` if the image is missing or a pull could verify it, and otherwise `NotTrusted`.
+pub fn find_image(context: &AgentContext, engine: &Engine, spec: &Spec) -> EngineResult<String> {
+    let image = spec.image.as_str();
+    let text = match origins::image_id(context, engine, image)? {
+        Some(id) if is_trusted(context, image, &id) => return Ok(id),
+        Some(_) if spec.pull == PullPolicy::Never => {
+            let text = "the image on this device is not verified; allow a pull, or load it with \
+                        `bargee image load --trust`";
+            return Err(not_trusted(image, text.to_owned()));
+        }
+        Some(_) => "the image on this device is not verified",
+        None => "the image is not present on this device",
+    };
+    Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, text))
+}
+
+/// Decides which image `new` is created from. Fails like [`find_image`].
+pub fn choose_image(
+    context: &AgentContext,
+    engine: &Engine,
+    new: &mut NewContainer,
+) -> EngineResult<()> {
+    let spec = &new.manifest.spec;
+    let recorded = origins::recorded_id(context, engine, &spec.image)?;
+    if recorded.is_none() && rule_for(context, &spec.image) == TrustRule::Allow {
+        return Ok(());
+    }
+    let id = match &new.image_id {
+        // A deployed revision keeps its image, even if the policy has changed since.
+        Some(id) if engine.has_image(id.as_str())? => id.to_string(),
+        _ => find_image(context, engine, spec)?,
+    };
+    // Replace the reference too, because an adapter falls back to it if the ID is gone.
+    Arc::make_mut(&mut new.manifest).spec.image.clone_from(&id);
+    new.image_id = Some(ImageId::new(id));
+    Ok(())
+}
+
+/// Returns the workloads that keep an image which the policy would now refuse, with its ID.
+pub fn refused_workloads(context: &AgentContext) -> Vec<(WorkloadKey, String)> {
+    let refused = context.status_cache.workloads().into_iter().filter_map(|status| {
+        let (container, manifest) = (&status.container, &status.manifest);
+        let image = container.image.as_ref().unwrap_or(&manifest.spec.image);
+        let id = Some(&container.image_id).filter(|id| !id.is_empty())?;
+        (!is_trusted(context, image, id)).then(|| (manifest.key.clone(), id.clone()))
+    });
+    refused.collect()
+}
