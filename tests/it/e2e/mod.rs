@@ -42,6 +42,7 @@ mod resource_recovery;
 mod restart_policy;
 mod rollback;
 mod run;
+mod signatures;
 mod snapshots;
 mod store_corruption;
 mod store_identity;
