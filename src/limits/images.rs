@@ -28,3 +28,18 @@ pub const AUTH_FILE_BYTES: u64 = 1 << 20;
 pub const CREDENTIAL_HELPER_TIMEOUT_MS: u64 = 30_000;
 
 // Following a tag
+
+// Resolving tags in a cluster
+
+/// Maximum number of tags that a coordinator looks up at once, for a deploy or for polls.
+pub const CLUSTER_TAG_LOOKUPS: usize = 16;
+/// Timeout of each request of a coordinator to a registry.
+pub const CLUSTER_TAG_REQUEST_MS: u64 = 5_000;
+/// How long a coordinator waits for all tags of a deploy together.
+pub const CLUSTER_TAG_DEADLINE_MS: u64 = 10_000;
+/// Maximum length of the stored error of a failed lookup.
+pub const CLUSTER_TAG_ERROR_BYTES: usize = 512;
+/// Maximum time between the leader's polls of a tag while they fail.
+pub const CLUSTER_POLL_RETRY_MS: u64 = 300_000;
+/// Minimum time between a node's reports of the progress of one download.
+pub const CLUSTER_PULL_REPORT_INTERVAL_MS: u64 = 10_000;

@@ -37,6 +37,7 @@ mod node;
 mod platform;
 mod setup;
 mod streams;
+mod tags;
 
 /// The agent's cluster roles before their threads start.
 pub struct Roles {
@@ -158,6 +159,8 @@ impl Roles {
         }
         let mut coordinator = None;
         if let Some((mut role, listener)) = self.coordinator {
+            let context = context.clone();
+            role.handle().set_tag_resolver(Arc::new(move |lookup| tags::resolve(&context, lookup)));
             let (alive, exited) = bounded::<()>(0);
             thread::spawn("coordinator", move || {
                 let _alive = alive;

@@ -27,8 +27,8 @@ pub struct HistoryEntry {
     /// limits.
     pub failed: bool,
     /// The manifest fields that differ from the previous entry in the history. The path
-    /// `imageId` stands for a new image under the same tag, and `rebuild` for a generation that
-    /// changes nothing else. Omitted for read-only tokens.
+    /// `imageId` stands for a new image under the same tag, `imageDigest` for the same in a cluster, and
+    /// `rebuild` for a generation that changes nothing else. Omitted for read-only tokens.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldChange>,
     /// The manifest, with defaults filled in. Omitted for read-only tokens. If the source is

@@ -40,6 +40,10 @@ pub struct ClusterRollout {
     /// The number of the current batch, starting at 1. Omitted if no batch is in progress.
     #[serde(skip_serializing_if = "is_zero")]
     pub batch: u32,
+    /// The digest to which a coordinator resolved the image's tag for `generation`. Omitted if the
+    /// nodes resolve the image themselves.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub image_digest: String,
     /// How long a batch may take before the rollout fails, in milliseconds.
     pub progress_deadline_ms: u64,
     /// Number of nodes that have an instance of the workload.

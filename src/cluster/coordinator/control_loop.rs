@@ -15,6 +15,7 @@ use super::journal;
 use super::leases::Leases;
 use super::mirror::Mirror;
 use super::shared::Shared;
+use super::tags;
 use super::term::Term;
 use super::trust;
 use crate::cluster::Platform;
@@ -173,7 +174,8 @@ impl CoordinatorLoop {
         };
         self.retry_delay = FIRST_RETRY;
         let grace_until = shared.lock().view.grace_until();
-        let deadlines = [lead_at, grace_until, self.replay_at, self.leases.campaign_at()];
+        let poll_at = tags::start_polls(&self.shared);
+        let deadlines = [lead_at, poll_at, grace_until, self.replay_at, self.leases.campaign_at()];
         Ok(deadlines.into_iter().flatten().fold(self.mirror.deadline(shared), Ord::min))
     }
 

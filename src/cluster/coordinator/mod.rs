@@ -18,6 +18,7 @@ mod membership;
 mod mirror;
 mod nodes;
 mod shared;
+mod tags;
 mod term;
 mod trust;
 
@@ -28,5 +29,6 @@ pub use membership::{Admission, InitError, initialize};
 pub use nodes::NodeChanges;
 pub(crate) use nodes::NodeSignals;
 pub use shared::Counters;
+pub use tags::TagResolver;
 
 pub use crate::domain::coordinator::events::{ClusterEvent, ClusterEventKind};

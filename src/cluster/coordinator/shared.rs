@@ -9,6 +9,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use super::error::{NotServing, WriteError};
 use super::halt::HaltableStore;
 use super::nodes::NodeTracker;
+use super::tags::TagResolver;
 use super::trust::TrustFile;
 use crate::cluster::Platform;
 use crate::cluster::store::{ClusterStore, ClusterStoreError, StoreResult};
@@ -56,6 +57,9 @@ pub(super) struct State {
     pub events: EventLog,
     /// The leader's planner, while this coordinator is the leader.
     pub leader: Option<Leader>,
+    pub tag_resolver: Option<TagResolver>,
+    /// True while a thread polls tags for the leader.
+    pub is_polling: bool,
     pub not_serving: Option<NotServing>,
     pub requests_in_flight: usize,
     /// The highest sequence number that is known to have been used in this coordinator's journal.
@@ -106,6 +110,8 @@ impl Shared {
             is_trust_due: true,
             events: EventLog::default(),
             leader: None,
+            tag_resolver: None,
+            is_polling: false,
             not_serving: Some(NotServing::Starting),
             requests_in_flight: 0,
             last_seq: 0,

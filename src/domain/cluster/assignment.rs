@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
+use sha2::{Digest as _, Sha256};
 
-use super::desired::{ClusterRegistry, Controls, Deletion, OneOff, Placement};
+use super::desired::{ClusterRegistry, ClusterWorkload, Controls, Deletion, OneOff, Placement};
+use super::image::PinnedImage;
 use super::transaction::{Value, encode};
 use crate::domain::ids::{InstanceId, Token, Uid, WorkloadKey};
-use crate::domain::spec::{Condition, Port, WorkloadManifest};
+use crate::domain::spec::{Condition, Digest, Port, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
 /// The commit point of a node's assignments. The leader writes it after all other keys of a change.
@@ -117,6 +118,13 @@ pub struct Assignment {
     pub generation: u64,
     /// The manifest as [`WorkloadManifest::json`].
     pub manifest: String,
+    /// The digest to pull for the manifest's image, or `None` if the node resolves the tag itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<Digest>,
+    /// The [`PinnedImage::created_ms`] of `digest`. The leader restores a first generation, which
+    /// has no revision, from its assignments. Nodes ignore this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_created_ms: Option<i64>,
     /// The [`placement_digest`] of the workload's placement when the leader last found that it
     /// includes the node. Nodes ignore this field.
     pub placement: Option<String>,
@@ -140,6 +148,18 @@ pub struct Assignment {
     pub one_off: Option<OneOff>,
     /// The resources that the manifest takes on the node.
     pub allocation: Allocation,
+}
+
+impl Assignment {
+    /// Returns true if the assignment has the manifest and the image digest of `workload`.
+    pub fn matches(&self, workload: &ClusterWorkload) -> bool {
+        self.manifest == workload.manifest && self.digest.as_ref() == workload.digest()
+    }
+
+    /// Returns the [`ClusterWorkload::pinned`] of the assigned generation.
+    pub fn pinned(&self) -> Option<PinnedImage> {
+        Some(PinnedImage { digest: self.digest.clone()?, created_ms: self.image_created_ms })
+    }
 }
 
 /// The order to remove an instance. It stays in the cluster store until the node reports that the

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::image::{PinnedImage, PollState, SkipReason};
 use super::revision::Failure;
-use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, Uid, WorkloadKey};
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Source, Token, Uid, WorkloadKey};
+use crate::domain::spec::{CaCertificate, Digest, Login, Password, Registry, WorkloadManifest};
 use crate::domain::time::Millis;
 use crate::limits::{HEARTBEAT_MAX_MS, HEARTBEAT_MIN_MS, MANIFEST_NAME_BYTES};
 
@@ -40,10 +41,16 @@ pub struct WorkloadDocument {
 pub struct ClusterWorkload {
     /// The workload's unique ID, which does not change on updates.
     pub uid: Uid,
-    /// Starts at 1 and increases with each change to the manifest.
+    /// Starts at 1 and increases with each change to the manifest or to the digest in `pinned`.
     pub generation: u64,
     /// The manifest as [`WorkloadManifest::json`], which does not include the placement.
     pub manifest: String,
+    /// The image that all nodes run, or `None` if each node resolves the manifest's image itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned: Option<PinnedImage>,
+    /// Why `update.poll` does not follow the image's tag, if it does not.
+    #[serde(default, skip_serializing_if = "PollState::is_default")]
+    pub poll: PollState,
     /// The nodes on which the workload runs. Without a placement it is not scheduled.
     pub placement: Option<Placement>,
     /// How updates are rolled out, and whether instances stop on a disconnected node.
@@ -67,6 +74,20 @@ pub struct ClusterWorkload {
 }
 
 impl ClusterWorkload {
+    /// Returns the digest of the image that all nodes run, if a coordinator has resolved its tag.
+    pub fn digest(&self) -> Option<&Digest> {
+        self.pinned.as_ref().map(|pinned| &pinned.digest)
+    }
+
+    /// Returns the `poll` state after a rollback to the generation `earlier`, with which the next
+    /// poll does not undo that rollback.
+    pub fn poll_after_rollback(&self, earlier: &Self) -> PollState {
+        let left = || Some((self.digest()?.clone(), SkipReason::RolledBack));
+        let skipped = self.poll.skipped.clone().or_else(left);
+        let skipped = skipped.filter(|(digest, _)| Some(digest) != earlier.digest());
+        PollState { skipped, error: None }
+    }
+
     /// Returns the number of replicas and their settings, if the workload has a fixed number.
     pub fn replicas(&self) -> Option<Replicas> {
         self.placement.as_ref()?.replicas()
@@ -287,8 +308,8 @@ pub struct Deletion {
     pub volumes: bool,
 }
 
-/// An image registry of the cluster. Its password and CA files are read on each node, so the
-/// cluster store holds no secret.
+/// An image registry of the cluster. Its password and CA files are read on each node and
+/// coordinator, so the cluster store holds no secret.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterRegistry {
@@ -302,6 +323,18 @@ pub struct ClusterRegistry {
     pub ca: Option<String>,
     /// If true, the registry's certificate is not verified and plain HTTP is allowed.
     pub insecure: bool,
+}
+
+impl From<&ClusterRegistry> for Registry {
+    fn from(registry: &ClusterRegistry) -> Self {
+        let ClusterRegistry { name, host, login, ca, insecure } = registry.clone();
+        let login = login.map(|login| Login {
+            username: login.username,
+            password: Password::File(login.password_file),
+        });
+        let ca = ca.map(CaCertificate::File);
+        Self { login, ca, insecure, source: Source::Cluster, ..Self::new(name, host) }
+    }
 }
 
 /// Registry credentials whose password is in a file on each node.

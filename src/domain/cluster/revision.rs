@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::desired::ClusterWorkload;
+use super::image::PinnedImage;
 use crate::domain::ids::{InstanceId, NodeName, Token, Uid};
 
 /// One generation of a workload. A workload that is still at its first generation has none stored.
@@ -15,10 +17,21 @@ pub struct Revision {
     pub uid: Uid,
     /// The generation's manifest, as JSON.
     pub manifest: String,
+    /// The generation's [`ClusterWorkload::pinned`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned: Option<PinnedImage>,
     /// When the generation's rollout began, in Unix milliseconds, if that is known.
     pub created_at_ms: Option<u64>,
     /// How the generation's rollout ended.
     pub outcome: Outcome,
+}
+
+impl Revision {
+    /// Returns true if the revision has the manifest and the image digest of `workload`.
+    pub fn matches(&self, workload: &ClusterWorkload) -> bool {
+        self.manifest == workload.manifest
+            && self.pinned.as_ref().map(|pinned| &pinned.digest) == workload.digest()
+    }
 }
 
 /// How the rollout of a generation ended.

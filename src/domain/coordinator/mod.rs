@@ -13,5 +13,6 @@ pub mod resources;
 pub mod rollout;
 pub mod scheduler;
 pub mod status;
+pub mod tags;
 pub mod trust;
 pub mod view;

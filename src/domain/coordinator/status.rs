@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::dependencies::{Holds, NOT_SCHEDULED, Waits};
-use super::rollout;
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeState, NodeView, PlacedInstance};
+use super::{rollout, tags};
 use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, Assignment};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::{Key, ObjectKey};
@@ -282,7 +282,7 @@ fn reason(
         return Some(InstanceReason::AgentDisconnected);
     }
     let is_outdated = |(record, assigned): (&ParsedWorkload, &Assignment)| {
-        record.stored.deletion.is_none() && record.stored.manifest != assigned.manifest
+        record.stored.deletion.is_none() && !assigned.matches(&record.stored)
     };
     if node.needs_confirm()
         || record.zip(placed.assignment()).is_some_and(is_outdated) && view.is_restored()
@@ -373,6 +373,10 @@ pub enum ClusterCondition {
     NodesNeedConfirm(Vec<NodeName>),
     /// The stored values of these objects cannot be decoded.
     UnreadableObjects(Vec<ObjectKey>),
+    /// The leader cannot look up the tags of these workloads. Includes the error of the first.
+    PollingPaused(Vec<WorkloadKey>, String),
+    /// The tags of these workloads have moved to older images, which are not rolled out.
+    OlderImageRefused(Vec<WorkloadKey>),
 }
 
 impl ClusterCondition {
@@ -384,6 +388,8 @@ impl ClusterCondition {
             Self::Unconfirmed => "Unconfirmed",
             Self::NodesNeedConfirm(_) => "NodesNeedConfirm",
             Self::UnreadableObjects(_) => "UnreadableObjects",
+            Self::PollingPaused(..) => "PollingPaused",
+            Self::OlderImageRefused(_) => "OlderImageRefused",
         }
     }
 }
@@ -416,6 +422,17 @@ impl fmt::Display for ClusterCondition {
                  the manifests again",
                 names(keys)
             ),
+            Self::PollingPaused(keys, cause) => write!(
+                f,
+                "polling is paused for {} until the leader can use the registry again: {cause}",
+                names(keys)
+            ),
+            Self::OlderImageRefused(keys) => write!(
+                f,
+                "not updating {}, because the tag has moved to an older image; deploy again to \
+                 accept it",
+                names(keys)
+            ),
         }
     }
 }
@@ -431,7 +448,7 @@ pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
         (!unconfirmed.is_empty()).then_some(ClusterCondition::NodesNeedConfirm(unconfirmed)),
         (!unreadable.is_empty()).then_some(ClusterCondition::UnreadableObjects(unreadable)),
     ];
-    conditions.into_iter().flatten().collect()
+    conditions.into_iter().flatten().chain(tags::conditions(view)).collect()
 }
 
 fn unreadable_objects(view: &ClusterView) -> Vec<ObjectKey> {

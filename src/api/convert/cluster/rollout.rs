@@ -62,6 +62,7 @@ pub fn rollout_with_instances(
         message,
         can_resume: status.can_resume,
         batch: status.batch,
+        image_digest: workload.stored.digest().map(ToString::to_string).unwrap_or_default(),
         progress_deadline_ms: workload.batch_deadline().0,
         total: counts.total,
         updated: counts.updated,
@@ -167,8 +168,9 @@ pub fn history(view: &ClusterView, key: &WorkloadKey, role: Role) -> Vec<wire::H
     let entries = staged::history(view, key).unwrap_or_default().into_iter();
     let entries = entries.filter_map(|entry| {
         let generation = entry.generation;
-        let manifest = view.at_generation(workload, generation, &entry.manifest)?.manifest;
-        let older = previous.replace(manifest.clone()).filter(|_| role == Role::Admin);
+        let own = view.at_generation(workload, generation, &entry.manifest, entry.pinned)?;
+        let older = previous.replace(own.clone()).filter(|_| role == Role::Admin);
+        let manifest = &own.manifest;
         Some(wire::HistoryEntry {
             generation,
             applied_at: entry.created_at_ms.unwrap_or_default(),
@@ -176,9 +178,20 @@ pub fn history(view: &ClusterView, key: &WorkloadKey, role: Role) -> Vec<wire::H
             current: generation == workload.stored.generation,
             running: running.contains(&generation),
             failed: entry.outcome == Outcome::Failed || failed_now == Some(generation),
-            fields: older.map_or_else(Vec::new, |older| changed_fields(&older, &manifest)),
-            manifest: visible_manifest(&manifest, Source::Cluster, role),
+            fields: older.map_or_else(Vec::new, |older| changes(&older, &own)),
+            manifest: visible_manifest(manifest, Source::Cluster, role),
         })
     });
     entries.collect()
+}
+
+/// Returns what differs between two generations, including a new digest under the same tag.
+fn changes(old: &ParsedWorkload, new: &ParsedWorkload) -> Vec<wire::FieldChange> {
+    let mut fields = changed_fields(&old.manifest, &new.manifest);
+    let [from, to] = [old, new].map(|it| it.stored.digest().map(ToString::to_string));
+    if from != to && old.manifest.spec.image == new.manifest.spec.image {
+        let (path, new_container) = ("imageDigest".to_owned(), to.is_some());
+        fields.push(wire::FieldChange { path, old: from.into(), new: to.into(), new_container });
+    }
+    fields
 }

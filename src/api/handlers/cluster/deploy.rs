@@ -34,7 +34,8 @@ pub fn apply(
     let ApplyOptions { dry_run, prune, start, .. } = options;
     let documents = parse(files, placement.as_ref())?;
     let compared = if dry_run { documents.workloads.clone() } else { Vec::new() };
-    let request = ClusterRequest::Apply(ClusterApply { documents, dry_run, prune, start });
+    let tags = coordinator.resolve_tags(&documents)?;
+    let request = ClusterRequest::Apply(ClusterApply { documents, tags, dry_run, prune, start });
     let mut response = execute(coordinator, request)?;
     for item in &mut response.items {
         if matches!(item.change, wire::Change::Unchanged | wire::Change::Started) {

@@ -9,7 +9,7 @@ use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
 use crate::domain::coordinator::admission::{ClusterRequest, RolloutAction};
-use crate::domain::coordinator::rollout::{self, Outcome};
+use crate::domain::coordinator::rollout::{self, HistoryEntry, Outcome};
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::WorkloadKey;
 
@@ -49,10 +49,12 @@ pub fn undo(coordinator: &Coordinator, name: &str, to: Option<u64>) -> ApiResult
     Ok(Reply::ok(&applied))
 }
 
-/// Returns the last completed generation before `generation` that has the same manifest.
+/// Returns the last completed generation before `generation` that has the same manifest and image.
 fn restored(view: &ClusterView, key: &WorkloadKey, generation: u64) -> Option<u64> {
     let history = rollout::history(view, key)?;
     let (own, earlier) = history.split_last().filter(|(own, _)| own.generation == generation)?;
     let mut completed = earlier.iter().filter(|entry| entry.outcome == Outcome::Complete);
-    Some(completed.rfind(|entry| entry.manifest == own.manifest)?.generation)
+    let digest = |entry: &HistoryEntry| entry.pinned.clone().map(|pinned| pinned.digest);
+    let same = completed.rfind(|it| it.manifest == own.manifest && digest(it) == digest(own));
+    Some(same?.generation)
 }

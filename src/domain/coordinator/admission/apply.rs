@@ -10,6 +10,7 @@ use crate::domain::cluster::desired::{
     ClusterDocuments, ClusterRegistry, ClusterWorkload, Controls, Deletion, NodeSettings,
     ParsedWorkload, Placement, RolloutControls, WorkloadDocument, WorkloadPolicy,
 };
+use crate::domain::cluster::image::{PinnedImage, PollState};
 use crate::domain::cluster::keys::ObjectKey;
 use crate::domain::coordinator::rollout;
 use crate::domain::coordinator::view::{ClusterView, NodeState};
@@ -35,12 +36,16 @@ pub(super) fn apply(
     let mut updated = Vec::new();
     for document in &request.documents.workloads {
         let WorkloadDocument { manifest, placement, policy } = document;
+        let resolved = request.tags.get(manifest).and_then(|found| found.as_ref().ok());
         let (workload, change) = match view.workloads().get(&manifest.key) {
-            Some(existing) => update(existing, document, request.start)?,
+            Some(existing) => update(existing, document, resolved, request.start)?,
             None => {
                 let uid = new_uid(inputs, &manifest.key);
                 let created = create(uid, manifest, placement.clone(), inputs);
-                (ClusterWorkload { policy: *policy, ..created }, Change::Created)
+                (
+                    ClusterWorkload { policy: *policy, pinned: resolved.cloned(), ..created },
+                    Change::Created,
+                )
             }
         };
         proposal.set_workload(&manifest.key, &workload, change)?;
@@ -69,6 +74,7 @@ pub(super) fn apply(
     }
     let existing = |key: &WorkloadKey| all.get(key).map(|(_, manifest)| *manifest);
     proposal.response.warnings = placement_warnings(view, &updated);
+    proposal.response.warnings.extend(request.tags.warnings(&updated));
     proposal.response.warnings.extend(missing_health_checks(&applied, existing, |_| false));
     proposal.response.warnings.extend(host_name_warnings(&applied, all.values().map(|one| one.1)));
     check_workloads(view, all, &updated)?;
@@ -150,6 +156,8 @@ fn create(
         uid,
         generation: 1,
         manifest: manifest.json.to_string(),
+        pinned: None,
+        poll: PollState::default(),
         placement,
         policy: WorkloadPolicy::default(),
         rollout: RolloutControls::default(),
@@ -163,10 +171,11 @@ fn create(
 
 /// Applies a manifest to an existing workload. A manifest without a placement keeps the stored
 /// placement, including its `stopAfterDisconnect`, so that a forgotten `--node` removes no
-/// instance.
+/// instance. `resolved` is the image that the manifest's tag names, if that is known.
 fn update(
     existing: &ParsedWorkload,
     document: &WorkloadDocument,
+    resolved: Option<&PinnedImage>,
     start: bool,
 ) -> Result<(ClusterWorkload, Change), Rejection> {
     let WorkloadDocument { manifest, placement, policy } = document;
@@ -179,10 +188,14 @@ fn update(
     // A generation's manifest never changes, and a new generation would restart a paused or failed
     // rollout. A manifest from an older agent therefore gets `spec.compose` with its next change.
     let current = &*existing.manifest;
-    let is_same = current.spec.compose.is_none() && manifest.equals_except_compose(current);
-    let (mut workload, mut change) = match is_same {
-        true => (existing.stored.clone(), Change::Unchanged),
-        false => replace_manifest(existing, manifest),
+    let is_same = manifest.is_equivalent_to(current)
+        || current.spec.compose.is_none() && manifest.equals_except_compose(current);
+    let (mut workload, mut change) = if is_same {
+        // Without a stored digest it is unknown whether the tag has moved, so nothing changes.
+        let pinned = existing.stored.pinned.as_ref().map(|old| resolved.unwrap_or(old));
+        replace_manifest(existing, current, pinned.cloned())
+    } else {
+        replace_manifest(existing, manifest, resolved.cloned())
     };
     workload.policy.rollout = policy.rollout;
     workload.rollout.rolled_back = None;
@@ -203,19 +216,25 @@ fn update(
     Ok((workload, change))
 }
 
-/// Returns the workload with `manifest` as a new generation, unless it has that manifest already.
+/// Returns the workload with `manifest` and `pinned` as a new generation, unless it has both.
 pub(super) fn replace_manifest(
     existing: &ParsedWorkload,
     manifest: &WorkloadManifest,
+    pinned: Option<PinnedImage>,
 ) -> (ClusterWorkload, Change) {
     let (mut workload, current) = (existing.stored.clone(), &*existing.manifest);
-    if manifest.is_equivalent_to(current) {
+    let has_same_digest = pinned.as_ref().map(|pinned| &pinned.digest) == workload.digest();
+    if manifest.is_equivalent_to(current) && has_same_digest {
         return (workload, Change::Unchanged);
     }
     workload.generation += 1;
     workload.rollout = RolloutControls::default();
     workload.manifest = manifest.json.to_string();
-    let replaces = needs_new_container(current, manifest);
+    let replaces = needs_new_container(current, manifest) || pinned.is_some() && !has_same_digest;
+    if !has_same_digest {
+        workload.poll = PollState::default();
+    }
+    workload.pinned = pinned;
     (workload, if replaces { Change::Replaced } else { Change::UpdatedInPlace })
 }
 
@@ -329,7 +348,7 @@ pub(super) fn set_resources(
     }
     let intent = Some(JournalEvent::ReallocWorkload { workload: key.clone() });
     let mut proposal = Proposal { intent, ..Proposal::default() };
-    let (workload, change) = replace_manifest(existing, manifest);
+    let (workload, change) = replace_manifest(existing, manifest, existing.stored.pinned.clone());
     proposal.set_workload(key, &workload, change)?;
     Ok(proposal)
 }

@@ -19,6 +19,7 @@ mod apply;
 pub mod authority;
 pub mod join;
 mod nodes;
+mod poll;
 mod request;
 mod rollout;
 pub mod tokens;
@@ -27,7 +28,7 @@ pub use apply::export;
 pub use nodes::is_node_removed;
 pub use request::{
     ActionRequest, AppliedNode, ClusterAction, ClusterApply, ClusterRequest, ClusterResponse,
-    NodeEdit, RolloutAction, RunRequest, SettingsEdit,
+    NodeEdit, PolledTag, RolloutAction, RunRequest, SettingsEdit,
 };
 
 /// New values of objects of the desired state. `None` deletes the object.
@@ -139,6 +140,7 @@ pub fn admit(
             apply::set_resources(view, *generation, manifest)
         }
         ClusterRequest::Rollout(key, action) => rollout::act(view, key, *action),
+        ClusterRequest::Poll(polled) => poll::record(view, polled),
         ClusterRequest::Run(request) => apply::run(view, request, inputs),
         ClusterRequest::RemoveRegistry(name) => apply::remove_registry(view, name),
         ClusterRequest::EditNode(node, edit) => nodes::edit(view, node, edit),

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::domain::cluster::desired::{ClusterDocuments, Deletion, OneOff, Placement};
+use crate::domain::cluster::image::PinnedImage;
 use crate::domain::cluster::membership::Ca;
 use crate::domain::coordinator::claims::Claim;
 use crate::domain::coordinator::confirmation::InstanceChange;
+use crate::domain::coordinator::tags::ResolvedTags;
 use crate::domain::ids::{DnsLabel, NodeName, Token, Uid, WorkloadKey};
 use crate::domain::protocol::{Applied, AppliedRegistry, Change};
 use crate::domain::spec::WorkloadManifest;
@@ -28,6 +30,8 @@ pub enum ClusterRequest {
     },
     /// Pause, resume or undo a workload's rollout.
     Rollout(WorkloadKey, RolloutAction),
+    /// Roll out a workload's moved tag, or record why it is not followed.
+    Poll(PolledTag),
     /// Create a job that runs once, on one node.
     Run(Box<RunRequest>),
     /// Remove a registry definition.
@@ -66,6 +70,8 @@ pub enum ClusterRequest {
 pub struct ClusterApply {
     /// The manifests to apply.
     pub documents: ClusterDocuments,
+    /// The images that the manifests' tags name.
+    pub tags: ResolvedTags,
     /// If true, report what would change, without changing anything.
     pub dry_run: bool,
     /// If true, remove the workloads that have the same application as an applied manifest, but no
@@ -73,6 +79,18 @@ pub struct ClusterApply {
     pub prune: bool,
     /// If true, start the stopped instances of the applied workloads.
     pub start: bool,
+}
+
+/// The outcome of a poll of a workload's tag.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PolledTag {
+    /// The workload's `application/name`.
+    pub workload: WorkloadKey,
+    /// The workload's UID and generation when the poll began. If they have changed, a deploy may
+    /// have seen a newer digest, so the outcome is ignored.
+    pub generation: (Uid, u64),
+    /// The tag's image, or why it is unknown.
+    pub image: Result<PinnedImage, String>,
 }
 
 /// A request to perform an action on a workload.

@@ -74,11 +74,12 @@ fn undo(
         Some(to) => **generation == to,
         None => {
             revision.outcome == Outcome::Complete
-                && (view.rollout(key).is_some() || revision.manifest != existing.stored.manifest)
+                && (view.rollout(key).is_some() || !revision.matches(&existing.stored))
         }
     });
-    let earlier =
-        found.and_then(|(number, it)| view.at_generation(existing, *number, &it.manifest));
+    let earlier = found.and_then(|(number, it)| {
+        view.at_generation(existing, *number, &it.manifest, it.pinned.clone())
+    });
     let earlier = earlier.ok_or_else(|| {
         let hint = format!("run `bargee rollout history {key}` to list its generations");
         match to {
@@ -88,7 +89,9 @@ fn undo(
             }
         }
     })?;
-    let (workload, change) = apply::replace_manifest(existing, &earlier.manifest);
+    let pinned = earlier.stored.pinned.clone();
+    let (mut workload, change) = apply::replace_manifest(existing, &earlier.manifest, pinned);
+    workload.poll = existing.stored.poll_after_rollback(&earlier.stored);
     let (from, to) = (earlier.stored.generation, workload.generation);
     let mut proposal = Proposal::with_message(match change {
         Change::Unchanged => format!("{key} already has the manifest of generation {from}"),

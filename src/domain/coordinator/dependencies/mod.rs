@@ -239,8 +239,7 @@ fn lags(view: &ClusterView, workload: &ParsedWorkload) -> bool {
     view.instances_of(&workload.manifest.key).any(|placed| {
         placed.assignment().is_some_and(|assignment| {
             stored.deletion.is_some()
-                || assignment.manifest != stored.manifest
-                    && rollout::is_released(view, workload, placed)
+                || !assignment.matches(stored) && rollout::is_released(view, workload, placed)
                 || is_stop_pending(workload, placed)
         })
     })

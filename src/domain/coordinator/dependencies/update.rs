@@ -21,13 +21,16 @@ pub(super) fn hold_update(
 ) {
     let key = &workload.manifest.key;
     let mut dependencies = workload.manifest.spec.depends_on.keys().filter_map(|it| holds.get(it));
-    if scheduler::has_selector(workload) && dependencies.all(|hold| hold.update.is_empty()) {
+    // The `onUpdate` of remote dependents is `ignore` for a workload with a selector. With an update
+    // window it is too, because they would stay stopped until the window opens.
+    let ignores_dependents =
+        scheduler::has_selector(workload) || workload.manifest.spec.update.window.is_some();
+    if ignores_dependents && dependencies.all(|hold| hold.update.is_empty()) {
         return;
     }
     for placed in view.instances_of(key) {
         let mut waits_for = holds.held_dependencies(workload, placed.node_name);
-        // For a workload with a selector, the `onUpdate` of remote dependents is `ignore`.
-        let is_ignored = waits_for.is_empty() && scheduler::has_selector(workload);
+        let is_ignored = waits_for.is_empty() && ignores_dependents;
         if is_ignored
             || scheduler::excludes(workload, placed.node_name, placed.node)
             || !replaces_container(view, workload, placed)
@@ -51,14 +54,18 @@ fn replaces_container(
     placed: PlacedInstance,
 ) -> bool {
     let (Some(old), new) = (placed.assignment(), &workload.manifest) else { return false };
+    let has_new_image =
+        workload.stored.digest().is_some_and(|new| old.digest.as_ref() != Some(new));
     // Only the node can hash the contents of secret files, so their paths are compared instead.
-    old.manifest != workload.stored.manifest
+    !old.matches(&workload.stored)
         && !view.is_restored()
         && rollout::is_released(view, workload, placed)
         && !rollout::is_reverted(view, placed)
-        && view.manifest_of(old).is_some_and(|old| {
-            needs_new_container(&old, new) || old.spec.secret_files().ne(new.spec.secret_files())
-        })
+        && (has_new_image
+            || view.manifest_of(old).is_some_and(|old| {
+                needs_new_container(&old, new)
+                    || old.spec.secret_files().ne(new.spec.secret_files())
+            }))
 }
 
 /// Records the dependents that must stop now for the update of `updated`. Returns the workloads

@@ -187,6 +187,8 @@ impl InstancePlanner<'_> {
             uid: stored.uid.clone(),
             generation: stored.generation,
             manifest: stored.manifest.clone(),
+            digest: stored.digest().cloned(),
+            image_created_ms: stored.pinned.as_ref().and_then(|pinned| pinned.created_ms),
             placement: stored.placement.as_ref().map(placement_digest),
             registry: registries.find(|registry| registry.host == host).cloned(),
             controls: stored.controls_on(self.name),

@@ -22,6 +22,7 @@ mod instances;
 mod last_seen;
 mod objects;
 mod placer;
+mod polls;
 mod rollouts;
 mod slots;
 mod subscription;
@@ -29,6 +30,7 @@ mod subscription;
 mod tests;
 mod writes;
 
+pub use polls::{Poll, Polls};
 pub(super) use slots::{is_replaced, stays};
 
 /// The writes that the leader must make next.
@@ -73,6 +75,8 @@ pub struct NodePlan {
 /// Plans the writes of one term of leadership.
 #[derive(Debug, Default)]
 pub struct Leader {
+    /// The timers of `update.poll`. Polls are not part of a [`Plan`], because they take long.
+    pub polls: Polls,
     /// The nodes whose keys may need writes.
     due_nodes: BTreeSet<NodeName>,
     /// The workloads whose record, instances or reports have changed.
@@ -130,6 +134,7 @@ impl Leader {
                     self.due_nodes.extend(batch.map(|placed| placed.node_name.clone()));
                 }
                 Key::Object(ObjectKey::Workload(key)) | Key::Revision(key, _) => {
+                    self.polls.observe_workload(key);
                     self.changed_workloads.insert(key.clone());
                     let hosts = view.instances_of(key).map(|placed| placed.node_name.clone());
                     self.due_nodes.extend(hosts);

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::failure_message;
+use crate::domain::cluster::assignment::Assignment;
 use crate::domain::cluster::desired::ParsedWorkload;
+use crate::domain::cluster::image::PinnedImage;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::revision::{Batch, Outcome, Revision};
 use crate::domain::coordinator::view::{ClusterView, PlacedInstance};
@@ -20,6 +22,8 @@ pub struct HistoryEntry {
     pub generation: u64,
     /// The generation's manifest, as JSON.
     pub manifest: String,
+    /// The generation's image, if a coordinator resolved its tag.
+    pub pinned: Option<PinnedImage>,
     /// When the generation's rollout began, in Unix milliseconds, if that is known.
     pub created_at_ms: Option<u64>,
     /// How the generation's rollout ended.
@@ -30,8 +34,9 @@ pub struct HistoryEntry {
 /// workload does not exist. A generation that was replaced before the leader saw it is missing.
 pub fn history(view: &ClusterView, key: &WorkloadKey) -> Option<Vec<HistoryEntry>> {
     let entries = revisions(view, view.workloads().get(key)?, None).into_iter();
-    let entries = entries.map(|(generation, Revision { manifest, created_at_ms, outcome, .. })| {
-        HistoryEntry { generation, manifest, created_at_ms, outcome }
+    let entries = entries.map(|(generation, revision)| {
+        let Revision { manifest, pinned, created_at_ms, outcome, .. } = revision;
+        HistoryEntry { generation, manifest, pinned, created_at_ms, outcome }
     });
     Some(entries.collect())
 }
@@ -45,9 +50,10 @@ pub(in crate::domain::coordinator) fn revisions(
     now_ms: Option<u64>,
 ) -> BTreeMap<u64, Revision> {
     let (stored, mut all) = (&workload.stored, view.revisions(workload));
-    let revision = |generation, manifest: &str, outcome, at_ms| Revision {
+    let revision = |generation, manifest: &str, pinned, outcome, at_ms| Revision {
         uid: stored.uid.clone(),
         manifest: manifest.to_owned(),
+        pinned,
         created_at_ms: if generation == 1 { Some(stored.created_at_ms) } else { at_ms },
         outcome,
     };
@@ -59,19 +65,16 @@ pub(in crate::domain::coordinator) fn revisions(
             old.outcome = if has_failed { Outcome::Failed } else { Outcome::Superseded };
         }
         if stable_generation(&all).is_none()
-            && let Some((generation, manifest)) = stable_from_assignments(view, workload)
+            && let Some(old) = stable_from_assignments(view, workload)
         {
-            all.entry(generation).or_insert(revision(
-                generation,
-                manifest,
-                Outcome::Complete,
-                None,
-            ));
+            let stable =
+                revision(old.generation, &old.manifest, old.pinned(), Outcome::Complete, None);
+            all.entry(old.generation).or_insert(stable);
         }
         let outcome = if stored.generation == 1 { Outcome::Complete } else { Outcome::Progressing };
         all.insert(
             stored.generation,
-            revision(stored.generation, &stored.manifest, outcome, now_ms),
+            revision(stored.generation, &stored.manifest, stored.pinned.clone(), outcome, now_ms),
         );
     }
     let stable = stable_generation(&all);
@@ -89,13 +92,11 @@ pub(super) fn stable_generation(revisions: &BTreeMap<u64, Revision>) -> Option<u
     stable.map(|(generation, _)| *generation)
 }
 
-/// Returns the number and manifest of the oldest generation that is assigned to a node, unless that
-/// is the workload's latest.
-fn oldest_assigned<'a>(view: &'a ClusterView, workload: &ParsedWorkload) -> Option<(u64, &'a str)> {
+/// Returns an assignment of the oldest generation that has one, unless that is the latest.
+fn oldest_assigned<'a>(view: &'a ClusterView, workload: &ParsedWorkload) -> Option<&'a Assignment> {
     let assigned = view.instances_of(&workload.manifest.key).filter_map(|it| it.assignment());
     let oldest = assigned.filter(|it| it.uid == workload.stored.uid).min_by_key(|it| it.generation);
-    let oldest = oldest.filter(|oldest| oldest.generation < workload.stored.generation)?;
-    Some((oldest.generation, &oldest.manifest))
+    oldest.filter(|oldest| oldest.generation < workload.stored.generation)
 }
 
 /// Finds the last completed generation of a workload that has no such revision, because it is
@@ -104,8 +105,9 @@ fn oldest_assigned<'a>(view: &'a ClusterView, workload: &ParsedWorkload) -> Opti
 fn stable_from_assignments<'a>(
     view: &'a ClusterView,
     workload: &ParsedWorkload,
-) -> Option<(u64, &'a str)> {
-    let (generation, manifest) = oldest_assigned(view, workload)?;
+) -> Option<&'a Assignment> {
+    let oldest = oldest_assigned(view, workload)?;
+    let generation = oldest.generation;
     let holders = || {
         let all = view.instances_of(&workload.manifest.key);
         all.filter(|placed| placed.assignment().is_some_and(|it| it.generation == generation))
@@ -116,7 +118,7 @@ fn stable_from_assignments<'a>(
     };
     let is_stable = generation == 1
         || holders().any(has_verified) && holders().all(|placed| failure_message(placed).is_none());
-    is_stable.then_some((generation, manifest))
+    is_stable.then_some(oldest)
 }
 
 /// Returns the manifest that `bargee cluster export` prints. Deployed into an empty store, it goes
@@ -127,8 +129,8 @@ pub(in crate::domain::coordinator) fn exported_manifest(
 ) -> Arc<WorkloadManifest> {
     let older = view.staged_rollout(&workload.manifest.key).and_then(|rollout| {
         rollout.stable.clone().or_else(|| {
-            let (generation, manifest) = oldest_assigned(view, workload)?;
-            view.at_generation(workload, generation, manifest)
+            let old = oldest_assigned(view, workload)?;
+            view.at_generation(workload, old.generation, &old.manifest, old.pinned())
         })
     });
     older.map_or_else(|| Arc::clone(&workload.manifest), |older| older.manifest)

@@ -50,7 +50,7 @@ pub(super) fn target<'a>(
     // An instance with a superseded generation keeps it until its batch, which saves a restart. A
     // node that went offline before applying that generation must not start it when it returns.
     let is_applied = |status: &InstanceStatus| status.generation == assignment.generation;
-    let is_withdrawn = assignment.manifest != stable.stored.manifest
+    let is_withdrawn = !assignment.matches(&stable.stored)
         && !placed.node.is_reachable()
         && !placed.trusted_status().is_some_and(is_applied);
     let keeps = assignment.generation > stable.stored.generation && !is_withdrawn;
@@ -114,7 +114,7 @@ pub(super) fn is_in_open_batch(
 fn has_latest(workload: &ParsedWorkload, assignment: &Assignment) -> bool {
     let stored = &workload.stored;
     (assignment.generation, &assignment.uid) == (stored.generation, &stored.uid)
-        && assignment.manifest == stored.manifest
+        && assignment.matches(stored)
 }
 
 /// Returns the instances that take part in the workload's rollout, sorted by node.

@@ -125,6 +125,7 @@ impl<'a> Rollout<'a> {
             generation: stored.generation + 1,
             placement: stored.placement_for_grace(stable.manifest.spec.stop.grace),
             rollout: RolloutControls { rolled_back: Some(failure.clone()), ..Default::default() },
+            poll: stored.poll_after_rollback(&stable.stored),
             ..stable.stored.clone()
         })
     }
@@ -244,7 +245,7 @@ impl<'a> Rollout<'a> {
         all.sort_by_cached_key(|placed| {
             let is_superseded = self.state.stable.as_ref().zip(placed.assignment()).is_none_or(
                 |(ParsedWorkload { stored, .. }, it)| {
-                    it.generation > stored.generation && it.manifest != stored.manifest
+                    it.generation > stored.generation && !it.matches(stored)
                 },
             );
             let needs_fix = is_superseded && failure_message(*placed).is_some();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{ClusterView, PlacedInstance, decode, set};
 use crate::domain::cluster::desired::{ClusterWorkload, ParsedWorkload, Placement};
+use crate::domain::cluster::image::PinnedImage;
 use crate::domain::cluster::keys::{Key, rollout_prefix};
 use crate::domain::cluster::revision::{Batch, Outcome, Revision};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
@@ -28,7 +29,8 @@ pub enum Strategy {
     Staged,
     /// At once, because the placement names one node.
     SingleNode,
-    /// To all nodes at once, because its manifest is that of the last completed generation.
+    /// To all nodes at once, because its manifest and image are those of the last completed
+    /// generation.
     Revert,
 }
 
@@ -61,23 +63,25 @@ impl ClusterView {
             let Key::Revision(_, generation) = Key::parse(key)? else { return None };
             let revision: Revision = decode(Some(value))?;
             let is_consistent = generation < stored.generation
-                || generation == stored.generation && revision.manifest == stored.manifest;
+                || generation == stored.generation && revision.matches(stored);
             (revision.uid == stored.uid && is_consistent).then_some((generation, revision))
         });
         revisions.collect()
     }
 
-    /// Returns the workload with the number and manifest of another generation, or `None` if that
-    /// manifest cannot be parsed.
+    /// Returns the workload with the number, manifest and image of another generation, or `None`
+    /// if that manifest cannot be parsed.
     pub fn at_generation(
         &self,
         workload: &ParsedWorkload,
         generation: u64,
         manifest: &str,
+        pinned: Option<PinnedImage>,
     ) -> Option<ParsedWorkload> {
         let stored = ClusterWorkload {
             generation,
             manifest: manifest.to_owned(),
+            pinned,
             ..workload.stored.clone()
         };
         Some(ParsedWorkload { stored, manifest: Arc::new((self.parse)(manifest).ok()?) })
@@ -105,15 +109,22 @@ impl ClusterView {
         let revisions = self.revisions(workload);
         let stable = match revisions.iter().rfind(|(_, one)| one.outcome == Outcome::Complete) {
             Some((generation, _)) if *generation == stored.generation => return None,
-            Some((generation, one)) => self.at_generation(workload, *generation, &one.manifest),
+            Some((generation, one)) => {
+                self.at_generation(workload, *generation, &one.manifest, one.pinned.clone())
+            }
             None => None,
         };
         let batch = self.get(&Key::Batch(latest.key.clone())).filter(|batch: &Batch| {
             (&batch.uid, batch.generation) == (&stored.uid, stored.generation)
                 && revisions.contains_key(&stored.generation)
         });
-        let strategy = match (stable.as_ref().map(|stable| &stable.manifest), &stored.placement) {
-            (Some(old), _) if old.equals_except_compose(latest) => Strategy::Revert,
+        let strategy = match (&stable, &stored.placement) {
+            (Some(old), _)
+                if old.manifest.equals_except_compose(latest)
+                    && old.stored.digest() == stored.digest() =>
+            {
+                Strategy::Revert
+            }
             (_, Some(Placement::Node(_))) => Strategy::SingleNode,
             _ => Strategy::Staged,
         };

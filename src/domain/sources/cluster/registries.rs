@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use crate::domain::admission::{PendingChange, changed_manifests};
 use crate::domain::cluster::assignment::AssignmentSnapshot;
-use crate::domain::cluster::desired::ClusterRegistry;
 use crate::domain::ids::Source;
 use crate::domain::spec::image_ref::host_of;
-use crate::domain::spec::{CaCertificate, Login, Password, Registries, Registry};
+use crate::domain::spec::{Registries, Registry};
 use crate::domain::state::Cx;
 use crate::limits;
 
@@ -40,7 +39,7 @@ pub(super) fn plan(
 
     let mut all = current.clone();
     all.retain(|_, registry| registry.source != Source::Cluster);
-    for registry in assigned.map(to_registry).chain(kept.cloned()) {
+    for registry in assigned.map(Registry::from).chain(kept.cloned()) {
         let is_taken = all.values().any(|other| other.conflicts_with(&registry));
         if used.contains(registry.host.as_str()) && !is_taken && all.len() < limits::MAX_REGISTRIES
         {
@@ -61,14 +60,4 @@ pub(super) fn make_local(current: &Registries) -> Option<PendingChange> {
 
 fn change_to(current: &Registries, all: Registries) -> Option<PendingChange> {
     (all != *current).then(|| PendingChange::Registries(Arc::new(all)))
-}
-
-fn to_registry(registry: &ClusterRegistry) -> Registry {
-    let ClusterRegistry { name, host, login, ca, insecure } = registry.clone();
-    let login = login.map(|login| Login {
-        username: login.username,
-        password: Password::File(login.password_file),
-    });
-    let ca = ca.map(CaCertificate::File);
-    Registry { login, ca, insecure, source: Source::Cluster, ..Registry::new(name, host) }
 }

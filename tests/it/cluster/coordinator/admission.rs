@@ -83,8 +83,12 @@ fn prune_spares_jobs_and_other_applications_and_a_dry_run_changes_nothing() {
     accept(&a, run_job("uid"));
     let (before, documents) = (cluster.workloads(), documents(&[workload("web", "")]));
     for dry_run in [true, false] {
-        let request =
-            ClusterApply { documents: documents.clone(), dry_run, prune: true, start: false };
+        let request = ClusterApply {
+            documents: documents.clone(),
+            dry_run,
+            prune: true,
+            ..Default::default()
+        };
         assert_eq!(accept(&a, ClusterRequest::Apply(request)), ["web 1 Created", "old 1 Removed"]);
         assert_eq!(cluster.workloads() == before, dry_run);
     }

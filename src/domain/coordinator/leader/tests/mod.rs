@@ -161,6 +161,8 @@ impl Cluster {
             uid: Uid::new(name),
             generation,
             manifest,
+            pinned: None,
+            poll: Default::default(),
             placement,
             policy: Default::default(),
             rollout: Default::default(),

@@ -49,6 +49,8 @@ impl Cluster {
 
     fn assign_as(&mut self, instance: &str, manifest: &Arc<WorkloadManifest>) -> &mut Self {
         let first = || Assignment {
+            digest: None,
+            image_created_ms: None,
             workload: manifest.key.clone(),
             uid: Uid::new("cluster-uid"),
             generation: 0,
