@@ -33,7 +33,7 @@ use parking_lot::Mutex;
 use crate::domain::ids::ContentDigest;
 use crate::domain::protocol::catalog::MountKey;
 use crate::domain::spec::ItemKey;
-use crate::limits::PULL_STALL_MS;
+use crate::limits::DOWNLOAD_STALL_MS;
 use crate::os::atomic_file::sync_directory;
 use crate::os::{projected_dir, random};
 
@@ -61,7 +61,7 @@ pub struct Catalog {
 impl Catalog {
     /// Returns a store for models and knowledge bases in `dir`, which is created when first needed.
     pub fn new(dir: PathBuf) -> Self {
-        let stall_timeout = Duration::from_millis(PULL_STALL_MS);
+        let stall_timeout = Duration::from_millis(DOWNLOAD_STALL_MS);
         Self {
             dir,
             stall_timeout,

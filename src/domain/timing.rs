@@ -41,8 +41,7 @@ pub struct Timing {
     pub alert_resolve: Millis,
     /// How long a notification waits for others to share its webhook request.
     pub alert_group: Millis,
-    /// How long an image pull may make no progress before the agent cancels it, if no earlier
-    /// attempt has stalled.
+    /// How long an image pull may make no progress before the agent cancels it.
     pub pull_stall: Millis,
     /// How long an engine migration waits for the old engine when that is unreachable.
     pub old_engine_wait: Millis,

@@ -446,7 +446,7 @@ impl Engine {
     ///
     /// # Errors
     /// `InvalidSpec` for a malformed reference, `Pull` if the engine's message identifies the
-    /// cause, and otherwise `Transient`. `Timeout` if there is no progress for two minutes. A
+    /// cause, and otherwise `Transient`. `Timeout` if there is no progress for ten minutes. A
     /// canceled pull fails with a connection error.
     pub fn pull<'a>(
         &self,

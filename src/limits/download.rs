@@ -18,8 +18,10 @@ pub const ITEM_FILES: usize = 20_000;
 pub const ITEM_UNPACK_RATIO: u64 = 100;
 /// The combined size that the archives of one model or knowledge base may always expand to.
 pub const ITEM_UNPACK_MIN_BYTES: u64 = 256 << 20;
-/// A response from a registry counts as stalled if receiving this much of it takes longer than the
-/// stall timeout of one minute. That is about 550 bytes per second.
+/// How long the agent waits for data from a registry before it gives up on the connection.
+pub const DOWNLOAD_STALL_MS: u64 = 60_000;
+/// A response from a registry counts as stalled if receiving this much of it takes longer than
+/// [`DOWNLOAD_STALL_MS`]. That is about 550 bytes per second.
 pub const ITEM_MIN_PROGRESS_BYTES: usize = 32 << 10;
 /// Disk space that downloads of models and knowledge bases leave free, for the agent's store and
 /// for containers.

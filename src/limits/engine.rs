@@ -11,17 +11,15 @@ pub const DEPLOY_IMAGE_LOOKUP_MS: u64 = 3_000;
 /// Timeout for engine calls that may wait for a slow disk: create, start and remove.
 pub const ENGINE_WRITE_MS: u64 = 120_000;
 /// An image pull that makes no progress for this long is canceled so that another pull can run, and
-/// is retried later.
-pub const PULL_STALL_MS: u64 = 60_000;
-/// Upper bound for how long an image pull may go without progress. That timeout doubles each time a
-/// workload's pull stalls, because a slow connection can look dead: Docker reports progress only
-/// every 512 KiB, and containerd every 1 MiB.
-pub const PULL_STALL_MAX_MS: u64 = 4 * PULL_STALL_MS;
+/// is retried later. Canceling makes Docker and Podman discard their partial layers, so this
+/// outlasts a gap in the link and TCP's backoff after it. A slow link can also look dead: Docker
+/// reports progress only every 512 KiB, and containerd every 1 MiB.
+pub const PULL_STALL_MS: u64 = 5 * 60_000;
 /// An image pull that makes no progress for this long is shown as stalled.
 pub const PULL_STALL_NOTICE_MS: u64 = 20_000;
 /// Read timeout on the connection of an image pull, as a fallback if the agent did not cancel the
 /// stalled pull earlier.
-pub const ENGINE_PULL_MS: u64 = 2 * PULL_STALL_MAX_MS;
+pub const ENGINE_PULL_MS: u64 = 2 * PULL_STALL_MS;
 /// How long a pull may be silent in phases that report no progress: while Podman or containerd
 /// unpacks the downloaded layers, and while Podman downloads from a source without progress
 /// information. It also covers containerd unpacking a loaded image for its first container.
@@ -87,7 +85,7 @@ const _: () = assert!(PULL_PROGRESS_MS < PULL_STALL_MS && PULL_STALL_NOTICE_MS <
 // While an image pull is in a phase without output, such as unpacking, progress is reported once
 // per `ENGINE_READ_MS`. That must be often enough that the pull is not shown as stalled.
 const _: () =
-    assert!(ENGINE_READ_MS < PULL_STALL_NOTICE_MS && PULL_STALL_MAX_MS < SILENT_PULL_TIMEOUT_MS);
+    assert!(ENGINE_READ_MS < PULL_STALL_NOTICE_MS && PULL_STALL_MS < SILENT_PULL_TIMEOUT_MS);
 const _: () = assert!(ENGINE_CONNECT_MS < ENGINE_READ_MS && ENGINE_READ_MS < ENGINE_WRITE_MS);
 const _: () = assert!(
     LOG_ORPHAN_MS > 2 * (2 * ENGINE_WRITE_MS + ENGINE_READ_MS),

@@ -48,12 +48,12 @@ impl<R: Read> Read for MinimumRate<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::PULL_STALL_MS;
+    use crate::limits::DOWNLOAD_STALL_MS;
 
     #[test]
     fn trickle_fails_but_a_slow_link_does_not() {
         let first_failure = |bytes, seconds| {
-            let mut rate = MinimumRate::new((), Duration::from_millis(PULL_STALL_MS));
+            let mut rate = MinimumRate::new((), Duration::from_millis(DOWNLOAD_STALL_MS));
             (1..1000).find(|_| rate.record(bytes, Duration::from_secs(seconds)))
         };
         assert_eq!(first_failure(1, 10), Some(7));

@@ -17,6 +17,7 @@ use crate::domain::state::{Cx, Outbox};
 use crate::domain::status::{PullProgress, PullTraffic, TaskAction, TaskState};
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Millis};
+use crate::domain::timing::Timing;
 use crate::domain::workload::PullPhase;
 use crate::limits;
 
@@ -52,8 +53,6 @@ struct Pull {
     progress: PullProgress,
     /// When the pull started or last made progress.
     last_progress_at: BootInstant,
-    /// How long the pull may go without progress before it counts as stalled.
-    stall_timeout: Millis,
     space: SpaceRetry,
 }
 
@@ -74,9 +73,8 @@ impl Pull {
 
 impl Pulls {
     /// Registers a workload or task as waiting for the pull of `image`, and queues that pull if it
-    /// does not exist yet. The pull gets the longest stall timeout of its waiters. Returns the
-    /// pull's phase.
-    fn join(&mut self, waiter: Waiter, image: &Image, stall_timeout: Millis) -> PullPhase {
+    /// does not exist yet. Returns the pull's phase.
+    fn join(&mut self, waiter: Waiter, image: &Image) -> PullPhase {
         let id = *self.by_image.entry(image.clone()).or_insert_with(|| {
             self.last_id += 1;
             PullId(self.last_id)
@@ -88,10 +86,8 @@ impl Pulls {
             phase: PullPhase::Queued,
             progress: PullProgress::default(),
             last_progress_at: BootInstant(0),
-            stall_timeout,
             space: SpaceRetry::Available,
         });
-        pull.stall_timeout = pull.stall_timeout.max(stall_timeout);
         pull.waiters.insert(waiter.clone());
         self.by_waiter.insert(waiter, id);
         pull.phase
@@ -151,16 +147,16 @@ impl Pulls {
         self.all.values().any(Pull::awaits_gc)
     }
 
-    fn stall_deadlines(&self) -> impl Iterator<Item = (PullId, BootInstant)> {
+    fn stall_deadlines(&self, timeout: Millis) -> impl Iterator<Item = (PullId, BootInstant)> {
         let downloading = self.all.iter().filter(|(_, pull)| pull.phase == PullPhase::Downloading);
-        downloading.map(|(id, pull)| (*id, pull.last_progress_at + pull.stall_timeout))
+        downloading.map(move |(id, pull)| (*id, pull.last_progress_at + timeout))
     }
 }
 
 impl ImageManager {
     /// Returns the earliest time at which a pull counts as stalled unless it makes progress.
-    pub fn next_deadline(&self) -> Option<BootInstant> {
-        self.pulls.stall_deadlines().map(|(_, at)| at).min()
+    pub fn next_deadline(&self, timing: &Timing) -> Option<BootInstant> {
+        self.pulls.stall_deadlines(timing.pull_stall).map(|(_, at)| at).min()
     }
 
     /// Returns the progress of the pull that workload `uid` is waiting for and, while it is
@@ -176,13 +172,8 @@ impl ImageManager {
     pub fn begin_pull(&mut self, cx: &mut Cx, tasks: &mut Tasks, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let image = workload.image_to_pull();
-        // The image pull's no-progress timeout doubles with each earlier stalled pull of this
-        // workload, up to a maximum.
-        let factor = 2_u64.saturating_pow(workload.pull().stalls);
-        let timeout =
-            cx.env.timing.pull_stall.0.saturating_mul(factor).min(limits::PULL_STALL_MAX_MS);
         self.leave_pull(cx, tasks, uid);
-        let phase = self.pulls.join(Waiter::Workload(uid.clone()), &image, Millis(timeout));
+        let phase = self.pulls.join(Waiter::Workload(uid.clone()), &image);
         cx.update(uid, |workload, _| workload.begin_pull(phase));
         self.start_queued_pulls(cx, tasks);
         tasks.start(cx, uid);
@@ -197,7 +188,7 @@ impl ImageManager {
         }
         tasks.check_limit()?;
         let task = tasks.open(cx, TaskAction::Pull, None, &image.name);
-        self.pulls.join(Waiter::Task(task), image, cx.env.timing.pull_stall);
+        self.pulls.join(Waiter::Task(task), image);
         self.start_queued_pulls(cx, tasks);
         Ok(Response::Accepted(task))
     }
@@ -427,14 +418,18 @@ impl ImageManager {
         self.start_queued_pulls(cx, tasks);
     }
 
-    /// Cancels and fails the pulls that have made no progress within their stall timeout.
+    /// Cancels and fails the pulls that have made no progress within the stall timeout.
     pub fn fail_stalled_pulls(&mut self, cx: &mut Cx, tasks: &mut Tasks) {
-        let now = cx.now();
-        let stalled: Vec<PullId> =
-            self.pulls.stall_deadlines().filter(|(_, at)| *at <= now).map(|(id, _)| id).collect();
+        let (now, timeout) = (cx.now(), cx.env.timing.pull_stall);
+        let stalled: Vec<PullId> = self
+            .pulls
+            .stall_deadlines(timeout)
+            .filter(|(_, at)| *at <= now)
+            .map(|(id, _)| id)
+            .collect();
         for id in stalled {
             let Some(pull) = self.pulls.all.get(&id) else { continue };
-            let text = format!("stalled for {} s", pull.stall_timeout.0 / 1_000);
+            let text = format!("stalled for {} s", timeout.0 / 1_000);
             let kind = EngineErrorKind::Pull(PullErrorReason::Stalled);
             let error = EngineError::new(kind, "pull", &*pull.image.name, text);
             self.pulls.cancel(&mut cx.out, id);

@@ -306,7 +306,7 @@ impl Reconciler {
             self.engine.next_deadline(),
             self.engine_recovery.next_deadline().filter(|_| self.can_restart_engine()),
             self.engine_recovery.command_deadline(),
-            self.images.next_deadline(),
+            self.images.next_deadline(&self.cx.env.timing),
             self.journal.next_deadline(self.can_clean_up()),
             self.mode.next_deadline(),
             self.operations.next_deadline(),

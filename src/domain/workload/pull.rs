@@ -25,8 +25,6 @@ pub struct PullState {
     pub error_reason: Option<PullErrorReason>,
     /// The normalized name of the image for lack of which the last start or update failed.
     lacked_image: Option<String>,
-    /// Number of image pulls that stalled since the last successful one.
-    pub stalls: u32,
     /// The image that was last pulled for a revision older than the desired one.
     pub(super) pulled_old_image: Option<Image>,
 }
@@ -195,13 +193,6 @@ impl Workload {
         let pull = &mut self.pull;
         if result.is_ok() {
             (pull.failed, pull.error_reason, pull.lacked_image) = (false, None, None);
-        }
-        match result.as_ref().err().and_then(|error| error.kind.pull_error_reason()) {
-            Some(PullErrorReason::Stalled) => pull.stalls = pull.stalls.saturating_add(1),
-            // Keep the count of stalled image pulls after other pull errors, because a connection
-            // that breaks may also be slow.
-            Some(_) => {}
-            None => pull.stalls = 0,
         }
         match result {
             Ok(()) if *image != self.record.manifest.spec.image_ref() => {

@@ -206,7 +206,7 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     assert_eq!((cancels(&world), pulls(&world)), (vec!["1"], vec!["r1:5000/a", "r1:5000/b"]));
     let status = world.status_of("a");
     assert!(
-        status.failures.last_error.ends_with(" (stalled for 60 s)"),
+        status.failures.last_error.ends_with(" (stalled for 300 s)"),
         "{:?}",
         status.failures.last_error
     );
@@ -228,39 +228,6 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     assert_eq!(world.status_of("a").pull.error_reason, None);
 }
 
-/// Engines report the progress of a slow pull so rarely that it can look stalled.
-#[test]
-fn stall_timeout_grows_after_each_stalled_pull() {
-    let mut world = world_with_hanging_pulls();
-    apply_with_missing_image(&mut world, "a", "r1:5000/a");
-    let mut assert_stalls_after = |seconds: u64| {
-        world.engine.missing_images.push("r1:5000/a".to_owned());
-        let before = world.call_count("cancel");
-        world.advance(seconds * 1_000 - 1);
-        assert_eq!(world.call_count("cancel"), before, "{seconds}");
-        world.advance(1);
-        assert_eq!(world.call_count("cancel"), before + 1, "{seconds}");
-        assert!(
-            world
-                .status_of("a")
-                .failures
-                .last_error
-                .ends_with(&format!("(stalled for {seconds} s)"))
-        );
-        finish_oldest_pull(&mut world);
-        let retry_at = world.status_of("a").next_attempt.unwrap();
-        world.advance(retry_at.0 - world.now);
-    };
-    [60, 120, 240, 240].into_iter().for_each(&mut assert_stalls_after);
-    world.release_responses();
-    assert_eq!(world.state("a"), State::RunningOk);
-    world.faults.hanging_calls.push("pull");
-    apply_with_missing_image(&mut world, "a", "r1:5000/b");
-    world.advance(PULL_STALL_MS);
-    let failed = world.status_of("a").rollout.failed_update.as_ref().unwrap();
-    assert!(failed.1.ends_with("(stalled for 60 s)"), "{failed:?}");
-}
-
 #[test]
 fn stall_timeout_starts_again_after_a_slow_repair() {
     let mut world = world_with_hanging_pulls();
@@ -275,15 +242,18 @@ fn stall_timeout_starts_again_after_a_slow_repair() {
 }
 
 #[test]
-fn slow_disk_sync_is_not_a_stall() {
+fn slow_unpacking_or_disk_sync_is_not_a_stall() {
     let mut world = world_with_hanging_pulls();
     apply_with_missing_image(&mut world, "a", "image:2");
-    world.feed(Event::PullPhase(PullId(1), PullPhase::Syncing));
-    assert_reason!(
-        world.status_of("a"),
-        StatusReason::Pulling(Pull { stage: PullStage::Syncing, .. })
-    );
-    world.advance(10 * PULL_STALL_MS);
+    for (phase, stage) in
+        [(PullPhase::Unpacking, PullStage::Unpacking), (PullPhase::Syncing, PullStage::Syncing)]
+    {
+        world.feed(Event::PullPhase(PullId(1), phase));
+        world.advance(10 * PULL_STALL_MS);
+        let status = world.status_of("a");
+        assert_eq!(status.reason, StatusReason::Pulling(Pull { image: "image:2".into(), stage }));
+        assert_eq!(status.pull.progress_at, None);
+    }
     assert_eq!(world.call_count("cancel"), 0);
     world.release_responses();
     assert_eq!(world.state("a"), State::RunningOk);

@@ -11,6 +11,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::time::Duration;
 
 use bargee::api::wire::{self, List, Workload};
+use bargee::domain::time::Millis;
+use bargee::domain::timing::Timing;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
@@ -19,6 +21,8 @@ use crate::support::engine::{Kind, shared, shared_of};
 use crate::support::manifest::Manifest;
 use crate::support::registry::{BYTES_BEFORE_DISCONNECT, LAYER_BYTES, Registry};
 use crate::support::within;
+
+const SHORT_STALL: Timing = Timing { pull_stall: Millis::seconds(60), ..Timing::DEFAULT };
 
 fn from_registry(name: &str, registry: &Registry, tag: &str) -> Manifest {
     Manifest::new(name, &["/busybox", "sleep", "100000"])
@@ -93,6 +97,7 @@ fn check_pull_failures(kind: Kind) {
     // Log at trace level, so that the check for leaked passwords also covers what libraries log
     // about their requests.
     agent.set_env("BARGEE_LOG_LEVEL", "trace");
+    agent.force_timing(SHORT_STALL);
     agent.start();
     agent.deploy(&[Manifest::service("other")]);
     let other = agent.until_running(&["other"]).remove(0);
@@ -154,7 +159,10 @@ fn check_pull_failures(kind: Kind) {
 /// Asserts that a slow pull succeeds as long as it makes progress, even if it takes longer than the
 /// stall timeout.
 fn check_slow_pull(kind: Kind) {
-    let agent = Agent::on(shared_of(kind));
+    let engine = shared_of(kind);
+    let mut agent = Agent::new(engine, &engine.url());
+    agent.force_timing(SHORT_STALL);
+    agent.start();
     let slow = Registry::start();
     // Address the slow registry as `localhost`, because containerd separates pulls by registry host
     // name but not by port, and other tests use 127.0.0.1.

@@ -297,7 +297,7 @@ fn rejections_of_the_old_version_during_the_pull_do_not_block_the_new_one() {
     world.faults.hanging_calls.push("pull");
     world.apply(&[&web_manifest(2)]);
     vanish(&mut world);
-    world.advance(9 * MINUTE);
+    world.advance(limits::PULL_STALL_MS - 1);
     world.release_responses();
     assert_eq!(running_image(&world), "image:2");
 }

@@ -211,8 +211,8 @@ fn rolls_back_when_port_conflict_appears_only_at_start() {
     );
 }
 
-/// The agent cancels an update's image pull after 60 s without progress, and allows more time on
-/// later attempts. The delay before retrying the update is counted from the cancellation.
+/// The agent cancels an update's image pull when it stalls. The delay before retrying the update is
+/// counted from the cancellation.
 #[test]
 fn stalled_update_pull_is_retried_without_downtime() {
     let mut world = stable_world(600_000, 1);
@@ -222,7 +222,7 @@ fn stalled_update_pull_is_retried_without_downtime() {
     let status = world.status_of("web");
     assert_eq!((status.runtime_state, running_image(&world)), (RuntimeState::Updating, "image:1"));
     for (attempts, minutes) in [5, 10, 20, 40, 60, 60].into_iter().enumerate() {
-        world.advance(limits::PULL_STALL_MS << attempts.min(2));
+        world.advance(limits::PULL_STALL_MS);
         let status = world.status_of("web");
         let (delay, full_delay) = (status.next_attempt.unwrap().0 - world.now, minutes * MINUTE);
         assert!((full_delay * 8 / 10..=full_delay).contains(&delay), "{delay}");
@@ -238,7 +238,7 @@ fn stalled_update_pull_is_retried_without_downtime() {
     }
     assert_eq!((world.call_count("SIG"), world.call_count("create image:2")), (0, 7));
     world.faults.hanging_calls.clear();
-    world.advance(limits::PULL_STALL_MAX_MS + 60 * MINUTE + limits::MIN_STABLE_MS);
+    world.advance(limits::PULL_STALL_MS + 60 * MINUTE + limits::MIN_STABLE_MS);
     assert_eq!(
         (running_image(&world), &world.status_of("web").rollout.failed_update),
         ("image:2", &None)
