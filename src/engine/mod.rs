@@ -443,6 +443,7 @@ impl Engine {
     ///
     /// A progress report can have zero bytes. containerd does not say which image it is unpacking,
     /// so until this pull downloads something, the unpacking of any image is reported as progress.
+    /// A report that repeats a complete one means that the engine is only unpacking.
     ///
     /// # Errors
     /// `InvalidSpec` for a malformed reference, `Pull` if the engine's message identifies the

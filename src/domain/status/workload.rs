@@ -303,6 +303,13 @@ pub struct PullProgress {
     pub total_bytes: u64,
 }
 
+impl PullProgress {
+    /// Returns true if there are known layers, and all of them have been downloaded.
+    pub fn is_complete(self) -> bool {
+        self.total_bytes > 0 && self.done_bytes >= self.total_bytes
+    }
+}
+
 /// The network traffic of image pulls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PullTraffic {

@@ -309,12 +309,12 @@ impl Layers {
     /// shows progress; lines about waiting or retrying do not.
     fn update(&mut self, line: &PullLine) -> bool {
         let has_capacity = self.by_id.len() < PULL_LAYERS;
-        let detail = line.progress_detail;
+        let (detail, totals_before) = (line.progress_detail, self.totals());
         match line.status.as_str() {
             "Pulling fs layer" if self.downloading.len() < PULL_LAYERS => {
                 self.downloading.insert(line.id.clone());
             }
-            "Download complete" => {
+            "Download complete" | "Already exists" | "Pull complete" => {
                 self.downloading.remove(&line.id);
             }
             _ => {}
@@ -343,7 +343,12 @@ impl Layers {
             _ => podman::is_copying(&line.stream),
         };
         self.downloaded_any |= progressed;
-        progressed
+        // A layer's size is unknown until its first bytes arrive. Repeating complete totals in the
+        // meantime would say that only unpacking remains.
+        let awaits_layer = !self.downloading.is_empty()
+            && totals_before.is_complete()
+            && self.totals() == totals_before;
+        progressed && !awaits_layer
     }
 
     fn totals(&self) -> PullProgress {
@@ -411,6 +416,12 @@ mod tests {
         assert_eq!(apply_line(&mut layers, &extracting), None);
         // If a layer's size is unknown, the bytes downloaded so far are used as its total.
         assert_eq!(apply_line(&mut layers, &line("d", 7, 0)), Some((112, 157)));
+
+        // The download is not over while a layer of unknown size has yet to begin.
+        assert_eq!(apply_line(&mut layers, &status("e", "Pulling fs layer")), None);
+        assert_eq!(apply_line(&mut layers, &line("b", 50, 50)), Some((157, 157)));
+        assert_eq!(apply_line(&mut layers, &status("b", "Pull complete")), None);
+        assert_eq!(apply_line(&mut layers, &status("e", "Download complete")), Some((157, 157)));
     }
 
     #[test]
