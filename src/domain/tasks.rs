@@ -9,7 +9,9 @@ use crate::domain::message::Message;
 use crate::domain::protocol::{Effect, Rejection};
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::state::Cx;
-use crate::domain::status::{PullProgress, State, Task, TaskAction, TaskState, WorkloadStatus};
+use crate::domain::status::{
+    PullPace, PullProgress, State, Task, TaskAction, TaskState, WorkloadStatus,
+};
 use crate::domain::workload::Workload;
 use crate::limits;
 
@@ -94,8 +96,17 @@ impl Tasks {
         self.last_id += 1;
         let (id, uid, key) = (TaskId(self.last_id), uid.cloned(), key.to_owned());
         let (state, message) = (TaskState::Pending, Message::default());
-        let task =
-            Task { id, action, uid, key, state, message, progress: None, pull_error_reason: None };
+        let task = Task {
+            id,
+            action,
+            uid,
+            key,
+            state,
+            message,
+            progress: None,
+            pace: None,
+            pull_error_reason: None,
+        };
         cx.out.emit(Effect::PublishTask(Arc::new(task.clone())));
         let open = OpenTask { task, failures: 0, target_count: 0, done_message: String::new() };
         self.open.insert(id, open);
@@ -103,9 +114,16 @@ impl Tasks {
     }
 
     /// Publishes the progress of a pull task.
-    pub fn publish_pull_progress(&mut self, cx: &mut Cx, id: TaskId, progress: PullProgress) {
+    pub fn publish_pull_progress(
+        &mut self,
+        cx: &mut Cx,
+        id: TaskId,
+        progress: PullProgress,
+        pace: Option<PullPace>,
+    ) {
         let Some(open) = self.open.get_mut(&id) else { return };
         (open.task.state, open.task.progress) = (TaskState::Running, Some(progress));
+        open.task.pace = pace;
         cx.out.emit(Effect::PublishTask(Arc::new(open.task.clone())));
     }
 

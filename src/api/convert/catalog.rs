@@ -48,7 +48,7 @@ fn item(status: &ItemStatus, workloads: &[Arc<WorkloadStatus>], now: Now) -> wir
     };
     match &status.state {
         ItemState::Pending | ItemState::Ready => {}
-        ItemState::Pulling(pull) => item.pull_progress = Some(progress(*pull, 0)),
+        ItemState::Pulling(pull) => item.pull_progress = Some(progress(*pull, 0, 0)),
         ItemState::Failed { error, retry_at } => {
             item.reason = reason(error.reason).to_owned();
             item.needs_fix = error.reason.needs_fix();

@@ -7,7 +7,7 @@ use crate::api::backend::StatusReader;
 use crate::api::backend::role::Role;
 use crate::api::convert::dependencies;
 use crate::api::convert::message::visible_text;
-use crate::api::convert::workload::progress;
+use crate::api::convert::workload::paced_progress;
 use crate::api::convert::workload::quiesce_message;
 use crate::api::wire;
 use crate::domain::ids::WorkloadKey;
@@ -33,7 +33,7 @@ pub fn task(backend: &dyn StatusReader, task: &Task, role: Role) -> wire::Task {
         key: task.key.clone(),
         state: task.state.into(),
         message: blocked_message.unwrap_or_else(|| visible_text(&task.message, role)),
-        pull_progress: task.progress.map(|pull| progress(pull, 0)),
+        pull_progress: task.progress.map(|pull| paced_progress(pull, task.pace, backend.now())),
         pull_error: task
             .pull_error_reason
             .map(|reason| reason.as_str().to_owned())

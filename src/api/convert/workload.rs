@@ -14,9 +14,9 @@ use crate::domain::ids::Source;
 use crate::domain::message::Message;
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::node::CONNECTING_MESSAGE;
-use crate::domain::status::{NodeStatus, PullProgress, RolloutPhase, WorkloadStatus};
+use crate::domain::status::{NodeStatus, PullPace, PullProgress, RolloutPhase, WorkloadStatus};
 use crate::domain::time::{BootInstant, Millis, Now};
-use crate::{limits, manifest};
+use crate::manifest;
 
 /// Inputs shared by all workloads in one API response.
 #[derive(Clone, Copy)]
@@ -94,7 +94,7 @@ pub fn workload(
         pull_progress: status
             .pull
             .progress
-            .map(|pull| progress(pull, stalled_ms(status, context.now))),
+            .map(|pull| paced_progress(pull, status.pull.pace, context.now)),
         pull_error: status
             .pull
             .error_reason
@@ -188,13 +188,6 @@ pub fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::Failed
     })
 }
 
-/// Returns the milliseconds since an image pull last made progress, or 0 if that is too short for
-/// the pull to count as stalled.
-fn stalled_ms(status: &WorkloadStatus, now: Now) -> u64 {
-    let stalled = status.pull.progress_at.map_or(0, |at| now.instant.0.saturating_sub(at.0));
-    if stalled < limits::PULL_STALL_NOTICE_MS { 0 } else { stalled }
-}
-
 /// Returns the milliseconds until the workload's next retry, or `None` if no retry is scheduled or
 /// its time has already passed.
 fn wait_ms(status: &WorkloadStatus, now: Now) -> Option<u64> {
@@ -226,6 +219,26 @@ pub fn matches_filter(status: &WorkloadStatus, filter: &Filter) -> bool {
     filter.matches(status.source.as_str(), application, status.state.parts().0)
 }
 
-pub(super) fn progress(pull: PullProgress, stalled_ms: u64) -> wire::PullProgress {
-    wire::PullProgress { done_bytes: pull.done_bytes, total_bytes: pull.total_bytes, stalled_ms }
+/// Converts the progress of a pull on this device.
+pub(super) fn paced_progress(
+    pull: PullProgress,
+    pace: Option<PullPace>,
+    now: Now,
+) -> wire::PullProgress {
+    let Some(pace) = pace else { return progress(pull, 0, 0) };
+    progress(pull, pace.bytes_per_second, pace.stalled_ms(now.instant))
+}
+
+/// Converts the progress of a pull, and estimates the time left. 0 means unknown or not stalled.
+pub(super) fn progress(
+    pull: PullProgress,
+    bytes_per_second: u64,
+    stalled_ms: u64,
+) -> wire::PullProgress {
+    let PullProgress { done_bytes, total_bytes } = pull;
+    let bytes_per_second = if stalled_ms == 0 { bytes_per_second } else { 0 };
+    let remaining_bytes = total_bytes.saturating_sub(done_bytes);
+    let remaining_ms =
+        remaining_bytes.saturating_mul(1_000).checked_div(bytes_per_second).unwrap_or(0);
+    wire::PullProgress { done_bytes, total_bytes, bytes_per_second, remaining_ms, stalled_ms }
 }

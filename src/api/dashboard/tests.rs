@@ -6,7 +6,7 @@ use super::cluster_workloads::{self, InstanceTally};
 use super::frame::Viewer;
 use super::listing::{Entry, Listing};
 use super::workload::WorkloadPage;
-use super::{graph, nodes, rollouts, workload};
+use super::{graph, nodes, rollouts, workload, workloads};
 use crate::api::backend::role::Role;
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire::{
@@ -48,6 +48,16 @@ fn markup_in_data_and_in_the_search_is_escaped() {
         nodes::list([node].into_iter(), &[condition], &query),
     ] {
         assert!(page.0.contains("&lt;script&gt;") && !page.0.contains("<script"), "{}", page.0);
+    }
+}
+
+#[test]
+fn list_and_page_show_the_progress_of_a_pull() {
+    let mut page = workload_page();
+    let pull = json!({"doneBytes": 1, "totalBytes": 9, "bytesPerSecond": 2, "remainingMs": 4_000});
+    page.workload.pull_progress = serde_json::from_value(pull).unwrap();
+    for html in [workloads::status_cell(&page.workload), workload::render(&page, ADMIN)] {
+        assert!(html.0.contains("1 B of 9 B pulled, 2 B/s, 4s left"), "{}", html.0);
     }
 }
 

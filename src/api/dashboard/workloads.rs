@@ -82,6 +82,10 @@ fn row(workload: &Workload, history: &UsageHistory, viewer: Viewer) -> Markup {
 /// Renders a table cell with a workload's status and the reason for it.
 pub(super) fn status_cell(workload: &Workload) -> Markup {
     html! {
-        td.wide { (status_badge(&workload.summary())) small { (message(&workload.status_message())) } }
+        td.wide {
+            (status_badge(&workload.summary()))
+            small { (message(&workload.status_message())) }
+            @if let Some(pull) = workload.pull_progress { small { (pull.describe()) } }
+        }
     }
 }

@@ -196,7 +196,7 @@ impl Workload {
 }
 
 impl PullProgress {
-    /// Describes an image pull, such as `1.5 MiB of 4.0 MiB pulled`.
+    /// Describes an image pull, such as `1.5 MiB of 4.0 MiB pulled, 64.0 KiB/s, 40s left`.
     pub fn describe(self) -> String {
         let done = human::bytes(self.done_bytes);
         let amount = match (self.done_bytes, self.total_bytes) {
@@ -204,9 +204,16 @@ impl PullProgress {
             (_, 0) => format!("{done} pulled"),
             (_, total) => format!("{done} of {} pulled", human::bytes(total)),
         };
-        match self.stalled_ms {
-            0 => amount,
-            stalled_ms => format!("{amount}, stalled for {}", human::duration(stalled_ms)),
+        let rate = human::bytes(self.bytes_per_second);
+        match self {
+            Self { stalled_ms: ms @ 1.., .. } => {
+                format!("{amount}, stalled for {}", human::duration(ms))
+            }
+            Self { bytes_per_second: 0, .. } => amount,
+            Self { remaining_ms: 0, .. } => format!("{amount}, {rate}/s"),
+            Self { remaining_ms: ms, .. } => {
+                format!("{amount}, {rate}/s, {} left", human::duration(ms))
+            }
         }
     }
 }

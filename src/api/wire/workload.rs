@@ -295,6 +295,13 @@ pub struct PullProgress {
     pub done_bytes: u64,
     /// Total bytes that the image pull has to download, or 0 if not known yet.
     pub total_bytes: u64,
+    /// The download rate in the last 10 to 20 seconds. Omitted if it is not known yet, if the pull
+    /// is stalled, and after the download.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub bytes_per_second: u64,
+    /// Milliseconds until `totalBytes` is reached at that rate. Omitted without a rate or a total.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub remaining_ms: u64,
     /// Milliseconds since the image pull last made progress. Omitted unless the pull appears to be
     /// stalled.
     #[serde(skip_serializing_if = "is_zero")]

@@ -224,7 +224,8 @@ fn message(workload: &Workload) -> String {
         _ if is_retrying(workload) => format!("last error: {}", workload.error_text()),
         _ => String::new(),
     };
-    text::join_nonempty(&[&workload.status_message(), &pull, &failure], "; ")
+    // The progress comes first, because a narrow terminal cuts off the end.
+    text::join_nonempty(&[&pull, &workload.status_message(), &failure], "; ")
 }
 
 /// Returns true if the agent is currently retrying a failed workload. The workload's status message

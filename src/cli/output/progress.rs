@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn pull_description_shows_amount_and_stall() {
         let describe = |done_bytes, total_bytes, stalled_ms| {
-            PullProgress { done_bytes, total_bytes, stalled_ms }.describe()
+            PullProgress { done_bytes, total_bytes, stalled_ms, ..Default::default() }.describe()
         };
         assert_eq!(describe(0, 0, 0), "no data received yet");
         assert_eq!(describe(0, 0, 25_000), "no data received yet, stalled for 25s");

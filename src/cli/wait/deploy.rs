@@ -20,7 +20,7 @@ use crate::limits;
 
 /// Waits until every applied workload is ready or has failed, or until `timeout` has passed since
 /// `start_ms`. Without a `timeout`, the default one starts over while an update is within a longer
-/// period that its manifest allows.
+/// period that its manifest allows, or while its download makes progress.
 pub(crate) fn wait_for_rollouts(
     cx: &mut Context,
     applied: &[AppliedWorkload],
@@ -34,7 +34,7 @@ pub(crate) fn wait_for_rollouts(
     let mut watches: Vec<_> =
         applied.iter().map(|item| RolloutWatch::new(item, wait_for)).collect();
     let mut display = LiveDisplay::new(cx.io);
-    let mut printed = BTreeMap::new();
+    let (mut printed, mut next_pull_line_ms) = (BTreeMap::new(), 0);
     loop {
         let fetched = fetch(cx, scope, &watches);
         let now_ms = cx.io.clock.now_ms();
@@ -69,6 +69,9 @@ pub(crate) fn wait_for_rollouts(
             Some(display) => display.draw(&rows(&watches)),
             None => print_changes(cx.io, &watches, &mut printed),
         }
+        if display.is_none() && now_ms >= next_pull_line_ms && print_pulls(cx.io, &watches) {
+            next_pull_line_ms = now_ms + limits::PROGRESS_LINE_INTERVAL_MS;
+        }
         cx.io.clock.sleep_ms(limits::DEPLOY_POLL_MS);
     }
     drop(display);
@@ -76,11 +79,24 @@ pub(crate) fn wait_for_rollouts(
     report_failures(cx, scope, &watches)
 }
 
-/// Returns true if the agent is verifying the workload's update, and has said when that will end.
+/// Returns true if the workload's image is arriving, or if the agent is verifying its update and
+/// has said when that will end.
 fn has_more_time(workload: &Workload) -> bool {
-    workload.reason == Reason::VerifyingRollout
-        && workload.next_attempt_at > 0
-        && !workload.engine_unreachable
+    let is_downloading = workload.pull_progress.is_some_and(|pull| pull.bytes_per_second > 0);
+    let is_verifying = workload.reason == Reason::VerifyingRollout && workload.next_attempt_at > 0;
+    (is_downloading || is_verifying) && !workload.engine_unreachable
+}
+
+/// Prints a line for each download that has a rate or is stalled. Returns true if there is one.
+fn print_pulls(io: &mut Io, watches: &[RolloutWatch]) -> bool {
+    let mut has_printed = false;
+    for watch in watches.iter().filter(|watch| !watch.is_finished()) {
+        if let Some(pull) = watch.pull.filter(|it| it.bytes_per_second > 0 || it.stalled_ms > 0) {
+            io.note(&format!("{}: {}", watch.name(), pull.describe()));
+            has_printed = true;
+        }
+    }
+    has_printed
 }
 
 /// Fetches, in one API request, the status of the workloads that `deploy --wait` is still waiting
@@ -159,7 +175,12 @@ fn rows(watches: &[RolloutWatch]) -> Vec<Row> {
 pub(super) fn waiting_rows(watches: &[RolloutWatch]) -> impl Iterator<Item = Row> {
     watches.iter().filter_map(|watch| {
         let WaitState::Waiting { stage, detail } = watch.state() else { return None };
-        let text = format!("{}: {}", watch.name(), join_nonempty(&[stage, detail], ", "));
+        // The progress of a pull comes first, because a narrow terminal cuts off the end.
+        let text = match watch.pull {
+            Some(pull) => join_nonempty(&[&pull.describe(), stage], "; "),
+            None => join_nonempty(&[stage, detail], ", "),
+        };
+        let text = format!("{}: {text}", watch.name());
         Some(Row { text, bar: watch.pull.map(Into::into) })
     })
 }

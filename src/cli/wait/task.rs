@@ -87,7 +87,10 @@ pub(crate) fn wait_for_end_of_pull(
             _ => return Ok(task),
         }
         let state = task.pull_progress.map_or_else(|| "queued".to_owned(), PullProgress::describe);
-        let row = Row { text: format!("{key}: {state}"), bar: task.pull_progress.map(Into::into) };
+        // A narrow terminal cuts off the end of the line.
+        let is_live = cx.io.stderr_is_terminal;
+        let text = if is_live { format!("{state}; {key}") } else { format!("{key}: {state}") };
+        let row = Row { text, bar: task.pull_progress.map(Into::into) };
         progress.update(row, cx.io.stderr);
         back_off(cx, &mut delay_ms);
     }

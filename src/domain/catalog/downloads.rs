@@ -262,7 +262,7 @@ impl Catalog {
         let timeout_at = cx.deadline_in(limits::ITEM_PULL_TIMEOUT_MS);
         download.phase = Phase::Running { id, timeout_at, progress, next_progress_at: cx.now() };
         if let Some(task) = download.task {
-            tasks.publish_pull_progress(cx, task, progress);
+            tasks.publish_pull_progress(cx, task, progress, None);
         }
         if download.failures == 0 {
             cx.out.info(format!("pulling {key} from {}/{}", registry.host, spec.repo));
@@ -288,7 +288,7 @@ impl Catalog {
             *next_progress_at = cx.deadline_in(limits::ITEM_PROGRESS_INTERVAL_MS);
             self.is_status_stale = true;
             if let Some(task) = download.task {
-                tasks.publish_pull_progress(cx, task, reported);
+                tasks.publish_pull_progress(cx, task, reported, None);
             }
         }
     }

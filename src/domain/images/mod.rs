@@ -21,6 +21,7 @@ mod gc;
 pub(crate) mod origins;
 pub(crate) mod pull_journal;
 mod pulls;
+mod rate;
 mod registries;
 
 /// The image pulls in progress, the configured registries, and the images that bargee pulled.

@@ -4,9 +4,9 @@
 //! call returns, but no longer against the limit per registry.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 
 use super::ImageManager;
+use super::rate::RateEstimate;
 use crate::domain::ids::{PullId, TaskId, Uid};
 use crate::domain::persistence::CommitKind;
 use crate::domain::protocol::{Effect, Outcome, Rejection, Response};
@@ -14,7 +14,7 @@ use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::Image;
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::state::{Cx, Outbox};
-use crate::domain::status::{PullProgress, PullTraffic, TaskAction, TaskState};
+use crate::domain::status::{PullPace, PullProgress, PullTraffic, TaskAction, TaskState};
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Timing;
@@ -53,6 +53,7 @@ struct Pull {
     progress: PullProgress,
     /// When the pull started or last made progress.
     last_progress_at: BootInstant,
+    rate: RateEstimate,
     space: SpaceRetry,
 }
 
@@ -66,6 +67,13 @@ enum SpaceRetry {
 }
 
 impl Pull {
+    fn pace(&self) -> Option<PullPace> {
+        (self.phase == PullPhase::Downloading).then(|| PullPace {
+            progress_at: self.last_progress_at,
+            bytes_per_second: self.rate.bytes_per_second(),
+        })
+    }
+
     fn awaits_gc(&self) -> bool {
         matches!(self.space, SpaceRetry::AwaitsGc(_))
     }
@@ -86,6 +94,7 @@ impl Pulls {
             phase: PullPhase::Queued,
             progress: PullProgress::default(),
             last_progress_at: BootInstant(0),
+            rate: RateEstimate::default(),
             space: SpaceRetry::Available,
         });
         pull.waiters.insert(waiter.clone());
@@ -160,11 +169,9 @@ impl ImageManager {
     }
 
     /// Returns the progress of the pull that workload `uid` is waiting for and, while it is
-    /// downloading, the time of its last progress.
-    pub fn pull_progress(&self, uid: &Uid) -> Option<(PullProgress, Option<BootInstant>)> {
-        let pull = self.pulls.of(uid)?;
-        let is_downloading = pull.phase == PullPhase::Downloading;
-        Some((pull.progress, is_downloading.then_some(pull.last_progress_at)))
+    /// downloading, its pace.
+    pub fn pull_progress(&self, uid: &Uid) -> Option<(PullProgress, Option<PullPace>)> {
+        self.pulls.of(uid).map(|pull| (pull.progress, pull.pace()))
     }
 
     /// Makes the workload wait for its image. There is only one pull per image, so it joins a pull
@@ -262,9 +269,12 @@ impl ImageManager {
     pub fn set_phase(&mut self, cx: &mut Cx, tasks: &mut Tasks, id: PullId, phase: PullPhase) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
         (pull.phase, pull.last_progress_at) = (phase, cx.now());
+        pull.rate = RateEstimate::default();
         for waiter in &pull.waiters {
             match waiter {
-                Waiter::Task(task) => tasks.publish_pull_progress(cx, *task, pull.progress),
+                Waiter::Task(task) => {
+                    tasks.publish_pull_progress(cx, *task, pull.progress, pull.pace())
+                }
                 Waiter::Workload(uid) => {
                     cx.update_and_mark(uid, |workload, _| workload.on_pull_advanced(phase))
                 }
@@ -275,13 +285,12 @@ impl ImageManager {
     /// Records the progress of a download, which also restarts its stall timeout.
     pub fn on_progress(&mut self, cx: &mut Cx, tasks: &mut Tasks, id: PullId, new: PullProgress) {
         let Some(pull) = self.pulls.all.get_mut(&id) else { return };
-        pull.last_progress_at = cx.now();
-        let has_changed = mem::replace(&mut pull.progress, new) != new;
+        (pull.progress, pull.last_progress_at) = (new, cx.now());
+        pull.rate.record(cx.now(), new.done_bytes);
         let has_layers = new.total_bytes > 0 || cx.env.capabilities.pulls_without_sizes;
         for waiter in &pull.waiters {
             match waiter {
-                Waiter::Task(task) if has_changed => tasks.publish_pull_progress(cx, *task, new),
-                Waiter::Task(_) => {}
+                Waiter::Task(task) => tasks.publish_pull_progress(cx, *task, new, pull.pace()),
                 Waiter::Workload(uid) if has_layers => cx.update_and_mark(uid, |workload, _| {
                     workload.on_image_available();
                 }),

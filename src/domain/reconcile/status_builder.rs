@@ -9,7 +9,7 @@ use crate::domain::record::{Desired, Exit, Retry, Run, WorkloadRecord};
 use crate::domain::runtime::{ContainerState, EngineErrorKind, HealthResult, Observation};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{
-    Blocker, ContainerStatus, FailureStatus, Pull, PullProgress, PullStage, PullStatus,
+    Blocker, ContainerStatus, FailureStatus, Pull, PullPace, PullProgress, PullStage, PullStatus,
     RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause, UpdateStep,
     WaitStatus, WorkloadStatus,
 };
@@ -40,12 +40,11 @@ fn kept_images(record: &WorkloadRecord) -> Vec<String> {
 }
 
 /// Builds the published status of a workload. `pull` is the progress of the image pull that it is
-/// waiting for, and when that pull last made progress. The caller adds `instance`, which depends
-/// on other workloads.
+/// waiting for, and its pace. The caller adds `instance`, which depends on other workloads.
 pub fn build_status(
     workload: &Workload,
     context: Context,
-    pull: Option<(PullProgress, Option<BootInstant>)>,
+    pull: Option<(PullProgress, Option<PullPace>)>,
 ) -> WorkloadStatus {
     let summary = match workload.record().desired {
         // If the container engine was replaced, a finished job keeps showing its final state
@@ -81,7 +80,7 @@ pub fn build_status(
         container: container_status(workload, context),
         pull: PullStatus {
             progress: pull.filter(|_| is_downloading(workload)).map(|pull| pull.0),
-            progress_at: pull.and_then(|(_, moved_at)| moved_at).filter(|_| workload.is_pulling()),
+            pace: pull.and_then(|(_, pace)| pace).filter(|_| workload.is_pulling()),
             failed: workload.pull().failed && is_failing(workload),
             error_reason: workload.pull().error_reason.filter(|_| is_failing(workload)),
         },

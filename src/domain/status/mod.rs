@@ -33,6 +33,6 @@ pub use state::{Reason, RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};
 pub use workload::{
-    ContainerStatus, FailureStatus, PreviousRun, PullProgress, PullStatus, PullTraffic,
+    ContainerStatus, FailureStatus, PreviousRun, PullPace, PullProgress, PullStatus, PullTraffic,
     RejectedResize, RolloutPhase, RolloutStatus, WaitStatus, WorkloadStatus,
 };

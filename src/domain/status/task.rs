@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::domain::ids::{TaskId, Uid};
 use crate::domain::message::Message;
 use crate::domain::runtime::PullErrorReason;
-use crate::domain::status::workload::PullProgress;
+use crate::domain::status::workload::{PullPace, PullProgress};
 use crate::util::text::display_as_serialized;
 
 /// A workload action or image pull that was accepted and runs in the background.
@@ -26,6 +26,8 @@ pub struct Task {
     pub message: Message,
     /// Progress of the task's image pull.
     pub progress: Option<PullProgress>,
+    /// How fast the image is being downloaded. `None` in the other phases of a pull.
+    pub pace: Option<PullPace>,
     /// Why the task's image pull failed, if the reason is known.
     pub pull_error_reason: Option<PullErrorReason>,
 }

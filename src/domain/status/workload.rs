@@ -151,8 +151,8 @@ impl ContainerStatus {
 pub struct PullStatus {
     /// Progress of the image pull that the workload is waiting for.
     pub progress: Option<PullProgress>,
-    /// When the image pull last made progress. `None` if the engine is not pulling at the moment.
-    pub progress_at: Option<BootInstant>,
+    /// How fast the image is being downloaded. `None` in the other phases of a pull.
+    pub pace: Option<PullPace>,
     /// True while the workload's current error is a failed image pull.
     pub failed: bool,
     /// Why the last image pull failed, for as long as that is the workload's current error.
@@ -307,6 +307,23 @@ impl PullProgress {
     /// Returns true if there are known layers, and all of them have been downloaded.
     pub fn is_complete(self) -> bool {
         self.total_bytes > 0 && self.done_bytes >= self.total_bytes
+    }
+}
+
+/// How fast a download is going.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PullPace {
+    /// When the download started or last made progress.
+    pub progress_at: BootInstant,
+    /// The recent download rate, or 0 if it is not known yet.
+    pub bytes_per_second: u64,
+}
+
+impl PullPace {
+    /// Returns the milliseconds since the last progress, or 0 if that is too short for a stall.
+    pub fn stalled_ms(self, now: BootInstant) -> u64 {
+        let silent_ms = now.0.saturating_sub(self.progress_at.0);
+        if silent_ms < limits::PULL_STALL_NOTICE_MS { 0 } else { silent_ms }
     }
 }
 

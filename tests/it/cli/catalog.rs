@@ -107,6 +107,7 @@ fn pull_rm_and_prune_reach_the_agent() {
         state: TaskState::Done,
         message: "model/mini was pulled".into(),
         progress: None,
+        pace: None,
         pull_error_reason: None,
     };
     server.fake.set(|state| state.inventory.pull_polls = [done].into());

@@ -6,15 +6,16 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use crate::support::fake_backend::{downloading, modified};
+use crate::support::fake_backend::{NOW, downloading, modified};
 use bargee::api::backend::BackendError;
 use bargee::domain::ids::{DnsLabel, Uid, WorkloadKey};
 use bargee::domain::protocol::{Applied, Change};
 use bargee::domain::runtime::PullErrorReason;
 use bargee::domain::spec::ValidationError;
 use bargee::domain::status::{
-    PullProgress, RolloutPhase, RuntimeState, State, StatusReason, WorkloadStatus,
+    PullPace, PullProgress, RolloutPhase, RuntimeState, State, StatusReason, WorkloadStatus,
 };
+use bargee::domain::time::Millis;
 use bargee::limits;
 use insta::assert_snapshot;
 
@@ -220,7 +221,7 @@ fn wait_draws_a_progress_bar_on_a_terminal() {
     command.env("TERM", "xterm").arg("--socket").arg(&server.socket);
     let mut pty = Pty::run(command.args(["deploy", "-f", "/dev/null", "--wait"]));
     pty.until("0 of 1 done");
-    pty.until("[==========>         ] shop/web: PullingImage: pulling nginx:1.27, 2.0 MiB of");
+    pty.until("[==========>         ] shop/web: 2.0 MiB of 4.0 MiB pulled; PullingImage: pull");
     let succeeded = WorkloadStatus { state: State::SucceededOk, ..running() };
     server.fake.set(|state| state.views = vec![Arc::new(succeeded)]);
     pty.until("\x1b[2Kshop/web: succeeded");
@@ -280,6 +281,22 @@ fn default_timeout_covers_a_slow_pull_and_the_verification() {
         60_000..90_000 => verifying(),
         _ => running(),
     }));
+}
+
+#[test]
+fn wait_prints_a_download_and_outlasts_the_default_timeout_while_it_progresses() {
+    let transcript = deploy_web("deploy -f - --wait", |now| match now {
+        0..130_000 => modified(pulling(3 << 20), |status| {
+            let pace =
+                PullPace { progress_at: NOW.instant + Millis(now), bytes_per_second: 32 << 10 };
+            status.pull.pace = Some(pace);
+        }),
+        _ => running(),
+    });
+    let line = "shop/web: 3.0 MiB of 4.0 MiB pulled, 32.0 KiB/s, 32s left\n";
+    // One line about every five seconds.
+    assert!((20..=26).contains(&transcript.matches(line).count()), "{transcript}");
+    assert!(transcript.contains("shop/web: ready"), "{transcript}");
 }
 
 #[test]

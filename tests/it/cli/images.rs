@@ -99,6 +99,7 @@ fn pull_task(state: TaskState, message: &str) -> Task {
         state,
         message: message.into(),
         progress: None,
+        pace: None,
         pull_error_reason: None,
     }
 }

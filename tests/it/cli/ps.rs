@@ -6,7 +6,7 @@ use bargee::domain::ids::Source;
 use bargee::domain::record::Desired;
 use bargee::domain::runtime::Health;
 use bargee::domain::status::{
-    Blocker, PullProgress, RuntimeState, State, StatusReason, WorkloadStatus,
+    Blocker, PullPace, PullProgress, RuntimeState, State, StatusReason, WorkloadStatus,
 };
 use bargee::domain::time::{BootInstant, Millis};
 use bargee::limits;
@@ -25,7 +25,8 @@ fn agent() -> TestServer {
         status.runtime_state = RuntimeState::Pulling;
         status.reason = downloading(1);
         status.pull.progress = Some(PullProgress { done_bytes: 1_536 << 10, total_bytes: 4 << 20 });
-        status.pull.progress_at = Some(BootInstant(NOW.instant.0 - 25_000));
+        let progress_at = BootInstant(NOW.instant.0 - 25_000);
+        status.pull.pace = Some(PullPace { progress_at, bytes_per_second: 1_024 });
         status.desired = Desired::Running;
         status.failures.restart_count = 4;
     });

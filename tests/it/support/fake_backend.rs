@@ -325,6 +325,7 @@ impl StatusReader for FakeBackend {
             state,
             message,
             progress,
+            pace: None,
             pull_error_reason: trouble,
         }))
     }

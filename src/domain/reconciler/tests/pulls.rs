@@ -4,7 +4,7 @@
 use super::*;
 
 use crate::domain::runtime::PullErrorReason;
-use crate::domain::status::PullProgress;
+use crate::domain::status::{PullPace, PullProgress};
 use crate::domain::workload::PullPhase;
 use crate::limits::PULL_STALL_MS;
 
@@ -222,7 +222,7 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     let (status, now) = (world.status_of("a"), BootInstant(world.now));
     let stage = PullStage::Downloading { attempt: 2, last_failure: Some(PullErrorReason::Stalled) };
     assert_eq!(status.reason, StatusReason::Pulling(Pull { image: "r1:5000/a".into(), stage }));
-    assert_eq!(status.pull.progress_at, Some(now));
+    assert_eq!(status.pull.pace, Some(PullPace { progress_at: now, bytes_per_second: 0 }));
     world.release_responses();
     assert_eq!((world.running_count(), world.status_of("a").failures.restart_count), (2, 0));
     assert_eq!(world.status_of("a").pull.error_reason, None);
@@ -252,7 +252,7 @@ fn slow_unpacking_or_disk_sync_is_not_a_stall() {
         world.advance(10 * PULL_STALL_MS);
         let status = world.status_of("a");
         assert_eq!(status.reason, StatusReason::Pulling(Pull { image: "image:2".into(), stage }));
-        assert_eq!(status.pull.progress_at, None);
+        assert_eq!(status.pull.pace, None);
     }
     assert_eq!(world.call_count("cancel"), 0);
     world.release_responses();
