@@ -14,7 +14,7 @@ use super::database::{get_meta, put_meta, text};
 use crate::domain::ids::{BootId, ContainerId, Uid};
 use crate::domain::message::Message;
 use crate::domain::runtime::Health;
-use crate::domain::status::{State, Transition, TransitionReason};
+use crate::domain::status::{PullTraffic, State, Transition, TransitionReason};
 use crate::domain::time::BootInstant;
 use crate::limits::{TRANSITION_BLOCK, TRANSITIONS_KEPT, TRANSITIONS_SPARE};
 use crate::store::rows::meta::Meta;
@@ -186,10 +186,14 @@ struct Row {
     health: String,
     info: String,
     container: String,
+    /// The bytes that a pull downloaded and saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    traffic: Option<(u64, u64)>,
 }
 
 impl Row {
     fn from_transition(transition: &Transition) -> Self {
+        let PullTraffic { downloaded_bytes, saved_bytes } = transition.traffic;
         Self {
             at: transition.at_ms,
             tick: transition.at.0,
@@ -203,11 +207,13 @@ impl Row {
             health: transition.health.map(Health::as_str).unwrap_or_default().to_owned(),
             info: transition.message.full().to_owned(),
             container: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
+            traffic: Some((downloaded_bytes, saved_bytes)).filter(|bytes| *bytes != (0, 0)),
         }
     }
 
     fn into_transition(self) -> Option<Transition> {
         let state = |text: &str| State::ALL.into_iter().find(|state| state.text() == text);
+        let (downloaded_bytes, saved_bytes) = self.traffic.unwrap_or_default();
         Some(Transition {
             at_ms: self.at,
             at: BootInstant(self.tick),
@@ -221,6 +227,7 @@ impl Row {
             health: Health::parse(&self.health),
             message: Message::from_stored(self.info),
             container: Some(self.container).filter(|id| !id.is_empty()).map(ContainerId::new),
+            traffic: PullTraffic { downloaded_bytes, saved_bytes },
         })
     }
 }
@@ -240,5 +247,10 @@ mod tests {
         assert_eq!(transition.reason, TransitionReason::SpecChanged);
         assert_eq!(transition.message.redacted(), "unhealthy: exitCode=1");
         assert_eq!(serde_json::to_value(Row::from_transition(&transition)).unwrap(), stored);
+
+        let traffic = PullTraffic { downloaded_bytes: 1, saved_bytes: 2 };
+        let row = serde_json::to_value(Row::from_transition(&Transition { traffic, ..transition }));
+        let read = Row::deserialize(row.unwrap()).unwrap().into_transition().unwrap();
+        assert_eq!(read.traffic, traffic);
     }
 }

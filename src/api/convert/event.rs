@@ -21,6 +21,8 @@ pub fn transition(seq: u64, transition: &Transition, role: Role) -> wire::Transi
         health: transition.health.map(Into::into),
         message: visible_text(&transition.message, role),
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
+        downloaded_bytes: transition.traffic.downloaded_bytes,
+        saved_bytes: transition.traffic.saved_bytes,
         node: String::new(),
     }
 }

@@ -13,7 +13,9 @@ use crate::api::wire::ItemState;
 use crate::domain::alerts::DeliveryStatus;
 use crate::domain::runtime::Health;
 use crate::domain::spec::ItemKind;
-use crate::domain::status::{ConditionType, ControllerState, ItemStatus, WorkloadStatus};
+use crate::domain::status::{
+    ConditionType, ControllerState, ItemStatus, PullTraffic, WorkloadStatus,
+};
 use crate::os::process;
 use crate::util::feature::Feature;
 
@@ -83,12 +85,15 @@ fn node_metrics(backend: &dyn StatusReader, all: &[Arc<WorkloadStatus>]) -> Vec<
     let controller_up = controller.map(|to| f64::from(to.state == ControllerState::Connected));
     let has_disk_pressure = status.conditions.contains(ConditionType::DiskPressure);
     let is_ready = system::not_ready_reason(&status, None).is_none();
+    let PullTraffic { downloaded_bytes, saved_bytes } = status.pull_traffic;
     let float = |name, help, value| Family { name, help, values: Values::Node(value) };
     let integer = |name, help, value: u64| float(name, help, Some(value as f64));
     let histogram = |name, help, values| Family { name, help, values: Values::Durations(values) };
     vec![
         integer("deploys_total", "Workload generations applied.", counters.deploys),
         integer("deploys_in_flight", "Rollouts and one-off runs in progress.", deploying as u64),
+        integer("image_downloaded_bytes_total", "Bytes of images downloaded.", downloaded_bytes),
+        integer("image_saved_bytes_total", "Bytes saved by deltas and copied layers.", saved_bytes),
         integer("node_up", "1 if the agent is ready.", is_ready.into()),
         integer("node_disk_pressure", "1 if the disk is almost full.", has_disk_pressure.into()),
         integer("node_memory_capacity_bytes", "Reservable memory.", capacity.memory_bytes),

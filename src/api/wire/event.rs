@@ -1,5 +1,6 @@
 //! JSON types for the event stream.
 
+use super::common::is_zero;
 use super::enums::{Health, TransitionReason};
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +44,12 @@ pub struct Transition {
     /// ID of the container that the workload's state transition concerns, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub container_id: String,
+    /// Bytes that an image pull downloaded, in the event for the end of that pull.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub downloaded_bytes: u64,
+    /// Bytes that this pull did not download, because of deltas and layers copied on the device.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub saved_bytes: u64,
     /// The node of the instance that changed state. Set only in the events of a cluster.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub node: String,

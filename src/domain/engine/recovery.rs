@@ -4,18 +4,15 @@
 use std::collections::BTreeSet;
 
 use crate::domain::ids::Uid;
-use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
 use crate::domain::reconcile::decision::{self, Decision};
 use crate::domain::runtime::{ContainerDetails, EngineError, EngineErrorKind};
 use crate::domain::state::Cx;
-use crate::domain::status::{Blocker, ConditionType, Transition, TransitionReason};
+use crate::domain::status::{Blocker, ConditionType};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::{InFlightKind, Slot, Workload};
-use crate::limits::{
-    ENGINE_RECOVERY_RESULT_WAIT_MS, ENGINE_RESTART_WAIT_MS, TRANSITION_INFO_BYTES,
-};
+use crate::limits::{ENGINE_RECOVERY_RESULT_WAIT_MS, ENGINE_RESTART_WAIT_MS};
 
 /// Limits how often the command that restarts the engine may run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -211,7 +208,7 @@ impl EngineRecovery {
             Err(error) => format!("engineRecovery.command failed: {error}"),
         };
         for uid in self.running_for.take().unwrap_or_default() {
-            emit_event(cx, &uid, &text);
+            cx.emit_event(&uid, &text, None);
             if result.is_ok() {
                 cx.update_and_mark(&uid, |workload, _| workload.on_engine_restarted());
             }
@@ -229,23 +226,4 @@ impl EngineRecovery {
         });
         if result.is_ok() { cx.out.info(text) } else { cx.out.warn(text) }
     }
-}
-
-/// Adds an event to a workload's history that leaves its state unchanged.
-fn emit_event(cx: &mut Cx, uid: &Uid, text: &str) {
-    let Some(status) = cx.workloads.get(uid).and_then(Workload::status) else { return };
-    cx.out.emit(Effect::Transition(Transition {
-        at_ms: cx.env.now.wall_ms,
-        at: cx.env.now.instant,
-        boot: cx.env.boot.clone(),
-        reason: TransitionReason::Engine,
-        uid: uid.clone(),
-        key: status.manifest.key.to_string(),
-        generation: status.generation,
-        from: Some(status.state),
-        to: status.state,
-        health: status.health,
-        message: Message::from(text).truncated(TRANSITION_INFO_BYTES),
-        container: status.container.id.clone(),
-    }));
 }

@@ -56,6 +56,11 @@ impl ImageManager {
         self.managed.clone()
     }
 
+    /// Returns the traffic of all pulls since the agent started.
+    pub fn traffic(&self) -> PullTraffic {
+        self.traffic
+    }
+
     /// Replaces the set of images that bargee pulled and may prune, after the container engine has
     /// changed. On the new engine, the set contains only the images pulled to prepare the
     /// migration.

@@ -54,6 +54,7 @@ struct Pull {
     /// When the pull started or last made progress.
     last_progress_at: BootInstant,
     rate: RateEstimate,
+    traffic: PullTraffic,
     space: SpaceRetry,
 }
 
@@ -95,6 +96,7 @@ impl Pulls {
             progress: PullProgress::default(),
             last_progress_at: BootInstant(0),
             rate: RateEstimate::default(),
+            traffic: PullTraffic::default(),
             space: SpaceRetry::Available,
         });
         pull.waiters.insert(waiter.clone());
@@ -300,7 +302,8 @@ impl ImageManager {
     }
 
     /// Counts the traffic of an attempt to download, even if its pull was canceled.
-    pub fn on_traffic(&mut self, traffic: PullTraffic) {
+    pub fn on_traffic(&mut self, id: PullId, traffic: PullTraffic) {
+        self.pulls.all.entry(id).and_modify(|pull| pull.traffic.add(traffic));
         self.traffic.add(traffic);
     }
 
@@ -402,8 +405,21 @@ impl ImageManager {
             &pull.image,
             result.as_ref().copied().map_err(|error| error.kind),
         );
-        let outcome = if pull.is_new_image { "was pulled" } else { "is up to date" };
-        let message = format!("{} {outcome}", pull.image.name);
+        let outcome = match result {
+            Ok(()) if pull.is_new_image => "was pulled",
+            Ok(()) => "is up to date",
+            Err(_) => "was not pulled",
+        };
+        let mut message = format!("{} {outcome}", pull.image.name);
+        // A pull that only fetched a manifest and found nothing new is not worth an event.
+        if pull.traffic != PullTraffic::default() && (pull.is_new_image || result.is_err()) {
+            message = format!("{message} ({})", pull.traffic);
+            cx.out.info(message.clone());
+            // Only one workload gets the event, so that a sum over events counts each byte once.
+            if let Some(Waiter::Workload(uid)) = pull.waiters.last() {
+                cx.emit_event(uid, &message, Some(pull.traffic));
+            }
+        }
         for waiter in &pull.waiters {
             match (waiter, result) {
                 (Waiter::Task(task), Ok(())) => {

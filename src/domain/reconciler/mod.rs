@@ -259,7 +259,7 @@ impl Reconciler {
             Event::OperationDone(operation, result) => self.on_operation_done(operation, result),
             Event::PullProgress(pull, progress) => images.on_progress(cx, tasks, pull, progress),
             Event::PullPhase(pull, phase) => images.set_phase(cx, tasks, pull, phase),
-            Event::PullTraffic(pull, traffic) => images.on_traffic(traffic),
+            Event::PullTraffic(pull, traffic) => images.on_traffic(pull, traffic),
             Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
             Event::ImageUpToDate(pull, id) => images.on_image_resolved(cx, pull, id.as_str()),
             Event::ImageLoaded(id) => images.on_image_loaded(cx, id.as_str()),

@@ -8,7 +8,7 @@ use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
 use crate::domain::reconcile::status_builder;
 use crate::domain::status::{
-    ClusterNodeStatus, NodeStatus, State, Transition, TransitionReason, WorkloadStatus,
+    ClusterNodeStatus, NodeStatus, PullTraffic, State, Transition, TransitionReason, WorkloadStatus,
 };
 use crate::domain::workload::Workload;
 use crate::limits::TRANSITION_INFO_BYTES;
@@ -74,6 +74,7 @@ impl Reconciler {
             health: status.health.filter(|_| to != State::Removed),
             message: message.truncated(TRANSITION_INFO_BYTES),
             container: status.container.id.clone(),
+            traffic: PullTraffic::default(),
         }));
     }
 
@@ -86,6 +87,7 @@ impl Reconciler {
             quiesced: self.mode.quiesced().cloned(),
             registries: self.images.registry_statuses(),
             managed_images: self.images.managed(),
+            pull_traffic: self.images.traffic(),
             manifests: self.sources.directory.status(),
             cluster: ClusterNodeStatus {
                 is_starting: self.dependencies.remote.startup_deadline().is_some(),

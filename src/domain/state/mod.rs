@@ -5,10 +5,11 @@ use crate::domain::message::Message;
 use crate::domain::persistence::{CommitKind, Persistence};
 use crate::domain::protocol::{Effect, Write};
 use crate::domain::runtime::Capabilities;
-use crate::domain::status::ConditionType;
+use crate::domain::status::{ConditionType, PullTraffic, Transition, TransitionReason};
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::{Context, Timing};
 use crate::domain::workload::Workload;
+use crate::limits::TRANSITION_INFO_BYTES;
 
 mod change_log;
 mod outbox;
@@ -116,6 +117,26 @@ impl Cx {
             workload.mark_dirty();
             self.store.queue_flush(uid);
         }
+    }
+
+    /// Adds an event to a workload's history that leaves its state unchanged.
+    pub fn emit_event(&mut self, uid: &Uid, text: &str, traffic: Option<PullTraffic>) {
+        let Some(status) = self.workloads.get(uid).and_then(Workload::status) else { return };
+        self.out.emit(Effect::Transition(Transition {
+            at_ms: self.env.now.wall_ms,
+            at: self.env.now.instant,
+            boot: self.env.boot.clone(),
+            reason: TransitionReason::Engine,
+            uid: uid.clone(),
+            key: status.manifest.key.to_string(),
+            generation: status.generation,
+            from: Some(status.state),
+            to: status.state,
+            health: status.health,
+            message: Message::from(text).truncated(TRANSITION_INFO_BYTES),
+            container: status.container.id.clone(),
+            traffic: traffic.unwrap_or_default(),
+        }));
     }
 
     /// Sets a node condition or updates its message. Returns true if the condition is new.

@@ -11,6 +11,7 @@ use crate::domain::status::catalog::ItemStatus;
 use crate::domain::status::cluster::ClusterNodeStatus;
 use crate::domain::status::condition::Conditions;
 use crate::domain::status::managed::ManagedStatus;
+use crate::domain::status::workload::PullTraffic;
 use crate::domain::time::{BootInstant, Now};
 
 /// The status message while [`NodeStatus::is_connecting`] is true.
@@ -51,6 +52,8 @@ pub struct NodeStatus {
     pub registries: Vec<RegistryStatus>,
     /// The images that the agent pulled and has not removed.
     pub managed_images: Arc<ManagedImages>,
+    /// The traffic of all attempts to pull an image that have ended since the agent started.
+    pub pull_traffic: PullTraffic,
     /// The state of the manifests directory, or `None` if it does not exist.
     pub manifests: Option<Arc<ManifestDirStatus>>,
     /// The node's cluster connection and progress in applying assignments, if in a cluster.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::state::State;
-use super::workload::WorkloadStatus;
+use super::workload::{PullTraffic, WorkloadStatus};
 use crate::domain::ids::{BootId, ContainerId, Uid};
 use crate::domain::message::Message;
 use crate::domain::runtime::Health;
@@ -64,7 +64,7 @@ impl TransitionReason {
     }
 }
 
-/// A change of a workload's state or health, or a failed pull, as returned by `GET /v1/events`.
+/// A change of a workload's state or health, or the end of a pull, as returned by `GET /v1/events`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transition {
     /// When the transition happened, in Unix milliseconds.
@@ -92,4 +92,6 @@ pub struct Transition {
     pub message: Message,
     /// The container that the transition concerns, if any.
     pub container: Option<ContainerId>,
+    /// The traffic of the pull whose end this event reports. Zero in other events.
+    pub traffic: PullTraffic,
 }

@@ -1,5 +1,6 @@
 //! The published status of a workload, as read by the API.
 
+use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,7 @@ use crate::domain::status::reason::StatusReason;
 use crate::domain::status::state::{RuntimeState, State};
 use crate::domain::time::{BootInstant, Now};
 use crate::limits;
+use crate::util::human;
 
 /// The published status of one workload. Readers share it through an `Arc` instead of copying it.
 #[derive(Clone, PartialEq, Debug)]
@@ -341,5 +343,15 @@ impl PullTraffic {
     pub fn add(&mut self, other: Self) {
         self.downloaded_bytes = self.downloaded_bytes.saturating_add(other.downloaded_bytes);
         self.saved_bytes = self.saved_bytes.saturating_add(other.saved_bytes);
+    }
+}
+
+impl fmt::Display for PullTraffic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} downloaded", human::bytes(self.downloaded_bytes))?;
+        match self.saved_bytes {
+            0 => Ok(()),
+            saved => write!(f, ", {} saved", human::bytes(saved)),
+        }
     }
 }

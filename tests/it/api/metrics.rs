@@ -12,7 +12,8 @@ use crate::support::fake_backend::{FakeBackend, WEB, modified, serve, view};
 const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_code \
     workload_cpu_seconds_total workload_memory_bytes workload_health deploys_total \
     deploys_in_flight node_up node_memory_capacity_bytes node_memory_reserved_bytes \
-    workload_rolled_back node_disk_pressure \
+    workload_rolled_back node_disk_pressure image_downloaded_bytes_total \
+    image_saved_bytes_total \
     alerts_webhook_up alerts_queued alerts_sent_total alerts_dropped_total \
     node_cpu_capacity_cores node_cpu_reserved_cores journal_entries journal_replayed_total \
     journal_oldest_entry_age_seconds task_queue_length engine_up \

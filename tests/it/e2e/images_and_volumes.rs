@@ -33,7 +33,7 @@ fn prune_removes_only_unneeded_images_that_bargee_pulled() {
     // Pull one image outside bargee. Pruning must never remove it.
     agent.docker().post(&format!("/images/create?fromImage={}", image("4")), &json!(null));
     let output = agent.ok(&["image", "pull", &image("3")]);
-    assert_eq!(output, format!("{} was pulled\n", image("3")));
+    assert!(output.starts_with(&format!("{} was pulled", image("3"))), "{output}");
     assert_eq!(
         agent.ok(&["image", "pull", &image("4")]),
         format!("{} is up to date\n", image("4"))

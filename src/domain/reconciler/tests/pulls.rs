@@ -4,7 +4,7 @@
 use super::*;
 
 use crate::domain::runtime::PullErrorReason;
-use crate::domain::status::{PullPace, PullProgress};
+use crate::domain::status::{PullPace, PullProgress, PullTraffic};
 use crate::domain::workload::PullPhase;
 use crate::limits::PULL_STALL_MS;
 
@@ -226,6 +226,26 @@ fn stalled_pull_frees_its_slot_and_is_retried() {
     world.release_responses();
     assert_eq!((world.running_count(), world.status_of("a").failures.restart_count), (2, 0));
     assert_eq!(world.status_of("a").pull.error_reason, None);
+}
+
+#[test]
+fn traffic_is_in_one_event_per_pull_and_in_the_total_even_if_the_pull_is_canceled() {
+    let traffic = |downloaded_bytes, saved_bytes| PullTraffic { downloaded_bytes, saved_bytes };
+    let mut world = world_with_hanging_pulls();
+    apply_with_missing_image(&mut world, "a", "r1:5000/shared");
+    apply_with_missing_image(&mut world, "b", "r1:5000/shared");
+    apply_with_missing_image(&mut world, "c", "r2:5000/stalls");
+    world.feed(Event::PullTraffic(PullId(1), traffic(1, 0)));
+    world.feed(Event::PullTraffic(PullId(1), traffic(2, 40)));
+    world.feed(Event::ImagePulled(PullId(1), crate::domain::ids::ImageId::new("sha256:1")));
+    finish_oldest_pull(&mut world);
+    world.advance(PULL_STALL_MS);
+    assert_eq!(cancels(&world), ["2"]);
+    world.feed(Event::PullTraffic(PullId(2), traffic(500, 0)));
+
+    let events = world.transitions.iter().map(|event| event.traffic);
+    assert_eq!(events.filter(|it| *it != traffic(0, 0)).collect::<Vec<_>>(), [traffic(3, 40)]);
+    assert_eq!(world.status.pull_traffic, traffic(503, 40));
 }
 
 #[test]

@@ -138,6 +138,7 @@ pub fn transition(from: Option<State>, to: State, message: impl Into<Message>) -
         health: None,
         message: message.into(),
         container: None,
+        traffic: Default::default(),
     })
 }
 
