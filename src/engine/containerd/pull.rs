@@ -3,7 +3,7 @@
 use super::Containerd;
 use super::client::{Rpc, decode};
 use super::grpc::connection::TransportError;
-use super::pull_progress::ProgressTracker;
+use super::pull_progress::{ProgressTracker, stored_blobs};
 use super::wire::{containerd, cri};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::EngineResult;
@@ -34,6 +34,7 @@ impl Containerd {
             return Err(rpc.error(InvalidSpec, problem));
         }
         let before = self.client.image_status(image)?;
+        let blobs_before = stored_blobs(&self.client);
         let credentials = auth.and_then(|auth| auth.credentials.as_ref());
         let request = cri::PullImageRequest {
             image: Some(cri::ImageSpec { image: image.to_owned() }),
@@ -84,7 +85,9 @@ impl Containerd {
         if before.is_some_and(|before| before.id == after.id) {
             return Ok(false);
         }
-        on_progress(PullProgress { done_bytes: after.size, total_bytes: after.size });
+        let bytes = blobs_before.and_then(|before| progress.final_bytes(&self.client, &before));
+        let bytes = bytes.unwrap_or(after.size);
+        on_progress(PullProgress { done_bytes: bytes, total_bytes: bytes });
         Ok(true)
     }
 

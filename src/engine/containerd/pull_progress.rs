@@ -4,7 +4,7 @@
 //! containerd's content store. Labels identify the ingests of this image: before containerd fetches
 //! an image's layers, it labels the manifest with the source repository and the layer digests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::client::{Client, Rpc, decode};
 use super::wire::containerd;
@@ -74,6 +74,15 @@ impl ProgressTracker {
         })
     }
 
+    /// Returns the bytes that the finished pull downloaded, given the blobs that were stored
+    /// `before` it. Polling misses small blobs, and containerd may discard unpacked ones.
+    pub fn final_bytes(&self, client: &Client, before: &BTreeSet<String>) -> EngineResult<u64> {
+        let mut added = list_content(client, Some(&self.origin.label))?;
+        added.retain(|blob| self.origin.is_source_of(blob) && !before.contains(&blob.digest));
+        let bytes = added.iter().map(|blob| blob.size).fold(0, u64::saturating_add);
+        Ok(bytes.max(self.totals().total_bytes))
+    }
+
     /// Queries containerd and returns true if the image pull has made progress. A failed query
     /// counts as no progress.
     pub fn poll(&mut self, client: &Client) -> bool {
@@ -89,7 +98,7 @@ impl ProgressTracker {
         let containerd::ListStatusesResponse { statuses } = client.request(&rpc, &())?;
         let is_new = |ingest: &containerd::Ingest| !self.blobs.contains_key(&ingest.reference);
         let registry_content = match statuses.iter().any(is_new) {
-            true => list_content(client, &self.origin.label)?,
+            true => list_content(client, Some(&self.origin.label))?,
             false => Vec::new(),
         };
         // An earlier attempt to pull the image may have downloaded all layers, so that only
@@ -141,25 +150,33 @@ impl ProgressTracker {
 }
 
 impl Origin {
+    fn is_source_of(&self, content: &containerd::Content) -> bool {
+        let repositories = content.labels.get(&self.label);
+        repositories.is_some_and(|all| all.split(',').any(|name| name == self.repository))
+    }
+
     /// Returns true if an image manifest from the repository being pulled refers to the blob that
     /// containerd is downloading under the reference `ingest`. That reference ends with the blob's
     /// digest.
     fn owns_ingest(&self, ingest: &str, registry_content: &[containerd::Content]) -> bool {
-        let is_listed = |all: &String| all.split(',').any(|name| name == self.repository);
-        let is_from_repository =
-            |content: &&containerd::Content| content.labels.get(&self.label).is_some_and(is_listed);
-        let labels =
-            registry_content.iter().filter(is_from_repository).flat_map(|item| &item.labels);
+        let ours = registry_content.iter().filter(|content| self.is_source_of(content));
+        let labels = ours.flat_map(|content| &content.labels);
         let mut references =
             labels.filter(|(key, _)| key.starts_with("containerd.io/gc.ref.content"));
         references.any(|(_, digest)| ingest.ends_with(digest.as_str()))
     }
 }
 
-/// Lists all content in containerd's content store that has the given label.
-fn list_content(client: &Client, label: &str) -> EngineResult<Vec<containerd::Content>> {
+/// Returns the digests of all blobs in containerd's content store.
+pub(super) fn stored_blobs(client: &Client) -> EngineResult<BTreeSet<String>> {
+    Ok(list_content(client, None)?.into_iter().map(|content| content.digest).collect())
+}
+
+/// Lists the blobs in containerd's content store: those that have `label`, or else all.
+fn list_content(client: &Client, label: Option<&str>) -> EngineResult<Vec<containerd::Content>> {
     let rpc = Rpc::read("list content of", "an image", LIST_CONTENT);
-    let request = containerd::FilterRequest { filters: vec![format!("labels.\"{label}\"")] };
+    let filters = label.iter().map(|label| format!("labels.\"{label}\"")).collect();
+    let request = containerd::FilterRequest { filters };
     let responses = collect_stream::<containerd::ListContentResponse>(client, &rpc, &request)?;
     Ok(responses.into_iter().flat_map(|response| response.content).collect())
 }
@@ -213,7 +230,7 @@ mod tests {
                 layers.iter().enumerate().map(layer).collect();
             let source = "containerd.io/distribution.source.r1".to_owned();
             labels.insert(source, format!("old/name,{repository}"));
-            containerd::Content { labels }
+            containerd::Content { labels, ..Default::default() }
         };
         vec![manifest("shop/web", ["a", "b"]), manifest("shop/db", ["b", "c"])]
     }

@@ -119,9 +119,13 @@ pub struct ListContentResponse {
     pub content: Vec<Content>,
 }
 
-/// The labels of one blob in containerd's content store.
+/// One blob in containerd's content store.
 #[derive(Clone, PartialEq, Message)]
 pub struct Content {
+    #[prost(string, tag = "1")]
+    pub digest: String,
+    #[prost(uint64, tag = "2")]
+    pub size: u64,
     #[prost(btree_map = "string, string", tag = "5")]
     pub labels: BTreeMap<String, String>,
 }
