@@ -2,6 +2,7 @@
 //! must be reported, the agent must recover once the registry does, and other workloads must not be
 //! delayed.
 
+mod traffic;
 mod trust;
 
 use std::cell::RefCell;
