@@ -3,12 +3,16 @@
 //! it.
 
 mod archive;
+#[path = "../../registry/client.rs"]
 mod client;
 mod hub;
 mod listing;
 mod oci;
+#[path = "../../registry/rate.rs"]
 mod rate;
+#[path = "../../registry/transfer.rs"]
 mod transfer;
+#[path = "../../registry/url.rs"]
 mod url;
 mod verify;
 
