@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
@@ -21,6 +21,7 @@ pub struct Cancel {
     event: OnceLock<Option<EventFd>>,
     /// Created by the first call to [`Cancel::receiver`], and dropped on cancellation.
     channel: Mutex<Option<(Sender<()>, Receiver<()>)>>,
+    children: Mutex<Vec<Weak<Cancel>>>,
 }
 
 #[derive(Default)]
@@ -41,6 +42,29 @@ impl Cancel {
         if let State::InProgress(abort) = previous {
             abort();
         }
+        let children = std::mem::take(&mut *self.children.lock());
+        children.iter().filter_map(Weak::upgrade).for_each(|child| child.cancel());
+    }
+
+    /// Returns a token that is canceled together with this one. It has its own callback, which
+    /// later calls to [`Cancel::begin`] on this token do not replace.
+    pub fn child(&self) -> Arc<Self> {
+        let child = Arc::new(Self::default());
+        let mut children = self.children.lock();
+        children.retain(|child| child.strong_count() > 0);
+        children.push(Arc::downgrade(&child));
+        if self.is_cancelled() {
+            child.cancel();
+        }
+        child
+    }
+
+    /// Waits for `duration`. Returns false, without waiting further, once this token is canceled.
+    pub fn sleep(&self, duration: Duration) -> bool {
+        if !duration.is_zero() {
+            let _ = self.receiver().recv_timeout(duration);
+        }
+        !self.is_cancelled()
     }
 
     /// Returns true once [`Cancel::cancel`] has been called, on any thread.
@@ -109,7 +133,6 @@ impl fmt::Debug for Cancel {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
@@ -136,6 +159,15 @@ mod tests {
         cancel.cancel();
         assert!(early.try_recv().unwrap_err().is_disconnected());
         assert!(cancel.receiver().try_recv().unwrap_err().is_disconnected());
+    }
+
+    #[test]
+    fn child_is_canceled_with_its_parent_even_if_created_later() {
+        let parent = Cancel::default();
+        let early = parent.child();
+        assert!(parent.begin(|| {}) && early.sleep(Duration::ZERO));
+        parent.cancel();
+        assert!(!early.sleep(Duration::from_secs(3_600)) && parent.child().is_cancelled());
     }
 
     #[test]
