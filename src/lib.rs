@@ -22,6 +22,7 @@ mod iofog;
 pub mod limits;
 pub mod manifest;
 pub mod os;
+pub mod registry;
 pub mod store;
 pub mod telemetry;
 pub mod util;

@@ -199,6 +199,9 @@ fn create_context(
 ) -> Result<(AgentContext, Receiver<Message>, Receiver<StoreRead>), AgentError> {
     let (inbox, messages) = bounded(limits::INBOX_CAPACITY);
     let (store_reads, reads) = bounded(0);
+    let meter = Arc::default();
+    let catalog =
+        Catalog::new(config.data_dir.value.join("catalog")).with_meter(Arc::clone(&meter));
     let context = AgentContext {
         engine: Arc::new(engine),
         status_cache: Arc::new(status_cache),
@@ -209,7 +212,7 @@ fn create_context(
         waiting_clients: Arc::default(),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
-        catalog: Arc::new(Catalog::new(config.data_dir.value.join("catalog"))),
+        catalog: Arc::new(catalog),
         inline_configs: Arc::new(InlineConfigs::new(&config.data_dir.value)),
         volume_names: Arc::new(VolumeNames::new(&config.data_dir.value)),
         snapshots: Arc::new(SnapshotJournal::new(&config.data_dir.value)),
@@ -217,7 +220,7 @@ fn create_context(
         images_config: Arc::new(config.images.clone().into()),
         trust_policy: Arc::new(trust::load_policy(config).into()),
         origins: Arc::new(Origins::load(&config.data_dir.value)),
-        meter: Arc::default(),
+        meter,
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         removal_lock: Arc::default(),
         store_reads,

@@ -26,6 +26,7 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -36,6 +37,7 @@ use crate::domain::spec::ItemKey;
 use crate::limits::DOWNLOAD_STALL_MS;
 use crate::os::atomic_file::sync_directory;
 use crate::os::{projected_dir, random};
+use crate::registry::Meter;
 
 const DOWNLOADS: &str = "downloads";
 const CONTENTS: &str = "contents";
@@ -51,6 +53,7 @@ const REPAIR_ID: &str = "repair-id";
 pub struct Catalog {
     dir: PathBuf,
     stall_timeout: Duration,
+    meter: Arc<Meter>,
     /// The directories of the downloads in progress, which must not be deleted.
     active_downloads: Mutex<BTreeSet<PathBuf>>,
     /// Keeps a repair from replacing a completed download while mount directories are built from
@@ -65,9 +68,15 @@ impl Catalog {
         Self {
             dir,
             stall_timeout,
+            meter: Arc::default(),
             active_downloads: Mutex::default(),
             contents_lock: Mutex::default(),
         }
+    }
+
+    /// Makes downloads count toward the rate limit of `meter`.
+    pub fn with_meter(self, meter: Arc<Meter>) -> Self {
+        Self { meter, ..self }
     }
 
     /// Sets how long a registry may send nothing before a download fails.

@@ -7,10 +7,8 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::error::{self, Result};
-use crate::domain::runtime::PullErrorReason;
 use crate::domain::status::ItemError;
-use crate::limits::ITEM_DISK_RESERVE_BYTES;
-use crate::os::disk;
+use crate::registry::require_space;
 use crate::util::text::quoted;
 
 /// Creates the directory `relative` below `root`, with its parents, unless it exists.
@@ -122,20 +120,6 @@ pub(super) fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.path())).collect(),
     }
-}
-
-/// Fails unless `bytes` more fit on the file system of `path`, with a reserve left over.
-pub(super) fn require_space(path: &Path, bytes: u64) -> Result<()> {
-    let (needed, free) = (bytes.saturating_add(ITEM_DISK_RESERVE_BYTES), disk::free_bytes(path)?);
-    if free >= needed {
-        return Ok(());
-    }
-    let message = format!(
-        "the agent's data directory needs {} MiB of free disk space, but has {} MiB",
-        needed.div_ceil(1 << 20),
-        free >> 20
-    );
-    Err(error::pull(PullErrorReason::DiskFull, message))
 }
 
 fn duplicate(relative: &Path) -> ItemError {

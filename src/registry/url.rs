@@ -10,7 +10,7 @@ use super::error::{self, Result};
 /// An absolute `http` or `https` URL without a user name. There is no `Display`, because the query
 /// of a redirect often contains a signature that grants access.
 #[derive(Clone)]
-pub(super) struct Url(Uri);
+pub(crate) struct Url(Uri);
 
 impl Url {
     pub fn parse(text: &str) -> Result<Self> {
@@ -55,6 +55,11 @@ impl Url {
         Self::parse(&format!("{}{separator}{name}={}", self.0, encode_segment(value)))
     }
 
+    pub fn with_scheme(&self, scheme: &str) -> Result<Self> {
+        let path = self.0.path_and_query().map_or("/", |path| path.as_str());
+        Self::parse(&format!("{scheme}://{}{path}", self.authority()))
+    }
+
     pub fn uri(&self) -> &Uri {
         &self.0
     }
@@ -84,13 +89,13 @@ impl Url {
 }
 
 /// Escapes `text` for use as one segment of a URL's path, or as a value in its query.
-pub(super) fn encode_segment(text: &str) -> String {
+pub(crate) fn encode_segment(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// Escapes each segment of `path`.
-pub(super) fn encode_path(path: &str) -> String {
+pub(crate) fn encode_path(path: &str) -> String {
     path.split('/').map(encode_segment).collect::<Vec<_>>().join("/")
 }
 

@@ -12,11 +12,12 @@ use tar::{Archive, Entry, EntryType};
 
 use super::error::{self, Result};
 use super::listing::check_file_count;
-use super::transfer::for_each_chunk;
 use super::tree;
 use crate::domain::status::ItemError;
 use crate::limits::{ITEM_UNPACK_MIN_BYTES, ITEM_UNPACK_RATIO};
 use crate::os::cancel::Cancel;
+use crate::registry::require_space;
+use crate::registry::transfer::for_each_chunk;
 use crate::util::relative_path;
 use crate::util::text::{quoted, truncate};
 
@@ -73,7 +74,7 @@ pub(super) fn unpack(
         let mut entry = entry.map_err(malformed)?;
         let header_bytes = MAX_HEADER_BYTES - allowance.get();
         budget.spend(1, entry.size().saturating_add(header_bytes))?;
-        tree::require_space(root, entry.size())?;
+        require_space(root, entry.size())?;
         allowance.set(entry.size());
         unpack_entry(&mut entry, root, budget, cancel)?;
         allowance.set(MAX_HEADER_BYTES);
@@ -102,7 +103,7 @@ fn unpack_entry(
         EntryType::Directory => tree::add_directory(root, Path::new(name)),
         EntryType::Regular | EntryType::Continuous => {
             let mut file = tree::add_entry(root, Path::new(name), |path| File::create_new(path))?;
-            for_each_chunk(entry, cancel, malformed, &mut |chunk| Ok(file.write_all(chunk)?))?;
+            for_each_chunk(entry, cancel, malformed, |chunk| Ok(file.write_all(chunk)?))?;
             if file.metadata()?.len() != entry.size() {
                 return Err(malformed(io::ErrorKind::UnexpectedEof.into()));
             }

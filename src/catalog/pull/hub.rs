@@ -3,17 +3,18 @@
 
 use glob::{MatchOptions, Pattern};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
-use super::client::{Client, parse_json};
 use super::error::{self, Result};
 use super::listing::{BoundedList, Hash, Listing, Part, Placement, check_file_count, hex_digits};
-use super::url::{Url, encode_path, encode_segment};
 use crate::domain::protocol::catalog::ItemPull;
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::ItemKind;
 use crate::domain::status::{ItemError, ItemErrorReason};
-use crate::limits::{ITEM_LISTING_BYTES, ITEM_LISTING_PAGES, ITEM_METADATA_BYTES};
-use crate::util::text::{join_limited, quoted};
+use crate::limits::{ITEM_LISTING_BYTES, ITEM_LISTING_PAGES, REGISTRY_METADATA_BYTES};
+use crate::registry::client::Client;
+use crate::registry::url::{Url, encode_path, encode_segment};
+use crate::util::text::{join_limited, quoted, truncate};
 
 const SHA1_DIGITS: usize = 40;
 
@@ -60,9 +61,9 @@ pub(super) fn list(client: &mut Client, pull: &ItemPull) -> Result<Listing> {
         .map_err(|error| explain_repository_type(error, pull))?;
     check_selection(&entries, &patterns)?;
     let parts = entries.into_iter().map(|entry| {
-        let url = client.url(&format!("{files}/resolve/{commit}/{}", encode_path(&entry.path)))?;
+        let source = format!("{files}/resolve/{commit}/{}", encode_path(&entry.path));
         let (hash, size) = entry.hash_and_size()?;
-        Ok(Part { url, hash, size, placement: Placement::File(entry.path) })
+        Ok(Part { source, hash, size, placement: Placement::File(entry.path) })
     });
     let parts = parts.collect::<Result<_>>()?;
     Ok(Listing { is_floating: commit != revision, revision: commit, parts })
@@ -89,7 +90,8 @@ fn resolve(client: &mut Client, api: &str, revision: &str) -> Result<String> {
         return Ok(commit);
     }
     let url = client.url(&format!("{api}/revision/{}", encode_segment(revision)))?;
-    let Revision { sha } = parse_json(&client.get(&url, &[])?.into_bytes()?)?;
+    let Revision { sha } =
+        parse_json(&client.get(&url, &[])?.into_bytes(REGISTRY_METADATA_BYTES)?)?;
     hex_digits(&sha, SHA1_DIGITS)
 }
 
@@ -100,8 +102,8 @@ fn read_tree(client: &mut Client, mut url: Url, patterns: &[Pattern]) -> Result<
     let (mut received_bytes, mut selected_bytes) = (0, 0);
     for _ in 0..ITEM_LISTING_PAGES {
         let response = client.get(&url, &[])?;
-        let next = response.header("link").and_then(next_page).map(|link| response.url.join(link));
-        let body = response.into_bytes()?;
+        let next = response.next_page()?;
+        let body = response.into_bytes(REGISTRY_METADATA_BYTES)?;
         received_bytes += body.len();
         let mut page = parse_json::<BoundedList<TreeEntry>>(&body)?.into_vec()?;
         page.retain(|entry| {
@@ -109,22 +111,26 @@ fn read_tree(client: &mut Client, mut url: Url, patterns: &[Pattern]) -> Result<
                 && (patterns.is_empty() || patterns.iter().any(|pattern| entry.matches(pattern)))
         });
         selected_bytes += page.iter().map(TreeEntry::text_bytes).sum::<usize>();
-        if received_bytes > ITEM_LISTING_BYTES || selected_bytes as u64 > ITEM_METADATA_BYTES {
+        if received_bytes > ITEM_LISTING_BYTES || selected_bytes as u64 > REGISTRY_METADATA_BYTES {
             return Err(error::invalid("the file list is too large"));
         }
         check_file_count(selected.len() + page.len())?;
         selected.extend(page);
         let Some(next) = next else { return Ok(selected) };
-        url = next?;
+        url = next;
     }
     Err(error::invalid(format_args!("the file list has more than {ITEM_LISTING_PAGES} pages")))
 }
 
-/// Returns the next page's URL, which is marked with `rel="next"` in an HTTP `Link` header.
-fn next_page(header: &str) -> Option<&str> {
-    let mut links = header.split('<').filter_map(|link| link.split_once('>'));
-    let next = links.find(|(_, parameters)| parameters.replace('"', "").contains("rel=next"));
-    next.map(|(target, _)| target)
+/// Parses a JSON response. Invalid JSON is a retryable error, because a captive portal may have
+/// answered instead of the registry.
+fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    serde_json::from_slice(body).map_err(|cause| {
+        let cause = cause.to_string();
+        let cause = truncate(&cause, 200);
+        let message = format!("the registry's response is not the expected JSON: {cause}");
+        error::new(ItemErrorReason::Other, message)
+    })
 }
 
 fn check_selection(entries: &[TreeEntry], patterns: &[Pattern]) -> Result<()> {

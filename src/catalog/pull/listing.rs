@@ -8,9 +8,9 @@ use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use serde::de::{Deserialize, Deserializer, IgnoredAny, SeqAccess, Visitor};
 
 use super::error::{self, Result};
-use super::url::Url;
 use crate::domain::ids::ContentDigest;
 use crate::limits::ITEM_FILES;
+use crate::registry::transfer::Checksum;
 use crate::util::relative_path;
 use crate::util::text::{hex, quoted};
 
@@ -25,7 +25,8 @@ pub(super) struct Listing {
 
 /// One file to download: an OCI layer, or a file in a Hugging Face repository.
 pub(super) struct Part {
-    pub url: Url,
+    /// The file's URL, relative to the registry's.
+    pub source: String,
     pub hash: Hash,
     pub size: u64,
     pub placement: Placement,
@@ -108,17 +109,23 @@ impl Part {
         }
     }
 
-    /// Returns the hasher into which the file's content is fed before [`Self::matches`] is called.
-    pub fn hasher(&self) -> Context {
-        let Hash::GitBlob(_) = self.hash else { return Context::new(&SHA256) };
+    /// Returns the checksum into which the file's content is fed.
+    pub fn checksum(&self) -> (Context, &Hash) {
+        let Hash::GitBlob(_) = self.hash else { return (Context::new(&SHA256), &self.hash) };
         let mut hasher = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
         hasher.update(format!("blob {}\0", self.size).as_bytes());
-        hasher
+        (hasher, &self.hash)
+    }
+}
+
+impl Checksum for (Context, &Hash) {
+    fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
     }
 
-    pub fn matches(&self, hasher: Context) -> bool {
-        let (Hash::Sha256(digits) | Hash::GitBlob(digits)) = &self.hash;
-        hex(hasher.finish().as_ref()) == *digits
+    fn matches(self) -> bool {
+        let (Hash::Sha256(digits) | Hash::GitBlob(digits)) = self.1;
+        hex(self.0.finish().as_ref()) == *digits
     }
 }
 

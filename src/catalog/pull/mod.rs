@@ -3,17 +3,9 @@
 //! it.
 
 mod archive;
-#[path = "../../registry/client.rs"]
-mod client;
 mod hub;
 mod listing;
 mod oci;
-#[path = "../../registry/rate.rs"]
-mod rate;
-#[path = "../../registry/transfer.rs"]
-mod transfer;
-#[path = "../../registry/url.rs"]
-mod url;
 mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,9 +13,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use self::client::Client;
 use self::listing::{Listing, Part, Placement};
-use self::transfer::Transfer;
 use super::error::{self, Result};
 use super::{CONTENTS, Catalog, FILES, PARTS, REPAIR_ID, tree};
 use crate::domain::protocol::catalog::ItemPull;
@@ -34,6 +24,9 @@ use crate::limits::PULL_PROGRESS_MS;
 use crate::os::atomic_file::sync_directory;
 use crate::os::cancel::Cancel;
 use crate::os::{clock, projected_dir, random};
+use crate::registry::client::Client;
+use crate::registry::transfer::Transfer;
+use crate::registry::{SIDE_FILE_SUFFIX, require_space, staged_bytes};
 
 const PARTIAL: &str = "partial";
 /// The directory in which an archive is unpacked, before it is renamed into `parts`.
@@ -75,7 +68,8 @@ impl Catalog {
 
 impl Download<'_> {
     fn run(&self, pull: &ItemPull, progress: &mut dyn FnMut(PullProgress)) -> Result<ItemContent> {
-        let mut client = Client::new(&pull.registry, self.catalog.stall_timeout, self.cancel)?;
+        let Catalog { stall_timeout, meter, .. } = self.catalog;
+        let mut client = Client::new(&pull.registry, *stall_timeout, meter.clone(), self.cancel)?;
         let listing = match pull.registry.kind {
             RegistryKind::Oci => oci::list(&mut client, pull)?,
             RegistryKind::HuggingFace => hub::list(&mut client, pull)?,
@@ -127,19 +121,21 @@ impl Download<'_> {
         // Unpacking an archive takes at least its own size again, until the archive is deleted.
         let archives = missing.iter().filter(|part| part.placement == Placement::Archive);
         let unpacking_bytes = archives.map(|part| part.size).max();
-        let remaining = missing.iter().map(|part| {
-            let partial = self.path(PARTIAL, part).metadata();
-            part.size.saturating_sub(partial.map_or(0, |partial| partial.len()))
-        });
-        tree::require_space(&self.dir, sum(remaining.chain(unpacking_bytes)))?;
+        let remaining = missing
+            .iter()
+            .map(|part| part.size.saturating_sub(staged_bytes(&self.path(PARTIAL, part))));
+        require_space(&self.dir, sum(remaining.chain(unpacking_bytes)))?;
         let mut budget = self.unpack_budget(listing, &parts)?;
         for part in missing {
             let path = &self.path(PARTIAL, part);
             let progress = &mut |length| {
                 progress(PullProgress { done_bytes: done_bytes + length, total_bytes });
             };
-            let transfer = Transfer { client, part, path, cancel: self.cancel, progress };
-            transfer.run().map_err(error::failed_to(format!("download {}", part.describe())))?;
+            let (source, size, checksum) = (part.source.as_str(), part.size, part.checksum());
+            let may_be_html = part.path().is_some_and(|path| path.contains(".htm"));
+            let transfer = Transfer { client, source, size, checksum, may_be_html, path, progress };
+            let result = transfer.run().map_err(Into::into);
+            result.map_err(error::failed_to(format!("download {}", part.describe())))?;
             done_bytes += part.size;
             if part.placement == Placement::Archive {
                 let unpack = |root: &Path| {
@@ -183,7 +179,8 @@ impl Download<'_> {
     fn prepare<'p>(&self, parts: &BTreeMap<String, &'p Part>) -> Result<Vec<&'p Part>> {
         self.catalog.create_directory()?;
         let is_needed = |path: &Path| {
-            path.file_name().is_some_and(|name| parts.contains_key(&*name.to_string_lossy()))
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            parts.contains_key(name.trim_end_matches(SIDE_FILE_SUFFIX))
         };
         self.catalog.retain(&self.dir, |path| path.ends_with(PARTS) || path.ends_with(PARTIAL))?;
         for directory in [PARTS, PARTIAL].map(|name| self.dir.join(name)) {

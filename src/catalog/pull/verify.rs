@@ -14,10 +14,10 @@ use ring::digest::{Context, SHA256};
 
 use super::error::{self, Result};
 use super::listing::{Part, Placement, sha256_digest};
-use super::transfer::for_each_chunk;
 use super::{FILES, PARTS, tree};
 use crate::domain::status::ItemError;
 use crate::os::cancel::Cancel;
+use crate::registry::transfer::{Checksum, for_each_chunk};
 use crate::util::text::hex;
 
 const CHECKSUM: &str = "checksum";
@@ -49,8 +49,8 @@ pub(super) fn is_part_intact(stored: &Path, part: &Part, cancel: &Cancel) -> Res
         let expected = fs::read(stored.join(CHECKSUM)).unwrap_or_default();
         checksum(stored, cancel).is_ok_and(|actual| actual.as_bytes() == expected)
     } else {
-        let mut hasher = part.hasher();
-        hash_file(stored, &mut hasher, cancel).is_ok() && part.matches(hasher)
+        let mut checksum = part.checksum();
+        hash_file(stored, &mut checksum.0, cancel).is_ok() && checksum.matches()
     };
     if cancel.is_cancelled() { Err(error::canceled()) } else { Ok(is_intact) }
 }
@@ -82,8 +82,8 @@ fn checksum(stored: &Path, cancel: &Cancel) -> Result<String> {
 }
 
 /// Feeds the content of the file at `path` into `hasher`.
-pub(super) fn hash_file(path: &Path, hasher: &mut Context, cancel: &Cancel) -> Result<()> {
-    for_each_chunk(&mut File::open(path)?, cancel, ItemError::from, &mut |chunk| {
+fn hash_file(path: &Path, hasher: &mut Context, cancel: &Cancel) -> Result<()> {
+    for_each_chunk(&mut File::open(path)?, cancel, ItemError::from, |chunk| {
         hasher.update(chunk);
         Ok(())
     })

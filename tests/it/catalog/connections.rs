@@ -7,7 +7,7 @@ use bargee::domain::runtime::PullErrorReason::{
 };
 use bargee::domain::spec::{CaCertificate, Login, Password, Secret};
 use bargee::domain::status::ItemErrorReason::{InvalidContent, Other, Pull};
-use bargee::limits::ITEM_METADATA_BYTES;
+use bargee::limits::REGISTRY_METADATA_BYTES;
 
 use super::{Fixture, REPO};
 use crate::support::agent::write_file;
@@ -154,7 +154,7 @@ fn failures_have_typed_reasons() {
         (Response::new(429, ""), Pull(RateLimited)),
         (Response::new(503, ""), Pull(Connect)),
         (Response::new(200, "<html>"), Other),
-        (Response::new(200, vec![b' '; ITEM_METADATA_BYTES as usize + 1]), InvalidContent),
+        (Response::new(200, vec![b' '; REGISTRY_METADATA_BYTES as usize + 1]), InvalidContent),
         (Response::redirect("/loop"), Other),
     ] {
         fixture.registry.intercept(move |_| Some(response.clone()));
