@@ -488,6 +488,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
         run: Some(run),
         stable: true,
         manifest: None,
+        digest: None,
         image: None,
         image_id: None,
         repo_digest: None,

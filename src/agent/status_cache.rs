@@ -93,6 +93,7 @@ impl StatusCache {
             | Effect::Release(_)
             | Effect::Pull(..)
             | Effect::CancelPull(_)
+            | Effect::PollTag(_)
             | Effect::RemoveUnusedImage(_)
             | Effect::List(_)
             | Effect::Probe(..)

@@ -29,6 +29,11 @@ pub const CREDENTIAL_HELPER_TIMEOUT_MS: u64 = 30_000;
 
 // Following a tag
 
+/// The longest delay before a workload's tag is polled for the first time.
+pub const FIRST_POLL_MS: u64 = 60_000;
+/// Timeout for one request of a poll.
+pub const POLL_TIMEOUT_MS: u64 = 60_000;
+
 // Resolving tags in a cluster
 
 /// Maximum number of tags that a coordinator looks up at once, for a deploy or for polls.

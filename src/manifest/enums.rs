@@ -1,5 +1,7 @@
 //! Parses manifest fields whose value is one of a fixed set of keywords.
 
+use jiff::civil::Weekday;
+
 use crate::domain::spec::{
     CrashLoopPolicy, OnUpdateFailure, PullPolicy, RegistryKind, Rerun, RestartPolicy,
     UpdateStrategy, engine_support,
@@ -42,6 +44,17 @@ pub const UPDATE_STRATEGY: &[(&str, UpdateStrategy)] =
 /// The allowed values of `spec.update.onFailure`.
 pub const ON_UPDATE_FAILURE: &[(&str, OnUpdateFailure)] =
     &[("rollback", OnUpdateFailure::Rollback), ("keep", OnUpdateFailure::Keep)];
+
+/// The allowed values in `spec.update.window.days`.
+pub const WEEKDAY: &[(&str, Weekday)] = &[
+    ("mon", Weekday::Monday),
+    ("tue", Weekday::Tuesday),
+    ("wed", Weekday::Wednesday),
+    ("thu", Weekday::Thursday),
+    ("fri", Weekday::Friday),
+    ("sat", Weekday::Saturday),
+    ("sun", Weekday::Sunday),
+];
 
 /// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
 /// namespace.

@@ -154,8 +154,12 @@ pub const RESTART: Schema = Schema {
 /// The keys allowed under `spec.update` in a workload manifest.
 pub const UPDATE: Schema = Schema {
     path: "spec.update",
-    keys: &["strategy", "verifyFor", "progressDeadline", "onFailure", "snapshot", "poll"],
+    keys: &["strategy", "verifyFor", "progressDeadline", "onFailure", "snapshot", "poll", "window"],
 };
+
+/// The keys allowed under `spec.update.window` in a workload manifest.
+pub const UPDATE_WINDOW: Schema =
+    Schema { path: "spec.update.window", keys: &["days", "start", "end", "timeZone"] };
 
 /// The keys allowed under `spec.stop` in a workload manifest.
 pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] };
@@ -242,6 +246,7 @@ pub const ALL: &[&Schema] = &[
     &RESOURCES,
     &RESTART,
     &UPDATE,
+    &UPDATE_WINDOW,
     &STOP,
     &HEALTH_CHECK,
     &DEPENDENCY,

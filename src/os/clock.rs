@@ -1,9 +1,15 @@
 //! Reads the boot clock and the wall clock. The rest of the program gets the time only through this
 //! module.
 
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::time::{ClockId, clock_gettime};
+
+use super::ffi;
+
+/// 2025-01-01 in Unix milliseconds. This predates bargee, so an earlier system time must be wrong.
+pub const EARLIEST_PLAUSIBLE_TIME_MS: u64 = 1_735_689_600_000;
 
 /// Returns the milliseconds since boot, including time spent suspended. This clock cannot be set,
 /// so use it to measure durations.
@@ -35,6 +41,13 @@ pub fn monotonic_ms() -> u64 {
 )]
 pub fn wall_ms() -> u64 {
     millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// Returns true if the wall clock can be believed. Without a hardware clock, a device boots in 1970
+/// or at the time of its last shutdown, and only NTP corrects that.
+pub fn is_wall_clock_set() -> bool {
+    wall_ms() >= EARLIEST_PLAUSIBLE_TIME_MS
+        && (ffi::is_clock_synchronized() || Path::new("/sys/class/rtc/rtc0").exists())
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -93,6 +93,9 @@ const STEPS: &[&str] = &[
     // Schema version 14: manifests gained settings under `update` and `restart`, and workload rows
     // gained the state that keeps an update from being rolled back twice, and that of snapshots.
     "",
+    // Schema version 15: manifests gained `update.poll` and `update.window`, and workload rows
+    // gained the digests of their images.
+    "",
 ];
 
 /// Returns the newest schema version that this build supports.

@@ -4,4 +4,5 @@
 pub(crate) mod gc;
 pub(crate) mod journaled_pull;
 pub(crate) mod origins;
+pub(crate) mod poll;
 pub(crate) mod trust;

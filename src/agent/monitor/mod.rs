@@ -16,7 +16,7 @@ use std::thread::JoinHandle;
 use crossbeam_channel::{Receiver, Sender};
 
 use super::engine::recovery::RecoveryCommand;
-use super::images::gc;
+use super::images::{gc, poll};
 use super::snapshots;
 use super::workers::catalog::CatalogWorkers;
 use super::workers::operation::Job;
@@ -69,6 +69,8 @@ struct Monitor {
     last_request_id: u64,
     reconcile_log: ReconcileLog,
     recovery_command: Option<RecoveryCommand>,
+    /// True once the wall clock was found to be set. It then stays right enough without NTP.
+    is_clock_set: bool,
     /// The deadline for finishing the shutdown, in milliseconds on the boot clock. `None` until
     /// shutdown begins.
     shutdown_deadline_ms: Option<u64>,
@@ -114,6 +116,7 @@ pub fn start(
         last_request_id: 0,
         reconcile_log: ReconcileLog::new(config.reconcile_every.value),
         recovery_command: RecoveryCommand::from_config(config),
+        is_clock_set: false,
         shutdown_deadline_ms: None,
     };
     thread::spawn("monitor", move || {
@@ -161,6 +164,14 @@ impl Monitor {
             Message::Event(event) => {
                 self.work.track_completion(&event);
                 self.catalog.track_completion(&event);
+                // A container list precedes every update and then arrives once a minute.
+                if matches!(*event, Event::ListDone(..))
+                    && !self.is_clock_set
+                    && clock::is_wall_clock_set()
+                {
+                    self.is_clock_set = true;
+                    self.step(Event::ClockSet);
+                }
                 self.step(*event);
             }
             Message::Request(request, response_sender) => {
@@ -218,6 +229,7 @@ impl Monitor {
                 Effect::Pull(..) if self.shutdown_deadline_ms.is_some() => {}
                 Effect::Pull(pull, image) => self.work.start_pull(&self.senders, pull, image),
                 Effect::CancelPull(pull) => self.work.cancel_pull(pull),
+                Effect::PollTag(request) => poll::start(&self.context, *request),
                 Effect::Catalog(effect) => self.catalog.execute(&self.context, effect),
                 Effect::RemoveUnusedImage(candidates) => gc::start_step(&self.context, candidates),
                 Effect::List(id) => self.work.jobs.add_list(id),

@@ -65,7 +65,7 @@ impl ReconcileLog {
 /// reconcile pass.
 pub fn trigger(event: &Event) -> &'static str {
     match event {
-        Event::Deadline => "timer",
+        Event::Deadline | Event::ClockSet => "timer",
         Event::Stopping | Event::Drain(_) => "shutdown",
         Event::Request(..) | Event::ImageLoaded(_) | Event::TagLoaded(_) => "request",
         Event::ImageRemoved(_) | Event::ImageDiskUsage(_) | Event::ImageGcStepDone(_) => "images",
@@ -82,6 +82,7 @@ pub fn trigger(event: &Event) -> &'static str {
         | Event::ImagePulled(..)
         | Event::ImageUpToDate(..)
         | Event::PullDone(..) => "pull",
+        Event::TagPolled(_) => "poll",
         Event::Catalog(_) => "catalog",
         Event::SourceSnapshot(..) | Event::DirectoryMoved(_) => "manifests",
         Event::Assignments(_)

@@ -104,6 +104,7 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::Snapshot(SnapshotWait::RestoreFailed(_)) => Reason::SnapshotRestoreFailed,
         Blocker::Snapshot(SnapshotWait::Discarding) => return None,
         Blocker::HostPort(_) => Reason::WaitingForHostPort,
+        Blocker::UpdateWindow(_) => Reason::WaitingForUpdateWindow,
         Blocker::Dependents(_) => Reason::WaitingForDependents,
         Blocker::Quiesced | Blocker::EngineRestart | Blocker::StartSlot => return None,
     })

@@ -14,7 +14,9 @@ use crate::domain::ids::Source;
 use crate::domain::message::Message;
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::node::CONNECTING_MESSAGE;
-use crate::domain::status::{NodeStatus, PullPace, PullProgress, RolloutPhase, WorkloadStatus};
+use crate::domain::status::{
+    NodeStatus, PollProblem, PullPace, PullProgress, RolloutPhase, WorkloadStatus,
+};
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::manifest;
 
@@ -60,6 +62,8 @@ pub fn workload(
     let countdown = wait_ms.filter(|_| hindrance.is_none()).map(Millis);
     let message = context.dependency_index.status_message(status, countdown, context.now);
     let message = Message::from(hindrance.unwrap_or_default()).and(message);
+    let poll_problem = status.pull.poll_problem.as_deref();
+    let message = message.and(poll_problem.map(ToString::to_string).unwrap_or_default());
     let awaited = context.dependency_index.awaited(status);
     let deployed = deploy_result(status, awaited, context.status, context.now.instant);
     wire::Workload {
@@ -100,6 +104,10 @@ pub fn workload(
             .error_reason
             .map(|reason| reason.as_str().to_owned())
             .unwrap_or_default(),
+        poll_problem: poll_problem.map(|problem| match problem {
+            PollProblem::Failed(_) => wire::PollProblem::Failed,
+            PollProblem::OlderImage(_) => wire::PollProblem::OlderImage,
+        }),
         container_id: status.container.id.as_ref().map(ToString::to_string).unwrap_or_default(),
         pid: status.container.pid,
         ip_address: status.container.ip.clone().unwrap_or_default(),

@@ -51,6 +51,16 @@ macro_rules! api_enum {
 }
 
 api_enum! {
+    /// Why a workload with `update.poll` does not follow its tag.
+    PollProblem {
+        /// The last poll failed, and is retried.
+        Failed,
+        /// The tag names an image that was built before the running one.
+        OlderImage,
+    }
+}
+
+api_enum! {
     /// A workload's top-level state, such as `Running` in `Running(Ok)`. The last three occur only
     /// in a cluster, and their substate is `Unknown`.
     State {

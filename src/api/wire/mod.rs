@@ -47,8 +47,8 @@ pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,
     ControllerState, DependencyCondition, DeployReason, DeployStatus, DesiredState, DrainPhase,
-    Health, ItemState, JoinTokenState, NodeState, ProblemType, Reason, RolloutPhase, RolloutReason,
-    State, Substate, TaskState, TransitionReason,
+    Health, ItemState, JoinTokenState, NodeState, PollProblem, ProblemType, Reason, RolloutPhase,
+    RolloutReason, State, Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;

@@ -89,6 +89,9 @@ impl Workload {
             Reason::RolledBack | Reason::SpecRejected => {
                 format!("nothing until you deploy a change or run {}", command("rebuild"))
             }
+            Reason::WaitingForUpdateWindow => {
+                format!("the update follows in its window, or now with {}", command("rebuild"))
+            }
             reason if has_ended || reason == Reason::BackoffLimitExceeded => {
                 format!("nothing until you run {}", command("start"))
             }
@@ -127,6 +130,8 @@ impl Workload {
             }
             _ if is_failure(reason) => return reason.to_string(),
             _ if self.is_blocked() => "Waiting (blocked)",
+            Reason::WaitingForUpdateWindow if is_running => "Running (update pending)",
+            Reason::WaitingForUpdateWindow => "Completed (update pending)",
             _ if is_running && self.runtime_state == RuntimeState::Updating => "Updating",
             Reason::NotInspected => "Unknown",
             Reason::Queued => "Pending",
@@ -263,6 +268,7 @@ fn is_failure(reason: Reason) -> bool {
         | WaitingForRemoval
         | WaitingForHostPort
         | WaitingForCatalogItem
+        | WaitingForUpdateWindow
         | WaitingForCluster
         | WaitingForNode
         | ImagePullQueued

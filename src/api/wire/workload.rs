@@ -8,8 +8,8 @@ use serde_json::value::RawValue;
 use super::cluster::ClusterInstance;
 use super::common::is_zero;
 use super::enums::{
-    DependencyCondition, DeployReason, DeployStatus, DesiredState, Health, Reason, RolloutPhase,
-    State, Substate,
+    DependencyCondition, DeployReason, DeployStatus, DesiredState, Health, PollProblem, Reason,
+    RolloutPhase, State, Substate,
 };
 use crate::domain::status::RuntimeState;
 
@@ -90,6 +90,9 @@ pub struct Workload {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[cfg_attr(test, schemars(with = "crate::domain::runtime::PullErrorReason"))]
     pub pull_error: String,
+    /// Why a workload with `update.poll` does not follow its tag. `stateInfo` has the details.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub poll_problem: Option<PollProblem>,
     /// ID of the current container.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub container_id: String,

@@ -4,7 +4,7 @@
 use super::instance::{Delivery, node_of, quiesced_error, unavailable_error};
 use crate::api::wire::{
     AppliedWorkload, Change, Dependency, DependencyCondition, DeployReason, DeployResult,
-    DeployStatus, PullProgress, RolloutPhase, State, Workload, plain_state,
+    DeployStatus, PullProgress, Reason, RolloutPhase, State, Workload, plain_state,
 };
 use crate::cli::error::CliError;
 use crate::cli::text::{self, join_nonempty};
@@ -40,7 +40,7 @@ pub(crate) enum WaitState {
     /// The deploy failed or timed out. Holds the complete error message.
     Failed(String),
     /// The deploy is stored, but the node that must carry it out is down or has reconciliation
-    /// paused.
+    /// paused, or the update waits for its window.
     Queued(CliError),
 }
 
@@ -139,6 +139,14 @@ impl RolloutWatch {
                 WaitState::Queued(quiesced_error(instance, "deploy"))
             }
             Some(workload) if self.pruned => describe_wait(workload),
+            Some(workload)
+                if workload.reason == Reason::WaitingForUpdateWindow
+                    && workload.cluster.is_none() =>
+            {
+                let hint = format!("run `bargee rebuild {}` to update now", self.key);
+                let error = super::queued_error(&self.key, "deploy", &workload.state_info);
+                WaitState::Queued(error.with_hint(hint))
+            }
             Some(workload) => self.read_result(workload, now_ms),
             None if self.pruned => WaitState::Ready("removed"),
             None => self.failure("the workload was removed"),

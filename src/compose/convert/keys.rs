@@ -95,7 +95,7 @@ pub const SERVICE: Keys = Keys {
         ("attach", "bargee deploy does not show the output of containers"),
         ("develop", "it only applies to docker compose watch"),
         ("cpu_count cpu_percent credential_spec", "it only applies to Windows containers"),
-        ("pull_refresh_after", "bargee does not pull images on a schedule"),
+        ("pull_refresh_after", "set update.poll under x-bargee to follow a tag"),
     ],
     unsupported: &[
         ("annotations", "", "bargee passes no annotations to the runtime; use labels or remove it"),

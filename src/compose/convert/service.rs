@@ -118,8 +118,8 @@ fn pull(project: &Project, field: &Field) -> Option<ManifestValue> {
             return None;
         }
         text if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") => {
-            let message = "bargee does not pull images on a schedule; the image is pulled \
-                whenever the service changes";
+            let message = "the image is pulled whenever the service changes; set update.poll \
+                under x-bargee to follow its tag";
             project.warn(field, message);
             "always"
         }

@@ -13,7 +13,7 @@ pub(super) fn first_revision(
     found: &Found,
 ) -> DesiredRevision {
     let image_id = found.image_ids.get(&manifest.spec.image).cloned();
-    DesiredRevision { hash: None, image_id, pull: choice == ImageChoice::Pull }
+    DesiredRevision { image_id, pull: choice == ImageChoice::Pull, ..DesiredRevision::default() }
 }
 
 /// Returns the revision that deploying `manifest` gives `workload`, and the kind of change.

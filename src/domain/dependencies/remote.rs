@@ -77,7 +77,9 @@ impl RemoteDependencies {
     pub(super) fn may_skip(&self, dependent: &Workload) -> bool {
         let record = dependent.record();
         let is_rolled_back = dependent.update_in_backoff() && record.observed_generation > 0;
-        let has_started = record.observed_generation == record.generation || is_rolled_back;
+        let has_started = record.observed_generation == record.generation
+            || is_rolled_back
+            || dependent.is_window_closed();
         let is_store_missing = self.states.is_none() && self.startup_deadline.is_none();
         dependent.is_from_cluster() && has_started && is_store_missing
     }
@@ -97,12 +99,13 @@ impl DependencyGraph {
         let active = needs_dependencies(cx, workload);
         let mut met = BTreeSet::new();
         let is_latest = describes_latest_generation(workload, status);
-        if record.desired != Desired::Deleted && (is_latest || workload.failed_update().is_some()) {
+        let keeps_old = workload.failed_update().is_some() || workload.window_wait().is_some();
+        if record.desired != Desired::Deleted && (is_latest || keeps_old) {
             let readiness = Readiness::new(workload, status, active, false, cx.env.context());
             let conditions = Condition::NAMES.iter().map(|(_, condition)| *condition);
             met.extend(conditions.filter(|condition| readiness.meets(*condition)));
-            // After a rollback, dependents may use the old revision while it runs. Its exit says
-            // nothing about the outcome of the latest generation.
+            // After a rollback, and until an update's window opens, dependents may use the old
+            // revision while it runs. Its exit says nothing about the latest generation.
             met.retain(|condition| is_latest || !condition.is_outcome());
         }
         let remote = self.remote.states.as_ref().map(|states| {

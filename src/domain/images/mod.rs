@@ -19,6 +19,7 @@ use pulls::Pulls;
 
 mod gc;
 pub(crate) mod origins;
+pub(crate) mod polls;
 pub(crate) mod pull_journal;
 mod pulls;
 mod rate;

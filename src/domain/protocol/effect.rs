@@ -7,6 +7,7 @@ use crate::domain::ids::{ListId, OperationId, PullId, RequestId, TaskId, Uid};
 use crate::domain::protocol::catalog::CatalogEffect;
 use crate::domain::protocol::commit::Commit;
 use crate::domain::protocol::operation::Operation;
+use crate::domain::protocol::poll::PollRequest;
 use crate::domain::protocol::response::Response;
 use crate::domain::record::{Entry, Seq};
 use crate::domain::runtime::ProbeTarget;
@@ -31,6 +32,8 @@ pub enum Effect {
     /// Cancel a pull by closing its connection to the engine. The agent must still send
     /// `Event::PullDone`, which frees the pull's slot; the result in that event is ignored.
     CancelPull(PullId),
+    /// Check whether a tag has moved in its registry, and answer with `Event::TagPolled`.
+    PollTag(Box<PollRequest>),
     /// Remove the first unused image among those with these ID prefixes. The agent reports the
     /// removal and the new disk usage, and then `Event::ImageGcStepDone`.
     RemoveUnusedImage(Vec<String>),

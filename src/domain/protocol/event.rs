@@ -12,6 +12,7 @@ use crate::domain::protocol::catalog::CatalogEvent;
 use crate::domain::protocol::commit::CommitError;
 use crate::domain::protocol::managed::ManagedSnapshot;
 use crate::domain::protocol::operation::OperationResult;
+use crate::domain::protocol::poll::PolledImage;
 use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, MountCheck, ProbeResult};
@@ -27,6 +28,8 @@ use crate::domain::workload::PullPhase;
 pub enum Event {
     /// One of the reconciler's deadlines has passed.
     Deadline,
+    /// The wall clock is now known to show the real time.
+    ClockSet,
     /// The agent was told to shut down.
     Stopping,
     /// The agent must stop all workloads and then exit. The value is the grace period per
@@ -88,6 +91,9 @@ pub enum Event {
     ImageLoaded(ImageId),
     /// An image that a user loaded from an archive has this tag.
     TagLoaded(String),
+    /// An [`Effect::PollTag`](super::Effect::PollTag) has found an image, or `None` if the tag has
+    /// not moved, or has failed for the given reason.
+    TagPolled(Result<Option<PolledImage>, String>),
     /// The image with this ID was removed.
     ImageRemoved(ImageId),
     /// The file system that holds the engine's images is this many percent full.

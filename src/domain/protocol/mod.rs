@@ -7,6 +7,7 @@ mod effect;
 pub mod event;
 mod managed;
 pub mod operation;
+mod poll;
 mod request;
 pub mod response;
 pub mod scan;
@@ -22,6 +23,7 @@ pub use operation::{
     AppNetwork, ContainerRef, ImageSwap, MovedTag, NewContainer, Operation, OperationKind,
     OperationResult, Signal, UpdateLeftovers,
 };
+pub use poll::{PollRequest, PolledImage};
 pub use request::{Apply, Found, HostListener, ImageChoice, Request, WorkloadAction};
 pub(crate) use response::Outcome;
 pub use response::{Applied, AppliedItem, AppliedRegistry, Change, Rejection, Response};

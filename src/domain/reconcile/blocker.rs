@@ -40,6 +40,7 @@ pub(super) fn find_blocker(workload: &Workload, query: Query, context: Context) 
         (catalog_wait(workload, context).cloned().map(Blocker::Catalog), Holds::CreateOrStart),
         (workload.deferral().cloned(), Holds::UntilRechecked),
         (blocking_dependents(workload), Holds::UntilRechecked),
+        (workload.window_wait().map(Blocker::UpdateWindow), Holds::UntilRechecked),
     ];
     let counts = |holds| match (query, holds) {
         (Query::Status, _) => true,

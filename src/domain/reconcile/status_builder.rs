@@ -83,6 +83,7 @@ pub fn build_status(
             pace: pull.and_then(|(_, pace)| pace).filter(|_| workload.is_pulling()),
             failed: workload.pull().failed && is_failing(workload),
             error_reason: workload.pull().error_reason.filter(|_| is_failing(workload)),
+            poll_problem: workload.poll_problem().map(Box::new),
         },
         waits: WaitStatus {
             awaits_resume: workload.deferral() == Some(&Blocker::Quiesced),
@@ -365,7 +366,8 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         };
         return running(reason).until(workload.update_retry_at());
     }
-    if workload.needs_update() || workload.update_catalog_wait().is_some() {
+    let is_postponed = workload.update_catalog_wait().is_some() || workload.window_wait().is_some();
+    if workload.needs_update() || is_postponed {
         return summary(State::RunningOk, RuntimeState::Updating, updating(workload, context));
     }
     if let Some(failed) = workload.kept_update() {
@@ -417,7 +419,7 @@ fn blocked_state(
     let waiting = State::PendingWaitingToStart;
     Some(match blocker {
         // A pause has its own field in the status, which leaves the reason free for the last exit.
-        Blocker::Quiesced | Blocker::Dependents(_) => return None,
+        Blocker::Quiesced | Blocker::Dependents(_) | Blocker::UpdateWindow(_) => return None,
         Blocker::StartSlot | Blocker::EngineRestart => (State::PendingStarting, idle),
         Blocker::Snapshot(_) => (waiting, RuntimeState::Updating),
         Blocker::Catalog(wait) if wait.is_permanent() => {
@@ -483,6 +485,9 @@ fn summarize_exited(workload: &Workload, exit: Exit, context: Context) -> Status
                 .until(workload.update_retry_at());
         }
         let (state, runtime, reason) = match exit.code() {
+            Some(0) if !exit.unhealthy && workload.window_wait().is_some() => {
+                (State::SucceededOk, RuntimeState::Stopped, updating(workload, context))
+            }
             Some(0) if !exit.unhealthy => {
                 (State::SucceededOk, RuntimeState::Stopped, StatusReason::Completed)
             }

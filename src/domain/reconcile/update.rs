@@ -10,6 +10,14 @@ use crate::domain::workload::{RemoveFirstStage, Slot, Workload};
 /// start the new one. The old container is removed once the new one is stable.
 pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
     let now = context.now.instant;
+    if workload.is_window_closed() {
+        // The check also finds out if the image is missing. Once it passes, the update is postponed.
+        return if workload.must_pull_before_create() {
+            Decision::Pull
+        } else {
+            Decision::Preflight
+        };
+    }
     if let Some(decision) = plan_remove_first(workload, context) {
         return decision;
     }

@@ -1,5 +1,6 @@
-//! Detects jumps of the wall clock, which the reconciler uses only for display. A jump is logged,
-//! and a forward jump retries the starts that may have failed because the clock was wrong.
+//! Detects jumps of the wall clock, which the reconciler uses only for display and for update
+//! windows. A jump is logged, and a forward jump retries the starts that may have failed because
+//! the clock was wrong.
 
 use super::Reconciler;
 use crate::domain::time::Now;
@@ -20,12 +21,23 @@ impl Reconciler {
              and timers are not affected"
         );
         self.cx.out.info(text);
+        self.recheck_windows();
         if jump_ms > 0 {
             // Retry failed workload starts after the clock jumps forward. Their image pulls may
             // have failed because registry TLS certificates are not valid yet while the clock says
             // 1970.
             self.cx.workloads.retry_failed_starts(|_| true);
         }
+    }
+
+    /// Records that the wall clock shows the real time, so that update windows can open.
+    pub(super) fn on_clock_set(&mut self) {
+        self.cx.env.is_clock_set = true;
+        self.recheck_windows();
+    }
+
+    fn recheck_windows(&mut self) {
+        self.cx.workloads.mark_if(|workload| workload.is_window_closed());
     }
 }
 

@@ -24,6 +24,7 @@ use crate::domain::engine::recovery::{EngineRecovery, RecoveryRateLimit};
 use crate::domain::gc::GarbageCollector;
 use crate::domain::ids::{BootId, EngineId, EngineKind, StoreId, Uid, WorkloadKey};
 use crate::domain::images::ImageManager;
+use crate::domain::images::polls::TagPolls;
 use crate::domain::journal::Journal;
 use crate::domain::mode::NodeMode;
 use crate::domain::operations::{Operations, report_stalled_pools};
@@ -134,6 +135,7 @@ pub struct Reconciler {
     journal: Journal,
     mode: NodeMode,
     operations: Operations,
+    polls: TagPolls,
     ports: PortHandover,
     resources: ResourceManager,
     sources: Sources,
@@ -158,6 +160,7 @@ impl Reconciler {
             cluster_identifier: initial.cluster_identifier,
             boot,
             now,
+            is_clock_set: false,
             timing,
             capabilities: Capabilities::default(),
             suspended: false,
@@ -185,6 +188,7 @@ impl Reconciler {
             journal: Journal::new(initial.token, initial.next_seq),
             mode: NodeMode::default(),
             operations: Operations::new(initial.seed),
+            polls: TagPolls::default(),
             ports: PortHandover::default(),
             resources: ResourceManager::new(initial.capacity),
             sources,
@@ -232,6 +236,7 @@ impl Reconciler {
         let Self { cx, engine, images, tasks, .. } = self;
         match event {
             Event::Deadline => {}
+            Event::ClockSet => self.on_clock_set(),
             Event::Stopping => self.on_stopping(),
             Event::Drain(per_container) => self.on_drain(per_container),
             Event::Request(request_id, request) => self.on_request(request_id, request),
@@ -264,6 +269,7 @@ impl Reconciler {
             Event::ImageUpToDate(pull, id) => images.on_image_resolved(cx, pull, id.as_str()),
             Event::ImageLoaded(id) => images.on_image_loaded(cx, id.as_str()),
             Event::TagLoaded(tag) => ImageManager::on_image_provided(cx, &tag),
+            Event::TagPolled(result) => self.polls.on_polled(cx, result),
             Event::ImageDiskUsage(percent) => images.on_disk_usage(cx, percent),
             Event::ImageGcStepDone(step) => images.on_gc_step_done(cx, tasks, step),
             Event::ImageRemoved(id) => images.on_image_removed(cx, id.as_str()),
@@ -291,6 +297,7 @@ impl Reconciler {
         self.undo_rejected_resizes();
         self.record_finished_downloads();
         self.sync_sources();
+        self.advance_polls();
         self.flush();
         self.publish_status();
         self.cx.out.take_effects()

@@ -104,6 +104,7 @@ impl Reconciler {
         if !is_idle {
             workload.retry_update(waited_for_port, context);
         }
+        workload.check_window(self.cx.env.is_clock_set, context);
         for (level, message) in workload.take_log_lines(context) {
             self.cx.out.emit(Effect::Log(level, message));
         }
@@ -173,6 +174,7 @@ impl Reconciler {
             self.execute(uid, stop::plan_retired(workload, self.cx.now()));
         }
         self.dependencies.record_waits(&mut self.cx, uid, is_waiting, self.engine.is_ready());
+        self.polls.queue_if_due(&self.cx, uid);
         self.schedule_requeue(uid);
         self.journal.resolve_finished_entries(&mut self.cx, uid);
         self.cx.queue_flush_if_dirty(uid);

@@ -206,6 +206,24 @@ impl Reconciler {
         }
     }
 
+    /// Commits the update that a poll has found, and starts the next poll.
+    pub(super) fn advance_polls(&mut self) {
+        if self.can_commit_changes()
+            && let Some((uid, revision)) = self.polls.take_update(&self.cx)
+            && let Some(workload) = self.cx.workloads.get(&uid)
+            && let Some(digest) = &revision.digest
+        {
+            let manifest = workload.record().manifest.clone();
+            let summary =
+                format!("{}: {} has moved to {digest}", manifest.key, manifest.spec.image);
+            let changes = vec![PendingChange::UpdateSpec(uid, manifest, revision)];
+            self.admission.commit_internal(&mut self.cx, changes, summary);
+        }
+        if self.engine.is_ready() && !self.cx.env.suspended {
+            self.polls.start_next(&mut self.cx);
+        }
+    }
+
     /// Restores the previous manifests of the workloads whose new resource limits the engine
     /// rejected.
     pub(super) fn undo_rejected_resizes(&mut self) {

@@ -9,7 +9,7 @@ use crate::domain::record::resources::AppliedResources;
 use crate::domain::runtime::{
     ContainerDetails, ContainerState, ContainerSummary, Health, PublishedPort,
 };
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::{Digest, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
 /// One container of a workload, either created or about to be. Its name is reserved before it is
@@ -35,6 +35,8 @@ pub struct ContainerRecord {
     /// The manifest that the container was created from. Only set if the desired manifest has
     /// changed since.
     pub manifest: Option<Arc<WorkloadManifest>>,
+    /// The digest that the image's tag was resolved to, if it was. Only set along with `manifest`.
+    pub digest: Option<Digest>,
     /// The image reference that the container was created from. Only kept if the desired manifest
     /// now names a different image.
     pub image: Option<String>,
@@ -64,6 +66,7 @@ impl ContainerRecord {
             run: None,
             stable: false,
             manifest: None,
+            digest: None,
             image: None,
             image_id: None,
             repo_digest: None,

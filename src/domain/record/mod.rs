@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::domain::ids::{BootId, ContainerId, Origin, Source, Uid};
 use crate::domain::message::Message;
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::{Digest, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 
@@ -281,6 +281,9 @@ pub struct Errors {
     /// The workload's last failed update. The agent keeps this record until the manifest changes
     /// again or a retry of the update succeeds.
     pub failed_update: Option<Box<FailedUpdate>>,
+    /// The last digest whose container ran and failed its update. A poll does not deploy it again,
+    /// even after the user has given up that update.
+    pub failed_digest: Option<Digest>,
 }
 
 /// A boot-clock time together with its boot ID. Such times are only comparable within the same

@@ -4,10 +4,10 @@
 //! of the manifest. A change that needs a new container although the spec hash stays the same, such
 //! as a rebuild, gets a hash that no container has yet. From then on it is an ordinary update.
 
-use crate::domain::ids::SpecHash;
+use crate::domain::ids::{Source, SpecHash};
 use crate::domain::record::{ContainerRecord, WorkloadRecord};
 use crate::domain::spec::hash::{is_comparable, needs_new_container, spec_hash, with_generation};
-use crate::domain::spec::{PullPolicy, WorkloadManifest};
+use crate::domain::spec::{Digest, Image, PullPolicy, WorkloadManifest};
 
 /// The properties of a workload's desired container that are not in its manifest.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -18,6 +18,9 @@ pub struct DesiredRevision {
     pub image_id: Option<String>,
     /// True if the user asked to pull the image even if it is on the device.
     pub pull: bool,
+    /// The digest that a poll or the cluster has resolved the image's tag to. The revision runs
+    /// that image, whichever one has the tag on the device.
+    pub digest: Option<Digest>,
 }
 
 impl DesiredRevision {
@@ -29,7 +32,8 @@ impl DesiredRevision {
     /// Returns the revision that `container` already satisfies.
     pub fn of(container: &ContainerRecord, manifest: &WorkloadManifest) -> Self {
         let image_id = container.known_image_id().map(str::to_owned);
-        Self { image_id, ..Self::new(container.spec_hash.clone(), manifest) }
+        let digest = container.digest.clone();
+        Self { image_id, digest, ..Self::new(container.spec_hash.clone(), manifest) }
     }
 
     /// Returns the desired hash of a workload that has this revision and `manifest`.
@@ -59,11 +63,16 @@ impl WorkloadRecord {
         self.generation.max(container_generation) + 1
     }
 
+    /// Returns the image that the desired revision pulls.
+    pub fn desired_image(&self) -> Image {
+        Image { digest: self.revision.digest.clone(), ..self.manifest.spec.image_ref() }
+    }
+
     /// Returns true if the desired revision pulls its image even if it is on the device.
     pub fn pulls_image(&self) -> bool {
         match self.manifest.spec.pull {
             PullPolicy::Never => false,
-            PullPolicy::Missing => self.revision.pull,
+            PullPolicy::Missing => self.revision.pull || self.revision.digest.is_some(),
             PullPolicy::Always => true,
         }
     }
@@ -80,8 +89,8 @@ impl WorkloadRecord {
         let desired = self.desired_hash();
         let pull = self.revision.pull && self.observed_generation < self.generation;
         if !needs_new_container(&self.manifest, new) {
-            let image_id = self.revision.image_id.clone();
-            return DesiredRevision { image_id, pull, ..DesiredRevision::new(desired, new) };
+            let hash = DesiredRevision::new(desired, new).hash;
+            return DesiredRevision { hash, pull, ..self.revision.clone() };
         }
         if let Some(container) = self.revisions().find(|container| container.can_run(new)) {
             return DesiredRevision::of(container, new);
@@ -93,15 +102,37 @@ impl WorkloadRecord {
         DesiredRevision { pull: pull && self.errors.failed_update.is_none(), ..revision }
     }
 
+    /// Returns the revision for an assignment of `new` whose tag the cluster has resolved to
+    /// `digest`, or `None` if the digest makes no difference to [`Self::revision_for`].
+    pub fn revision_for_digest(
+        &self,
+        new: &WorkloadManifest,
+        digest: Option<&Digest>,
+    ) -> Option<DesiredRevision> {
+        let is_same = self.revision.digest.as_ref() == digest;
+        if is_same && (digest.is_none() || !needs_new_container(&self.manifest, new)) {
+            return None;
+        }
+        let fits = |old: &&ContainerRecord| old.digest.as_ref() == digest && old.can_run(new);
+        if let Some(container) = self.revisions().find(fits) {
+            return Some(DesiredRevision::of(container, new));
+        }
+        let has_image = is_same && self.manifest.spec.image_ref() == new.spec.image_ref();
+        let image_id = self.revision.image_id.clone().filter(|_| has_image);
+        Some(DesiredRevision { image_id, digest: Some(digest?.clone()), ..self.new_revision(new) })
+    }
+
     /// Returns a revision for the next generation that no existing container satisfies.
     pub fn new_revision(&self, manifest: &WorkloadManifest) -> DesiredRevision {
         let hash = with_generation(&spec_hash(manifest), self.next_generation());
         DesiredRevision::new(hash, manifest)
     }
 
-    /// Returns the revision for `bargee rebuild`.
+    /// Returns the revision for `bargee rebuild`. A node keeps the digest that was assigned to it.
     pub fn rebuilt_revision(&self) -> DesiredRevision {
-        DesiredRevision { pull: true, ..self.new_revision(&self.manifest) }
+        let digest = self.revision.digest.clone().filter(|_| self.source == Source::Cluster);
+        let image_id = self.revision.image_id.clone().filter(|_| digest.is_some());
+        DesiredRevision { pull: true, digest, image_id, ..self.new_revision(&self.manifest) }
     }
 
     /// Prepares a change of the manifest to `new`, and sets the revision that goes with it. The
@@ -118,12 +149,13 @@ impl WorkloadRecord {
             let has_legacy_hash =
                 !is_comparable(&container.spec_hash) && container.generation >= generation;
             if container.spec_hash == new {
-                (container.manifest, container.image) = (None, None);
+                (container.manifest, container.image, container.digest) = (None, None, None);
                 continue;
             }
             let is_from_old = (container.spec_hash == old || has_legacy_hash) && old != new;
             if is_from_old && container.manifest.is_none() {
                 container.manifest = Some(self.manifest.clone());
+                container.digest.clone_from(&self.revision.digest);
             }
             // A container record's `image` is unset while the container has the current manifest's
             // image. Store that image before the manifest changes, so that status still shows it.

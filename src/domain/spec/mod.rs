@@ -17,6 +17,7 @@ pub mod secret_digest;
 pub mod security;
 pub mod trust;
 mod update;
+mod window;
 pub mod workload;
 
 pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, ItemSpec};
@@ -32,6 +33,7 @@ pub use registry::{CaCertificate, Login, Password, Registries, Registry, Registr
 pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
 pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use update::{OnUpdateFailure, UpdateSpec, UpdateStrategy};
+pub use window::UpdateWindow;
 pub use workload::{
     CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Port, Protocol, PullPolicy,
     Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, StringMap, ValidationError,

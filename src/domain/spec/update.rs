@@ -1,6 +1,6 @@
 //! The settings for replacing a workload's container, and for an update that fails.
 
-use crate::domain::spec::Spec;
+use crate::domain::spec::{Spec, UpdateWindow};
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -21,6 +21,8 @@ pub struct UpdateSpec {
     pub snapshot: Vec<String>,
     /// How often the registry is asked whether the image's tag has moved. `None` never asks.
     pub poll: Option<Millis>,
+    /// When an update may replace the container. `None` allows any time.
+    pub window: Option<Box<UpdateWindow>>,
 }
 
 /// How an update to another image replaces a workload's container.

@@ -34,6 +34,8 @@ pub(crate) struct Env {
     pub boot: BootId,
     /// The time of the event that the reconciler is handling.
     pub now: Now,
+    /// True once the wall clock is known to show the real time.
+    pub is_clock_set: bool,
     pub timing: Timing,
     /// How the connected engine differs from Docker. Only `EngineMonitor` changes this.
     pub capabilities: Capabilities,

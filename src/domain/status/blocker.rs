@@ -7,6 +7,7 @@ use crate::domain::spec::UnmetDependency;
 use crate::domain::status::catalog::CatalogWait;
 use crate::domain::status::cluster::LeaseProblem;
 use crate::limits;
+use crate::util::rfc3339;
 use crate::util::text::join_limited;
 
 /// Maximum number of dependent workloads that a message lists by name.
@@ -50,6 +51,8 @@ pub enum Blocker {
     StartSlot,
     /// The old container keeps running until these dependents have stopped or finished.
     Dependents(BlockingDependents),
+    /// The old container stays until `update.window` opens.
+    UpdateWindow(WindowWait),
 }
 
 impl fmt::Display for Blocker {
@@ -87,8 +90,24 @@ impl fmt::Display for Blocker {
                 write!(f, "waiting for other containers to start ({limit} at a time)")
             }
             Self::Dependents(keys) => f.write_str(&after_dependents("replaced", keys)),
+            Self::UpdateWindow(WindowWait::OpensAt(at_ms)) => {
+                write!(f, "waiting for the update window, which opens at {}", rfc3339::utc(*at_ms))
+            }
+            Self::UpdateWindow(WindowWait::ClockNotSet) => f.write_str(
+                "the update window counts as closed until the clock is set by NTP or a \
+                 hardware clock",
+            ),
         }
     }
+}
+
+/// Why the window of an update is closed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WindowWait {
+    /// The window opens at this time, in Unix milliseconds.
+    OpensAt(u64),
+    /// The device does not know the time.
+    ClockNotSet,
 }
 
 /// The work on a snapshot that a workload waits for.

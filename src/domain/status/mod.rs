@@ -14,7 +14,7 @@ pub mod task;
 pub mod transition;
 pub mod workload;
 
-pub use blocker::{Blocker, BlockingDependents, PortWait, SnapshotWait};
+pub use blocker::{Blocker, BlockingDependents, PortWait, SnapshotWait, WindowWait};
 pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
 pub use cluster::{
     AssignmentRejection, ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, JoinStatus,
@@ -33,6 +33,6 @@ pub use state::{Reason, RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};
 pub use workload::{
-    ContainerStatus, FailureStatus, PreviousRun, PullPace, PullProgress, PullStatus, PullTraffic,
-    RejectedResize, RolloutPhase, RolloutStatus, WaitStatus, WorkloadStatus,
+    ContainerStatus, FailureStatus, PollProblem, PreviousRun, PullPace, PullProgress, PullStatus,
+    PullTraffic, RejectedResize, RolloutPhase, RolloutStatus, WaitStatus, WorkloadStatus,
 };

@@ -198,6 +198,8 @@ pub enum Reason {
     EngineReplaced,
     /// A model or knowledge base is not downloaded and mounted yet.
     WaitingForCatalogItem,
+    /// An update is postponed until `update.window` opens, or until the clock is set.
+    WaitingForUpdateWindow,
     /// A model or knowledge base is not defined, or could not be downloaded or mounted.
     CatalogItemFailed,
     /// The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still

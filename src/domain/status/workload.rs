@@ -9,7 +9,9 @@ use crate::domain::ids::{ContainerId, SnapshotId, Source, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{Desired, Exit};
 use crate::domain::runtime::{Health, PullErrorReason};
-use crate::domain::spec::{HealthCheck, Resources, Test, UnmetDependency, WorkloadManifest};
+use crate::domain::spec::{
+    Digest, HealthCheck, Resources, Test, UnmetDependency, WorkloadManifest,
+};
 use crate::domain::status::blocker::BlockingDependents;
 use crate::domain::status::cluster::ClusterInstanceStatus;
 use crate::domain::status::reason::StatusReason;
@@ -159,6 +161,30 @@ pub struct PullStatus {
     pub failed: bool,
     /// Why the last image pull failed, for as long as that is the workload's current error.
     pub error_reason: Option<PullErrorReason>,
+    /// Why a workload with `update.poll` does not follow its tag at the moment.
+    pub poll_problem: Option<Box<PollProblem>>,
+}
+
+/// Why a workload with `update.poll` does not follow its tag.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PollProblem {
+    /// The last poll failed with this error.
+    Failed(String),
+    /// The tag has this digest, whose image was built before the running one.
+    OlderImage(Digest),
+}
+
+impl fmt::Display for PollProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed(error) => write!(f, "failed to check for a new image: {error}"),
+            Self::OlderImage(digest) => write!(
+                f,
+                "not updating to {digest}, which is older than the running image; run `bargee \
+                 rebuild` to accept it"
+            ),
+        }
+    }
 }
 
 /// The reasons why a workload is waiting: unmet dependencies, dependent workloads that must stop

@@ -235,19 +235,21 @@ impl Workload {
     pub fn starts_new_revision(&self) -> bool {
         let is_first = self.record.observed_generation < self.record.generation
             && !self.is_alive()
-            && !self.update_in_backoff();
+            && !self.update_in_backoff()
+            && self.window_wait().is_none();
         // During a pull, only the old container can start.
         (self.needs_update() || is_first) && !self.is_pulling()
     }
 
     /// Returns true if the current container is to be replaced, now or once the dependencies,
-    /// models and knowledge bases of the new revision are ready.
+    /// models and knowledge bases of the new revision are ready and its window is open.
     pub fn has_update_ahead(&self) -> bool {
         let awaits_download = self.update_catalog_wait().is_some_and(|wait| !wait.is_failure())
             && self.record.observed_generation < self.record.generation
             && !self.update_in_backoff();
+        let is_postponed = awaits_download || self.window_wait().is_some();
         self.record.desired == Desired::Running
-            && (self.needs_update() || self.dependencies.old_revision_active || awaits_download)
+            && (self.needs_update() || self.dependencies.old_revision_active || is_postponed)
     }
 
     /// Returns true if the current container is from an older revision than the desired one, and

@@ -24,6 +24,7 @@ mod observe;
 mod one_off;
 mod operation;
 mod persist;
+mod poll;
 mod ports;
 mod previous_run;
 mod pull;
@@ -117,6 +118,8 @@ pub struct Workload {
     dependencies: dependency_state::DependencyState,
     lease: cluster_lease::LeaseState,
     pull: pull::PullState,
+    /// Set while the agent follows the image's tag.
+    poll: Option<Box<poll::PollState>>,
     names: names::NameTracking,
     restart: restart::RestartState,
     rollout: rollout::RolloutState,
@@ -146,6 +149,7 @@ impl Workload {
             dependencies: Default::default(),
             lease: Default::default(),
             pull: Default::default(),
+            poll: None,
             names: Default::default(),
             restart: restart::RestartState { logged, ..Default::default() },
             rollout: Default::default(),
@@ -278,6 +282,9 @@ impl Workload {
         self.blocked_on = None;
         self.operation.reset_retries();
         self.rollout.reset_checks();
+        if action == Some(&WorkloadAction::Rebuild) {
+            self.rollout.window = rollout::window::WindowState::Overridden;
+        }
         self.forget_call_failure();
         self.operation.engine_restart_waits.clear();
         self.restart.recent_exits.clear();

@@ -1,6 +1,7 @@
 //! Tracks the image pull that a workload is waiting for, and which of its revisions were pulled.
 
-use crate::domain::record::{Desired, Fallback, Retry};
+use crate::domain::message::Message;
+use crate::domain::record::{Desired, DesiredRevision, Fallback, Retry, WorkloadRecord};
 use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::normalize;
 use crate::domain::spec::{Image, PullPolicy};
@@ -90,10 +91,20 @@ impl Workload {
     /// the next container.
     pub fn image_to_pull(&self) -> Image {
         if self.needs_update() {
-            let desired = || self.record.manifest.spec.image_ref();
+            let desired = || self.record.desired_image();
             return self.image_to_confirm().cloned().unwrap_or_else(desired);
         }
-        self.pinned_image().unwrap_or_else(|| self.next_manifest().spec.image_ref())
+        self.pinned_image().unwrap_or_else(|| self.next_image())
+    }
+
+    /// Returns the image of the next container to be created.
+    fn next_image(&self) -> Image {
+        match self.next_revision().filter(|revision| revision.spec_hash != self.desired_hash) {
+            Some(old) => {
+                Image { digest: old.digest.clone(), ..self.next_manifest().spec.image_ref() }
+            }
+            None => self.record.desired_image(),
+        }
     }
 
     /// Returns true if the image must be pulled before a container is created, which happens at
@@ -103,7 +114,11 @@ impl Workload {
         let record = &self.record;
         let is_pulled =
             [self.pull.pulled_generation, record.observed_generation].contains(&record.generation);
-        record.pulls_image() && !is_pulled && self.pull_fallback_error().is_none()
+        // A digest always yields the same image. A retry still pulls, to move the tag again.
+        let is_resolved = record.revision.digest.is_some()
+            && record.revision.image_id.is_some()
+            && self.failed_update().is_none();
+        record.pulls_image() && !is_pulled && !is_resolved && self.pull_fallback_error().is_none()
     }
 
     /// Returns the pull's error if the current generation uses the image on the device instead.
@@ -122,6 +137,7 @@ impl Workload {
             self.fallback() == Some(Fallback::Previous) && self.moved_tag().is_some();
         let falls_back = self.must_pull_before_create()
             && record.manifest.spec.pull == PullPolicy::Missing
+            && record.revision.digest.is_none()
             // The user must learn of a refusal, which the older image would hide.
             && error.kind != EngineErrorKind::Pull(PullErrorReason::NotTrusted)
             && !self.update_in_backoff()
@@ -145,13 +161,37 @@ impl Workload {
 
     /// Records that a pull of `image`, which the workload waits for, yielded the image `id`.
     pub fn on_image_resolved(&mut self, image: &Image, id: &str) {
-        let is_desired = *image == self.record.manifest.spec.image_ref()
+        let is_desired = *image == self.record.desired_image()
             && (self.needs_update() || self.record.current.is_none());
         // The pull of a missing image moves no tag, and is not worth a store write.
         let known = self.record.revision.image_id.as_deref();
         if is_desired && known != Some(id) && (known.is_some() || self.record.pulls_image()) {
             self.record.edit().revision.image_id = Some(id.to_owned());
+            self.keep_container_if_same_image();
         }
+    }
+
+    /// Completes the update to a new digest without a new container, if the current one has the
+    /// same image. The digest of an index also changes with the images of other platforms.
+    fn keep_container_if_same_image(&mut self) {
+        let WorkloadRecord { revision, manifest, current, .. } = &*self.record;
+        let Some(current) = current.as_ref().filter(|current| {
+            revision.digest.is_some()
+                && !revision.pull
+                && current.can_run(manifest)
+                && current.known_image_id() == revision.image_id.as_deref()
+        }) else {
+            return;
+        };
+        let (digest, manifest) = (revision.digest.clone(), manifest.clone());
+        let kept = DesiredRevision { digest, ..DesiredRevision::of(current, &manifest) };
+        let record = self.record.edit();
+        record.set_revision(&manifest, kept);
+        if record.errors.failed_update.take().is_some() {
+            record.errors.current = Message::default();
+        }
+        self.desired_hash = self.record.desired_hash();
+        self.update_observed_generation();
     }
 
     /// Records that the workload now waits for an image pull, which has reached `phase`.
@@ -195,7 +235,7 @@ impl Workload {
             (pull.failed, pull.error_reason, pull.lacked_image) = (false, None, None);
         }
         match result {
-            Ok(()) if *image != self.record.manifest.spec.image_ref() => {
+            Ok(()) if *image != self.record.desired_image() => {
                 pull.pulled_old_image = Some(image.clone())
             }
             Ok(()) => {
@@ -286,7 +326,7 @@ impl Workload {
         } else if *self.next_hash() == self.desired_hash {
             self.pull.pulled_generation == self.record.generation
         } else {
-            self.pull.pulled_old_image == Some(spec.image_ref())
+            self.pull.pulled_old_image == Some(self.next_image())
         };
         let text = if spec.pull == PullPolicy::Never && pinned.is_none() {
             "the image is not present and this workload never pulls it; load the image, or set \

@@ -40,6 +40,7 @@ impl Workload {
         self.release_snapshot();
         self.watch_new_limits(context);
         self.expire_call_failure(context);
+        self.schedule_polls(context);
     }
 
     /// Records why the workload's planned step is put off in this reconcile pass.
@@ -85,6 +86,8 @@ impl Workload {
             self.crash_loop_ends_at(context),
             self.timeout_at(context),
             self.auto_remove_at(),
+            self.window_opens_at(),
+            self.poll_due_at(),
         ];
         let deadlines = deadlines.into_iter().flatten().chain(self.lease_deadlines());
         deadlines.filter(|&at| at > context.now.instant).min()

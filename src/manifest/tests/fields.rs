@@ -454,6 +454,37 @@ fn update_settings_are_stored_unless_they_have_their_defaults() {
 }
 
 #[test]
+fn poll_needs_a_tag_to_pull_and_window_needs_valid_times() {
+    let window = "{days: [sat], start: 22:00, end: '4:30', timeZone: Europe/Oslo}";
+    let manifest = accepted(&workload(&format!("  update: {{poll: 1h, window: {window}}}\n")));
+    let stored =
+        r#""window":{"days":["sat"],"start":"22:00","end":"04:30","timeZone":"Europe/Oslo"}"#;
+    assert!(manifest.json.contains(stored), "{}", manifest.json);
+    assert_eq!(parse_stored(&manifest.json), Ok(manifest));
+    let in_utc = accepted(&workload("  update: {window: {start: 02:00, end: 02:00}}\n"));
+    assert_eq!(parse_stored(&in_utc.json), Ok(in_utc));
+    assert_each_rejected(&[
+        (
+            "  update: {poll: 1h}\n  pull: never\n",
+            "7: spec.update.poll: polling has to pull images, but pull is never",
+        ),
+        (
+            "  update: {window: {start: 02:00, end: 24:00}}\n",
+            "7: spec.update.window.end: must be a time of day from 00:00 to 23:59, found \"24:00\"",
+        ),
+        (
+            "  update: {window: {start: 02:00, end: 03:00, timeZone: Oslo}}\n",
+            "7: spec.update.window.timeZone: must be the name of a time zone, such as Europe/Oslo \
+             or UTC, found \"Oslo\"",
+        ),
+        (
+            "  update: {window: {start: 02:00, end: 03:00, days: []}}\n",
+            "7: spec.update.window.days: the list is empty; omit it to allow every day",
+        ),
+    ]);
+}
+
+#[test]
 fn validates_sizes_durations_and_counts() {
     let size = "must be a size such as 64Mi, 1Gi, 500k or a number of bytes, found";
     let duration = "must be a duration such as 500ms, 10s, 2m or 1h30m, found";

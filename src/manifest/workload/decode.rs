@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::{
     catalog, configs, depends, env, health, kernel, networks, ports, render, security, volumes,
+    window,
 };
 use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
@@ -246,7 +247,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         log: members.or_default("log", log),
         compose: members.optional("compose", compose).map(Box::new),
         rerun: members.or_default("rerun", |field| rerun(field, policy)),
-        update: members.or_default("update", |field| update(field, pull)),
+        update: members.or_default("update", |field| update(field, pull, image.as_deref())),
         stop: members.or_default("stop", stop),
         health_check: members.optional("healthCheck", |field| health::health_check(field, policy)),
         schedule: members.or("schedule", DEFAULT_SCHEDULE, number(0..=SCHEDULE_MAX)),
@@ -332,7 +333,7 @@ fn rerun(field: &Field, policy: Option<RestartPolicy>) -> Option<Rerun> {
     Some(rerun)
 }
 
-fn update(field: &Field, pull: PullPolicy) -> Option<UpdateSpec> {
+fn update(field: &Field, pull: PullPolicy, image: Option<&str>) -> Option<UpdateSpec> {
     let members = field.members(&schema::UPDATE)?;
     let strategy = members.or_default("strategy", choice(enums::UPDATE_STRATEGY));
     let verify_for = members.optional("verifyFor", duration(MIN_UPDATE_PERIOD_MS));
@@ -342,7 +343,14 @@ fn update(field: &Field, pull: PullPolicy) -> Option<UpdateSpec> {
         progress_deadline: members.optional("progressDeadline", duration(MIN_UPDATE_PERIOD_MS)),
         on_failure: members.or_default("onFailure", choice(enums::ON_UPDATE_FAILURE)),
         snapshot: members.or_default("snapshot", volumes::snapshot_paths),
-        poll: members.optional("poll", duration(MIN_UPDATE_PERIOD_MS)),
+        poll: members.optional("poll", |field| match pull {
+            PullPolicy::Never => field.reject("polling has to pull images, but pull is never"),
+            _ if image.is_some_and(|image| image.contains('@')) => {
+                field.reject("polling follows a tag, but the image is given by digest")
+            }
+            _ => duration(MIN_UPDATE_PERIOD_MS)(field),
+        }),
+        window: members.optional("window", window::window).map(Box::new),
     };
     if strategy == UpdateStrategy::RemoveFirst && pull == PullPolicy::Never {
         return field.reject("the strategy remove-first has to pull images, but pull is never");

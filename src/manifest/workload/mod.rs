@@ -16,3 +16,4 @@ mod ports;
 pub(crate) mod render;
 mod security;
 pub(crate) mod volumes;
+mod window;

@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes};
+use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes, window};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
     Check, ComposeService, EnvFile, HealthCheck, ItemKind, LogSpec, Resources, RestartSpec,
@@ -160,7 +160,8 @@ fn compose_json(compose: &ComposeService) -> Object {
 /// Renders `spec.update` without its defaults, so that manifests which an older agent has stored
 /// keep their text.
 fn update_json(update: &UpdateSpec) -> Object {
-    let UpdateSpec { strategy, verify_for, progress_deadline, on_failure, snapshot, poll } = update;
+    let UpdateSpec { strategy, verify_for, progress_deadline, on_failure, snapshot, poll, window } =
+        update;
     let default = UpdateSpec::default();
     let strategy = Some(strategy).filter(|one| **one != default.strategy);
     let on_failure = Some(on_failure).filter(|one| **one != default.on_failure);
@@ -171,6 +172,7 @@ fn update_json(update: &UpdateSpec) -> Object {
         .with("onFailure", on_failure.map(|one| enums::name_of(enums::ON_UPDATE_FAILURE, one)))
         .with("snapshot", snapshot)
         .with("poll", poll.map(|period| period.to_string()))
+        .with("window", window.as_deref().map(window::window_json))
 }
 
 fn env_json<'a>(

@@ -22,6 +22,7 @@ use crate::domain::record::{
     Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
+use crate::domain::spec::Digest;
 use crate::domain::time::BootInstant;
 use crate::store::StoredManifestParser;
 use crate::store::checksum::Checksum;
@@ -91,6 +92,8 @@ struct RecordRow<'a> {
     image_id: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pull: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    digest: Option<Digest>,
     desired: String,
     #[serde(rename = "leaves", default, skip_serializing_if = "is_default")]
     removal_unblocked: bool,
@@ -173,6 +176,8 @@ struct FailuresRow {
     last_error: String,
     #[serde(default, skip_serializing_if = "is_default")]
     last_error_at_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    failed_digest: Option<Digest>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -195,6 +200,8 @@ struct ContainerRow<'a> {
     manifest: Option<&'a RawValue>,
     #[serde(rename = "seals", default, skip_serializing_if = "is_default")]
     secret_digests: SecretDigests,
+    #[serde(skip_serializing_if = "is_default")]
+    digest: Option<Digest>,
     /// The container's image, if it differs from the one in the workload's current manifest.
     #[serde(skip_serializing_if = "is_default")]
     image: Option<String>,
@@ -332,6 +339,7 @@ impl<'a> RecordRow<'a> {
             spec_hash: record.revision.hash.as_ref().map(ToString::to_string),
             image_id: record.revision.image_id.clone(),
             pull: record.revision.pull,
+            digest: record.revision.digest.clone(),
             desired: record.desired.as_str().into(),
             removal_unblocked: record.removal_unblocked,
             remove_volumes: record.remove_volumes,
@@ -370,6 +378,7 @@ impl<'a> RecordRow<'a> {
                 error_exit: errors.exit.as_deref().map(ExitRow::from_domain),
                 last_error: errors.last.full().into(),
                 last_error_at_ms: errors.last_at_ms,
+                failed_digest: errors.failed_digest.clone(),
             },
             boot: runs.boot.as_ref().map(ToString::to_string),
             engine_lost_since: record.engine_lost_since.as_ref().map(InstantRow::from_domain),
@@ -401,6 +410,7 @@ impl<'a> RecordRow<'a> {
                 hash: self.spec_hash.map(SpecHash::new),
                 image_id: self.image_id,
                 pull: self.pull,
+                digest: self.digest,
             },
             one_off: submission.one_off.map(OneOffRunRow::into_domain),
             generation,
@@ -441,6 +451,7 @@ impl<'a> RecordRow<'a> {
                 exit: failures.error_exit.map(|row| Box::new(row.into_domain())),
                 last: Message::from_stored(failures.last_error),
                 last_at_ms: failures.last_error_at_ms,
+                failed_digest: failures.failed_digest,
                 failed_update: self.failed_update.map(|row| Box::new(row.into_domain())),
             },
             engine_lost_since: self.engine_lost_since.map(InstantRow::into_domain),
@@ -461,6 +472,7 @@ impl<'a> ContainerRow<'a> {
             stable: container.stable,
             manifest: manifest.transpose()?,
             secret_digests: container.manifest.as_deref().map(secret_digests).unwrap_or_default(),
+            digest: container.digest.clone(),
             image: container.image.clone(),
             image_id: container.image_id.clone(),
             repo_digest: container.repo_digest.clone(),
@@ -484,6 +496,7 @@ impl<'a> ContainerRow<'a> {
             manifest: self.manifest.and_then(|manifest| {
                 common::parse_manifest(manifest, self.secret_digests, parse).ok()
             }),
+            digest: self.digest,
             image: self.image,
             image_id: self.image_id,
             repo_digest: self.repo_digest,

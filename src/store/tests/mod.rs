@@ -202,6 +202,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             hash: Some(SpecHash::new("2-ab-g3")),
             image_id: Some("sha256:89ab".into()),
             pull: true,
+            digest: Some(crate::domain::spec::Digest::of(b"desired")),
         },
         source: Source::Directory,
         origin: Some(Origin { file: "ünï.yaml".into(), mount: "/dev/sda1 (ext4)".into() }),
@@ -279,6 +280,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             exit: Some(Box::new(exit())),
             last: "läst".into(),
             last_at_ms: 13,
+            failed_digest: Some(crate::domain::spec::Digest::of(b"failed")),
             failed_update: Some(Box::new(FailedUpdate {
                 output: FailureOutput::Captured("one\ntwo".into()),
                 generation: 3,
@@ -339,6 +341,7 @@ fn container_record(number: u64) -> ContainerRecord {
         manifest: None,
         image: Some("app:1".into()),
         image_id: Some("sha256:4567".into()),
+        digest: Some(crate::domain::spec::Digest::of(b"old")),
         repo_digest: None,
         adopted_from: None,
         resources: AppliedResources::default(),

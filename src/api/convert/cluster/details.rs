@@ -173,6 +173,7 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
         has_health_check: details.has_health_check,
         health: details.health.map(Into::into),
         pull_error: details.pull_error.map_or("", |it| it.as_str()).to_owned(),
+        poll_problem: None,
         container_id: details.container_id,
         pid: details.pid,
         ip_address: details.ip_address,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::check::Check;
 use crate::cli::text;
 use crate::limits::{DOCTOR_DISK_FULL_BYTES, DOCTOR_DISK_LOW_BYTES, DOCTOR_TIMEOUT_MS};
+use crate::os::clock::EARLIEST_PLAUSIBLE_TIME_MS;
 use crate::os::disk::Space;
 use crate::os::{cgroup, unix_socket};
 use crate::util::rfc3339::utc;
@@ -15,9 +16,6 @@ use crate::util::rfc3339::utc;
 /// The advice for a container engine that is not running or not installed.
 pub(super) const ENGINE_REMEDY: &str = "start it with `systemctl enable --now docker` (or \
      podman.socket, or containerd), or set engineUrl to its socket";
-
-/// 2025-01-01 in Unix milliseconds. This predates bargee, so an earlier system time must be wrong.
-const EARLIEST_PLAUSIBLE_TIME_MS: u64 = 1_735_689_600_000;
 
 /// The cgroup controllers that bargee uses, and the manifest field that needs each.
 const CONTROLLERS: [(&str, &str); 4] = [

@@ -12,7 +12,9 @@ use crate::domain::cluster::assignment::{Assignment, AssignmentSnapshot, ParsedA
 use crate::domain::cluster::desired::Deletion;
 use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
 use crate::domain::protocol::{Change, WorkloadAction};
-use crate::domain::record::{AppliedAssignment, Desired, OneOffRun, WorkloadRecord};
+use crate::domain::record::{
+    AppliedAssignment, Desired, DesiredRevision, OneOffRun, WorkloadRecord,
+};
 use crate::domain::report::AssignmentRejection;
 use crate::domain::resources::ResourceManager;
 use crate::domain::sources::admit::{Admissible, admit};
@@ -160,8 +162,18 @@ impl<'a> Candidate<'a> {
                 // As in the manifests directory, a changed secret file takes effect only with the
                 // next change to the manifest.
                 let comparable = manifest.with_secret_digests_from(&workload.record().manifest);
-                if classify_change(workload, &comparable).1 != Change::Unchanged {
-                    self.changes.push(PendingChange::update(workload, manifest.clone()));
+                let is_changed = classify_change(workload, &comparable).1 != Change::Unchanged;
+                let record = workload.record();
+                let manifest = Arc::clone(if is_changed { manifest } else { &record.manifest });
+                match record.revision_for_digest(&manifest, self.assignment.digest.as_ref()) {
+                    Some(revision) => {
+                        let uid = record.uid.clone();
+                        self.changes.push(PendingChange::UpdateSpec(uid, manifest, revision));
+                    }
+                    None if is_changed => {
+                        self.changes.push(PendingChange::update(workload, manifest))
+                    }
+                    None => {}
                 }
                 self.plan_controls(workload, self.assignment.generation, self.one_off());
             }
@@ -190,10 +202,11 @@ impl<'a> Candidate<'a> {
     fn insert(&self, cx: &Cx, manifest: &Arc<WorkloadManifest>) -> PendingChange {
         let (uid, now_ms) = (Uid::new(self.instance.as_str()), cx.env.now.wall_ms);
         let is_stopped = self.assignment.controls.stopped;
+        let digest = self.assignment.digest.clone();
         PendingChange::Insert(Box::new(WorkloadRecord {
             assignment: Some(Box::new(self.applied(self.assignment.generation))),
             one_off: self.one_off(),
-            revision: inherited_revision(cx, manifest),
+            revision: DesiredRevision { digest, ..inherited_revision(cx, manifest) },
             desired: if is_stopped { Desired::Stopped } else { Desired::Running },
             ..WorkloadRecord::new(uid, Source::Cluster, manifest.clone(), now_ms)
         }))

@@ -11,6 +11,7 @@ pub(super) mod rollback;
 mod snapshot;
 mod undo;
 pub(crate) mod verify;
+pub(super) mod window;
 
 use crate::domain::record::Desired;
 use crate::domain::spec::hash::is_comparable;
@@ -38,6 +39,8 @@ pub struct RolloutState {
     rollback_needs_space: bool,
     /// True once the agent has tried to undo the failed update's changes to the engine.
     is_undone: bool,
+    /// Whether `update.window` lets the update replace the container.
+    pub(super) window: window::WindowState,
     /// The progress of the steps for `update.snapshot`.
     snapshot: snapshot::SnapshotState,
     /// True while the update must stay reversible, because it took a host port from a workload
@@ -63,6 +66,7 @@ impl RolloutState {
         self.is_image_evicted = false;
         self.rollback_needs_space = false;
         self.is_undone = false;
+        self.window = window::WindowState::Unused;
         self.snapshot.completed = None;
     }
 }
@@ -77,7 +81,7 @@ impl Workload {
     /// desired revision.
     pub fn needs_update(&self) -> bool {
         let Some(current) = &self.record.current else { return false };
-        if self.is_update_postponed() {
+        if self.is_update_postponed() || self.window_wait().is_some() {
             return false;
         }
         if self.update_in_backoff() || self.dependencies.old_revision_active {

@@ -38,7 +38,7 @@ impl Workload {
 
     /// Returns the saved spec of the workload's removed container, if the next container to be
     /// created recreates it.
-    pub(super) fn next_revision(&self) -> Option<&ContainerRecord> {
+    pub(in crate::domain::workload) fn next_revision(&self) -> Option<&ContainerRecord> {
         self.revision_to_recreate().filter(|_| self.recreates_same_revision())
     }
 
@@ -61,11 +61,12 @@ impl Workload {
         let takes_over = record.observed_generation == 0
             && record.manifest.takes_over_snapshot_data()
             && !record.pulls_image();
-        let keeps_image = self.has_no_container()
-            && (takes_over || record.observed_generation == record.generation);
+        let keeps_image = record.revision.digest.is_some()
+            || self.has_no_container()
+                && (takes_over || record.observed_generation == record.generation);
         let fresh = ContainerRecord {
-            // A container that replaces a lost one, or another replica, keeps the image even if its
-            // tag has moved.
+            // A container that has a digest, or that replaces a lost one or another replica, keeps
+            // the image even if its tag has moved.
             image_id: record.revision.image_id.clone().filter(|_| keeps_image),
             resources: AppliedResources::at_creation(limits),
             ..ContainerRecord::new(name, record.generation, self.next_hash().clone())
@@ -78,6 +79,7 @@ impl Workload {
             generation: if is_old_revision { revision.generation } else { record.generation },
             stable: revision.stable,
             manifest: revision.manifest.clone(),
+            digest: revision.digest.clone(),
             image: revision.image.clone(),
             repo_digest: revision.repo_digest.clone(),
             image_id: revision.known_image_id().map(str::to_owned),
@@ -226,6 +228,7 @@ impl Workload {
         if current.spec_hash == revision.spec_hash {
             current.stable |= revision.stable;
             current.manifest = revision.manifest;
+            current.digest = revision.digest;
             current.image = revision.image;
             current.repo_digest = revision.repo_digest;
         }

@@ -216,6 +216,9 @@ impl Workload {
         self.reset_pull_for_retry();
         self.rollout.reset_checks();
         self.rollout.failed_at = Some(context.now.instant);
+        if matches!(failure, UpdateFailure::RunFailed(_)) && self.record.revision.digest.is_some() {
+            self.record.edit().errors.failed_digest = self.record.revision.digest.clone();
+        }
         if self.is_final_run(failure)
             && let Some(exit) =
                 self.record.edit().runs.last_exit.as_mut().filter(|exit| exit.succeeded())
