@@ -33,6 +33,7 @@ mod orphans;
 mod other_writers;
 mod parity;
 mod podman;
+mod poll;
 mod quiesce;
 mod reboot;
 mod rebuild;

@@ -58,6 +58,7 @@ mod live_restore;
 mod lost_processes;
 mod managed;
 mod one_off;
+mod poll;
 mod probes;
 mod pulls;
 mod quiesce;
@@ -77,6 +78,7 @@ mod states;
 mod stops;
 mod superseded_results;
 mod update;
+mod window;
 mod world;
 
 use crate::testkit::FakeContainer;

@@ -16,6 +16,7 @@ mod admission;
 mod assignments;
 mod controls;
 mod dependencies;
+mod digests;
 mod disconnect;
 mod membership;
 mod reports;

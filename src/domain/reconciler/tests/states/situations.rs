@@ -139,6 +139,16 @@ pub(super) fn update_blocked_by_dependent(policy: RestartPolicy) -> World {
     world
 }
 
+pub(super) fn waiting_for_window(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.feed(Event::ClockSet);
+    world.apply(&[&base_manifest(policy, |spec| {
+        spec.image = "image:2".to_owned();
+        crate::domain::reconciler::tests::window::at_night(spec);
+    })]);
+    world
+}
+
 pub(super) fn stop_blocked_by_dependent(policy: RestartPolicy) -> World {
     let mut world = with_slow_dependent(policy);
     let uid = world.status_of("w").uid.clone();

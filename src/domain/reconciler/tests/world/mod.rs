@@ -12,11 +12,12 @@ use crate::domain::ids::{
 };
 use crate::domain::protocol::{
     Commit, CommitError, Effect, Event, ManifestDirPath, Operation, OperationKind, OperationResult,
-    Response,
+    PollRequest, PolledImage, Response,
 };
 use crate::domain::record::{Entry, ManagedImages, Seq};
 use crate::domain::resources::Capacity;
 use crate::domain::runtime::{EngineError, EngineErrorKind, ProbeTarget};
+use crate::domain::spec::Digest;
 use crate::domain::status::{NodeStatus, State, Task, Transition, WorkloadStatus};
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
@@ -52,6 +53,8 @@ pub struct World {
     pub store: Store,
     pub engine: Engine,
     pub catalog: CatalogDisk,
+    /// The image that a poll finds, or `None` if the registry is unreachable.
+    pub polled_image: Option<PolledImage>,
     counters: Counters,
 
     pub in_flight: InFlight,
@@ -63,6 +66,9 @@ pub struct World {
     pub entries: BTreeMap<Seq, Arc<Entry>>,
     pub status: Arc<NodeStatus>,
     pub logs: Vec<String>,
+    pub polls: Vec<PollRequest>,
+    /// The digest of each pull.
+    pub pulled_digests: Vec<Option<Digest>>,
     pub transitions: Vec<Transition>,
     /// The number of times the reconciler has reported the end of a drain, which stops all
     /// workloads.
@@ -212,6 +218,7 @@ impl World {
             store,
             engine,
             catalog: CatalogDisk::default(),
+            polled_image: None,
             counters: Counters::default(),
             in_flight: InFlight::default(),
             responses: BTreeMap::new(),
@@ -220,6 +227,8 @@ impl World {
             entries: BTreeMap::new(),
             status: Arc::default(),
             logs: Vec::new(),
+            polls: Vec::new(),
+            pulled_digests: Vec::new(),
             transitions: Vec::new(),
             finished_drains: 0,
             probe_targets: BTreeMap::new(),
@@ -413,7 +422,11 @@ impl World {
                     let released: Vec<Operation> = released.collect();
                     released.into_iter().for_each(|operation| self.release(operation));
                 }
-                Effect::Pull(pull, image) => self.pull(pull, &image.name),
+                Effect::Pull(pull, image) => {
+                    self.pulled_digests.push(image.digest);
+                    self.pull(pull, &image.name)
+                }
+                Effect::PollTag(request) => self.poll(*request),
                 Effect::CancelPull(pull) => self.engine.calls.push(format!("cancel {}", pull.0)),
                 Effect::Catalog(effect) => self.handle_catalog_effect(effect),
                 Effect::Identify => self.in_flight.identity_requested = true,
@@ -555,6 +568,13 @@ impl World {
         } else {
             self.in_flight.events.push_back(listing);
         }
+    }
+
+    fn poll(&mut self, request: PollRequest) {
+        let found = self.polled_image.clone().ok_or_else(|| "unreachable".to_owned());
+        let has_moved = |found: &PolledImage| request.known.as_ref() != Some(&found.digest);
+        self.queue(Event::TagPolled(found.map(|found| Some(found).filter(has_moved))));
+        self.polls.push(request);
     }
 
     fn pull(&mut self, pull: PullId, image: &str) {

@@ -1,0 +1,57 @@
+//! End-to-end test of `update.poll` and `update.window` with a real registry.
+
+use bargee::api::wire::{PollProblem, Reason, RolloutPhase};
+use bargee::os::clock;
+
+use crate::support::agent::Agent;
+use crate::support::docker_registry::DockerRegistry;
+use crate::support::engine::shared;
+use crate::support::images::{TestImage, architecture};
+use crate::support::manifest::Manifest;
+
+#[test]
+#[ignore = "test.sh smoke"]
+fn workload_follows_its_tag_to_newer_images_and_waits_for_its_window() {
+    let (registry, agent) = (DockerRegistry::start(), Agent::on(shared()));
+    let built = |year: u32| TestImage::busybox().created(&format!("{year}-01-01T00:00:00Z"));
+    registry.push_image("poll", "stable", &built(2021));
+    let manifest = Manifest::new("web", &["/busybox", "sleep", "100000"])
+        .with("image", format!("{}/poll:stable", registry.host))
+        .with("pull", "missing")
+        .with("stop.signal", "SIGKILL")
+        .with("update.poll", "1s")
+        .with("update.verifyFor", "1s");
+    agent.deploy(std::slice::from_ref(&manifest));
+    let first = agent.until("web", "running", |web| web.pid != 0);
+
+    registry.push_image("poll", "stable", &built(2020));
+    let refused =
+        agent.until("web", "refusal", |web| web.poll_problem == Some(PollProblem::OlderImage));
+    assert_eq!((refused.generation, &refused.container_id), (1, &first.container_id));
+
+    // The tag becomes an index, which has the running image for this platform.
+    let platform = format!("linux/{}", architecture());
+    registry.push_index("poll", "stable", &[(&platform, &built(2021))]);
+    let same = agent.until("web", "no refusal", |web| web.poll_problem.is_none());
+    assert_eq!((same.generation, &same.container_id), (1, &first.container_id));
+
+    registry.push_index("poll", "stable", &[(&platform, &built(2022))]);
+    let updated = agent.until("web", "the update", |web| {
+        (web.observed_generation, web.rollout.phase) == (2, RolloutPhase::Complete)
+    });
+    assert_ne!(updated.image_id, first.image_id);
+
+    let hour = (clock::wall_ms() / 3_600_000 + 12) % 24;
+    let closed = serde_json::json!({"start": format!("{hour}:00"), "end": format!("{hour}:30")});
+    let manifest = manifest.with("update.window", closed);
+    agent.deploy(std::slice::from_ref(&manifest));
+    registry.push_image("poll", "stable", &built(2023));
+    let waiting =
+        agent.until("web", "the wait", |web| web.reason == Reason::WaitingForUpdateWindow);
+    assert_eq!((waiting.generation, waiting.pid), (4, updated.pid));
+    agent.deploy_with(&["--wait"], &[manifest]).expect(5, &["deploy"]);
+    // The image is already on the device.
+    drop(registry);
+    agent.ok(&["rebuild", "web"]);
+    assert_ne!(agent.workload("web").image_id, updated.image_id);
+}
