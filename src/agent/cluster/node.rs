@@ -18,6 +18,7 @@ use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::encode;
 use crate::domain::deploy_result::min_uptime_at;
 use crate::domain::protocol::Event;
+use crate::domain::report::PullSampler;
 use crate::domain::report::build::{instance_reports, node_report};
 use crate::domain::status::{ClusterConnection, State};
 use crate::domain::time::{BootInstant, Millis};
@@ -45,7 +46,13 @@ pub fn start(
         let earlier_boots = record_boot(identity.directory(), &boot_id);
         let machine = NodeIdentity { boot_id, data_dir_inode, earlier_boots };
         let mut link = NodeLink::new(dialer, platform, machine, timing);
-        let mut agent = LocalAgent { context: &context, identity, open_stream, next_change: None };
+        let mut agent = LocalAgent {
+            context: &context,
+            identity,
+            open_stream,
+            next_change: None,
+            pulls: PullSampler::default(),
+        };
         let status_changes = &context.status_cache.subscribe();
         loop {
             let _ = status_changes.try_recv();
@@ -121,6 +128,7 @@ struct LocalAgent<'a> {
     open_stream: Box<dyn Fn(String) + Send>,
     /// When the last reports become outdated, even if no status changes.
     next_change: Option<BootInstant>,
+    pulls: PullSampler,
 }
 
 impl LocalNode for LocalAgent<'_> {
@@ -129,11 +137,13 @@ impl LocalNode for LocalAgent<'_> {
         // the status acknowledges.
         let status = self.context.status_cache.status();
         let (workloads, now) = (self.context.status_cache.workloads(), now());
-        let instances = instance_reports(&status, &workloads, |workload| {
+        let mut instances = instance_reports(&status, &workloads, |workload| {
             api::cluster_details(workload, &workloads, &status, now)
         })?;
         let running = workloads.iter().filter(|it| it.state == State::RunningOk);
-        self.next_change = running.map(|it| min_uptime_at(it)).filter(|at| *at > now.instant).min();
+        let ready_at = running.map(|it| min_uptime_at(it)).filter(|at| *at > now.instant);
+        let sample_at = self.pulls.add_to(&mut instances, &workloads, now.instant);
+        self.next_change = ready_at.chain(sample_at).min();
         let version = env!("CARGO_PKG_VERSION");
         let node = node_report(&status, &workloads, version, architecture());
         Some(Reports { node, instances })

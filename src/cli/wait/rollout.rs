@@ -141,10 +141,14 @@ impl RolloutWatch {
             Some(workload) if self.pruned => describe_wait(workload),
             Some(workload)
                 if workload.reason == Reason::WaitingForUpdateWindow
-                    && workload.cluster.is_none() =>
+                    && !workload.cluster.as_ref().is_some_and(|instance| instance.pending) =>
             {
-                let hint = format!("run `bargee rebuild {}` to update now", self.key);
-                let error = super::queued_error(&self.key, "deploy", &workload.state_info);
+                let target = match node_of(workload) {
+                    "" => self.key.clone(),
+                    node => format!("--cluster --node {node} {}", self.key),
+                };
+                let hint = format!("run `bargee rebuild {target}` to update now");
+                let error = super::queued_error(&self.name(), "deploy", &workload.state_info);
                 WaitState::Queued(error.with_hint(hint))
             }
             Some(workload) => self.read_result(workload, now_ms),

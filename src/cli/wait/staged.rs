@@ -66,7 +66,13 @@ impl StagedWatch {
             return;
         };
         let position = |it: &ClusterRollout| (it.generation, it.batch, done_nodes(it), it.total);
-        if position(&rollout) != position(&self.rollout) {
+        let pulled_bytes = |it: &ClusterRollout| {
+            let pulls = it.instances.iter().filter_map(|instance| instance.pull_progress.as_ref());
+            pulls.fold(0_u64, |sum, pull| sum.saturating_add(pull.done_bytes))
+        };
+        if position(&rollout) != position(&self.rollout)
+            || pulled_bytes(&rollout) > pulled_bytes(&self.rollout)
+        {
             self.advanced_ms = now_ms;
         }
         let mut known = std::mem::take(&mut self.instances);

@@ -12,10 +12,12 @@ use super::{Details, InstanceReport, InstanceStatus, NodeReport, ReportedConditi
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::ids::{InstanceId, Source, WorkloadKey};
 use crate::domain::record::Desired;
-use crate::domain::status::{ClusterConnection, NodeStatus, State, StatusReason, WorkloadStatus};
+use crate::domain::status::{
+    Blocker, ClusterConnection, NodeStatus, State, StatusReason, UpdateStep, WorkloadStatus,
+};
 
 /// Returns a report for each instance that the node has, rejects or has removed. `details` supplies
-/// [`InstanceStatus::details`].
+/// [`InstanceStatus::details`]. A [`super::PullSampler`] adds [`InstanceStatus::pull`].
 ///
 /// Returns `None` while an agent that has just started is still inspecting its containers, so that
 /// a restart does not make every report change twice. That takes at most 10 seconds.
@@ -58,6 +60,11 @@ pub fn instance_reports(
             active: instance.active,
             updating: instance.updating,
             update: instance.update.clone(),
+            awaits_window: matches!(
+                workload.reason,
+                StatusReason::Updating(_, UpdateStep::Blocked(Blocker::UpdateWindow(_)))
+            ),
+            pull: None,
             started_locally: instance.assignment.started_locally,
             details: details(workload).into(),
         });

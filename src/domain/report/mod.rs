@@ -14,10 +14,12 @@ use crate::domain::time::Millis;
 
 pub mod build;
 mod details;
+mod pull;
 
 pub use details::{
     DependencyStatus, Details, EncodedDetails, FailedUpdate, LastExit, MessageParts,
 };
+pub use pull::{PullSample, PullSampler};
 
 /// The leased value that shows that a node is up, and identifies the agent that holds its name.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -119,6 +121,12 @@ pub struct InstanceStatus {
     pub updating: bool,
     /// Whether the applied generation works on the node.
     pub update: UpdateState,
+    /// True if the update waits for `update.window`, which extends a rollout's progress deadline.
+    #[serde(skip_serializing_if = "details::is_default")]
+    pub awaits_window: bool,
+    /// The progress of the instance's image pull, which extends that deadline too.
+    #[serde(skip_serializing_if = "details::is_default")]
+    pub pull: Option<PullSample>,
     /// True if a user started the instance on its node although the leader had stopped it for a
     /// dependency's update. That update then does not wait for the instance to stop.
     pub started_locally: bool,

@@ -8,15 +8,17 @@ use crate::api::backend::role::Role;
 use crate::api::convert::dependencies::DependencyIndex;
 use crate::api::convert::message::visible_text;
 use crate::api::convert::state::reason;
-use crate::api::convert::workload::{last_exit, result};
+use crate::api::convert::workload::{last_exit, progress, result};
 use crate::api::wire;
 use crate::domain::deploy_result::deploy_result;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
-use crate::domain::report::{DependencyStatus, Details, FailedUpdate, InstanceStatus, LastExit};
+use crate::domain::report::{
+    DependencyStatus, Details, FailedUpdate, InstanceStatus, LastExit, PullSample,
+};
 use crate::domain::status::node::CONNECTING_MESSAGE;
 use crate::domain::status::{
-    NodeStatus, RejectedResize, RolloutPhase, State, StatusReason, WorkloadStatus,
+    NodeStatus, PullProgress, RejectedResize, RolloutPhase, State, StatusReason, WorkloadStatus,
 };
 use crate::domain::time::Now;
 
@@ -172,6 +174,10 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
         result: deployed.map(|it| result(&it, status.generation, role)).unwrap_or_default(),
         has_health_check: details.has_health_check,
         health: details.health.map(Into::into),
+        pull_progress: status.pull.map(|pull| {
+            let PullSample { done_bytes, total_bytes, bytes_per_second, stalled_ms } = pull;
+            progress(PullProgress { done_bytes, total_bytes }, bytes_per_second, stalled_ms)
+        }),
         pull_error: details.pull_error.map_or("", |it| it.as_str()).to_owned(),
         poll_problem: None,
         container_id: details.container_id,
@@ -222,7 +228,6 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
         // These change all the time, so a node does not report them.
         observed_at: 0,
         next_attempt_at: 0,
-        pull_progress: None,
         cpu_usage: None,
         memory_usage: None,
     }

@@ -11,7 +11,7 @@ use crate::domain::cluster::revision::{Batch, Failure, Outcome, Revision};
 use crate::domain::cluster::transaction::Entry;
 use crate::domain::coordinator::rollout::step::{Awaited, Rollout, Step};
 use crate::domain::coordinator::rollout::{self, NodeProgress};
-use crate::domain::coordinator::view::ClusterView;
+use crate::domain::coordinator::view::{ClusterView, PlacedInstance};
 use crate::domain::ids::{InstanceId, NodeName, Token, WorkloadKey};
 use crate::domain::time::{BootInstant, Now};
 
@@ -40,6 +40,32 @@ struct Wait {
     members: BTreeMap<NodeName, (InstanceId, NodeProgress)>,
     /// The number of `members` that are updating.
     updating: usize,
+    extension: Extension,
+}
+
+/// Whether a wait gets another progress deadline when the current one has passed.
+#[derive(Debug, Default)]
+struct Extension {
+    /// True if, during the current deadline, a node has waited for its update window or has
+    /// downloaded more of its image than before.
+    is_earned: bool,
+    /// The most that each node has downloaded. A pull that keeps starting over earns nothing.
+    pulled_bytes: BTreeMap<NodeName, u64>,
+}
+
+impl Extension {
+    /// Takes note of the report of an instance that is updating.
+    fn observe(&mut self, placed: PlacedInstance) {
+        let assigned = placed.assignment().map(|it| it.generation);
+        let status = placed.trusted_status().filter(|it| Some(it.generation) == assigned);
+        let Some(status) = status else { return };
+        self.is_earned |= status.awaits_window;
+        if let Some(pull) = status.pull {
+            let most = self.pulled_bytes.entry(placed.node_name.clone()).or_default();
+            self.is_earned |= pull.done_bytes > *most;
+            *most = pull.done_bytes.max(*most);
+        }
+    }
 }
 
 /// The writes that the rollouts need in one round of planning.
@@ -142,7 +168,9 @@ fn plan_step(
     let (stage, timeout) = ((generation, number), workload.batch_deadline());
     let previous = previous.filter(|wait| wait.stage == stage);
     let has_expired = |wait: &Wait| wait.since + timeout <= now.instant;
-    let is_overdue = previous.as_ref().is_some_and(|wait| wait.can_time_out() && has_expired(wait));
+    let is_overdue = previous
+        .as_ref()
+        .is_some_and(|wait| wait.can_time_out() && has_expired(wait) && !wait.extension.is_earned);
     let next_batch = |instances| Batch {
         uid: stored.uid.clone(),
         generation,
@@ -155,9 +183,12 @@ fn plan_step(
         // The nodes get the generation only after the confirmation, so its deadline starts then.
         Step::Wait(_) if view.is_restored() => return None,
         Step::Wait(awaited) => {
-            let previous = previous.filter(|wait| wait.awaited == awaited && !has_expired(wait));
-            let since = previous.map_or(now.instant, |wait| wait.since);
-            let mut wait = Wait::new(rollout, stage, awaited, since);
+            let (since, extension) = match previous.filter(|wait| wait.awaited == awaited) {
+                Some(wait) if !has_expired(&wait) => (wait.since, wait.extension),
+                Some(wait) => (now.instant, Extension { is_earned: false, ..wait.extension }),
+                None => (now.instant, Extension::default()),
+            };
+            let mut wait = Wait::new(rollout, stage, awaited, since, extension);
             // No report tells when a node appears on which only the latest generation fits.
             let must_poll = awaited == Awaited::Node && view.staged_rollout(key).is_some();
             wait.deadline = (wait.can_time_out() || must_poll).then(|| since + timeout);
@@ -209,13 +240,21 @@ fn differences(
 }
 
 impl Wait {
-    fn new(rollout: Rollout, stage: (u64, u32), awaited: Awaited, since: BootInstant) -> Self {
+    fn new(
+        rollout: Rollout,
+        stage: (u64, u32),
+        awaited: Awaited,
+        since: BootInstant,
+        mut extension: Extension,
+    ) -> Self {
+        let is_updating = |it: &PlacedInstance| rollout.progress(*it) == NodeProgress::Updating;
+        rollout.members().filter(is_updating).for_each(|placed| extension.observe(placed));
         let members = rollout.members();
         let members: BTreeMap<_, _> = members
             .map(|it| (it.node_name.clone(), (it.id.clone(), rollout.progress(it))))
             .collect();
         let updating = members.values().filter(|(_, it)| *it == NodeProgress::Updating).count();
-        Self { stage, awaited, since, deadline: None, members, updating }
+        Self { stage, awaited, since, deadline: None, members, updating, extension }
     }
 
     fn can_time_out(&self) -> bool {
@@ -234,7 +273,10 @@ impl Wait {
         };
         let after = placed.filter(|placed| *placed.id == id).map(|placed| rollout.progress(placed));
         self.members.extend(after.map(|after| (node.clone(), (id, after))));
-        self.updating += usize::from(after == Some(NodeProgress::Updating));
+        if let Some(placed) = placed.filter(|_| after == Some(NodeProgress::Updating)) {
+            self.updating += 1;
+            self.extension.observe(placed);
+        }
         self.updating -= usize::from(before == NodeProgress::Updating);
         let has_failed = after == Some(NodeProgress::Failed) && self.awaited != Awaited::Revert;
         after != Some(before) && (has_failed || self.updating == 0 || !self.can_time_out())

@@ -2,9 +2,11 @@
 
 use std::cell::Cell;
 
+use bargee::domain::report::{PullSample, UpdateState};
 use insta::assert_snapshot;
+use serde_json::json;
 
-use super::{deploy, fail_generation_2, obey, terminal};
+use super::{deploy, fail_generation_2, obey, set_result, set_status, terminal};
 use crate::api::cluster::{Cluster, manifest};
 use crate::cli::terminal::Terminal;
 use crate::support::fake_backend::{FakeBackend, serve};
@@ -34,6 +36,33 @@ fn deploy_follows_the_batches_and_names_unreachable_nodes() {
         cluster.report(reporting.next().unwrap(), obey);
     });
     assert_snapshot!(deploy(terminal, UPDATE, "--wait"));
+}
+
+#[test]
+fn deploy_waits_for_a_slow_download_but_not_for_the_update_window() {
+    let (cluster, minutes) = (web_on_all_nodes(), Cell::new(0));
+    let terminal = Terminal::of(&cluster.server).on_sleep(|now_ms| {
+        cluster.settle();
+        if minutes.replace(now_ms / 60_000) == now_ms / 60_000 {
+            return;
+        }
+        for node in &NODES[..2] {
+            cluster.report(node, |report| {
+                obey(report);
+                let is_pulling = minutes.get() < 5;
+                let reason = if is_pulling { "PullingImage" } else { "WaitingForUpdateWindow" };
+                let details = json!({"reason": reason, "stateInfo": [reason]});
+                set_status(report, "Running(Ok)", details);
+                set_result(report, "Pending", "");
+                let status = report.status.as_mut().unwrap();
+                status.update = UpdateState::Progressing;
+                let pull = PullSample { done_bytes: now_ms, ..Default::default() };
+                status.pull = is_pulling.then_some(pull);
+            });
+        }
+    });
+    let update = "user: app, rollout: {batch: 2, progressDeadline: 1m}";
+    assert_snapshot!(deploy(terminal, update, "--wait"));
 }
 
 #[test]

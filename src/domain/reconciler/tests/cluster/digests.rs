@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::domain::reconciler::tests::window::at_night;
-use crate::domain::report::UpdateState;
+use crate::domain::report::{PullSampler, UpdateState};
 use crate::domain::spec::Digest;
+use crate::domain::status::PullProgress;
 
 /// Assigns the next generation of `web` with a digest that resolves to the image `id`.
 fn assign(world: &mut World, cluster: &mut Cluster, digest: &str, id: &str) -> Option<Digest> {
@@ -69,5 +70,27 @@ fn instance_that_waits_for_its_window_still_serves_its_dependents() {
     cluster.assign(&workload("web", at_night)).edit("web", |it| it.digest = digest);
     cluster.send(&mut world);
     assert_eq!((world.web_version(), world.pulled_digests.len()), ((2, "one"), 2));
-    assert!(world.reported("web").met.contains(&Condition::Running));
+    let status = world.reported("web");
+    assert!(status.met.contains(&Condition::Running));
+    assert_eq!((status.awaits_window, status.update), (true, UpdateState::Progressing));
+}
+
+#[test]
+fn progress_of_a_pull_changes_the_report_once_per_interval() {
+    let (world, _) = node();
+    let mut sampler = PullSampler::default();
+    let mut sample = |second: u64, is_pulling: bool| {
+        let mut status = (**world.workload_statuses.values().next().unwrap()).clone();
+        status.pull.progress =
+            is_pulling.then_some(PullProgress { done_bytes: second, total_bytes: 99 });
+        let mut reports = world.instance_reports().unwrap();
+        let next = sampler.add_to(&mut reports, &[status.into()], BootInstant(second * 1_000));
+        let pull = reports[&id("web")].status.as_ref().unwrap().pull;
+        (pull.map(|pull| pull.done_bytes), next.map(|at| at.0 / 1_000))
+    };
+    assert_eq!(sample(1, true), (None, Some(11)));
+    assert_eq!(sample(11, true), (Some(11), Some(21)));
+    assert_eq!(sample(20, true), (Some(11), Some(21)));
+    assert_eq!(sample(21, true), (Some(21), Some(31)));
+    assert_eq!(sample(22, false), (None, None));
 }
