@@ -19,3 +19,4 @@ mod rollouts;
 mod setup;
 mod store_faults;
 mod streams;
+mod tags;

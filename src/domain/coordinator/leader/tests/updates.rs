@@ -2,7 +2,9 @@
 
 use super::dependencies::chain;
 use super::*;
+use crate::domain::cluster::image::PinnedImage;
 use crate::domain::report::AssignmentRejection;
+use crate::domain::spec::Digest;
 
 const NEEDS_DB: &str = "dependsOn: {db: running}";
 const AWAITS_DB: &str = "dependsOn: {db: {condition: running, onUpdate: wait}}";
@@ -44,6 +46,23 @@ fn dependents_stop_from_the_outermost_inward_before_the_update() {
     assert_eq!(cluster.met("b", "db"), []);
     cluster.sync("a");
     assert_eq!(cluster.met("b", "db"), [Condition::Running]);
+}
+
+#[test]
+fn dependents_stop_for_a_new_digest_but_not_for_an_update_with_a_window() {
+    let mut cluster = chain();
+    cluster.edit("db", |record| {
+        record.generation += 1;
+        record.pinned = Some(PinnedImage { digest: Digest::of(b""), created_ms: None });
+    });
+    cluster.settle();
+    assert_eq!(stopped(&cluster), ["web"]);
+
+    let mut cluster = chain();
+    let window = "update: {window: {start: '02:00', end: '04:00'}}";
+    cluster.deploy_image("db", on("a"), "image:2", window);
+    cluster.settle();
+    assert!(stopped(&cluster).is_empty() && is_released(&cluster));
 }
 
 #[test]

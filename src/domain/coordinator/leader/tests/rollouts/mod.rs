@@ -13,6 +13,7 @@ mod batches;
 mod dependents;
 mod history;
 mod restore;
+mod tags;
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 const ONE_BY_ONE: &str = "placement: {selector: {}}, rollout: {batch: 1}";
