@@ -15,6 +15,7 @@ mod e2e;
 mod formats;
 mod fuzz_corpus;
 mod iofog;
+mod registry;
 mod soak;
 mod support;
 mod testbed;

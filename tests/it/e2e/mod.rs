@@ -12,6 +12,7 @@ pub mod convergence;
 mod create;
 mod data_migration;
 mod dependencies;
+mod downloads;
 mod drain;
 mod engine_detection;
 pub mod engine_down;

@@ -37,9 +37,14 @@ pub struct TestLayer {
 impl TestImage {
     /// Returns an image whose only layer has `/busybox`.
     pub fn busybox() -> Self {
+        Self::default().with_busybox()
+    }
+
+    /// Adds a layer that has `/busybox`.
+    pub fn with_busybox(self) -> Self {
         let path = Command::new(script()).arg("busybox").output().unwrap().stdout;
         let program = std::fs::read(String::from_utf8(path).unwrap().trim()).unwrap();
-        Self::default().layer(&[("busybox", &program)])
+        self.layer(&[("busybox", &program)])
     }
 
     /// Adds a layer with these paths and contents. All files are executable.

@@ -165,3 +165,40 @@ fn acknowledged_versions_run_exactly_once_after_each_power_cut() {
         other => Err(other.map(|journal| journal.items)),
     });
 }
+
+/// The registry does not start at boot, so the image must be repaired from the staged layers.
+#[test]
+#[ignore = "test.sh --full vm"]
+fn workload_runs_without_a_registry_after_a_power_cut_during_a_load() {
+    let seed = size_from_env("BARGEE_TEST_SEED", 1) as u64;
+    let guest = Guest::with_engine();
+    guest.ok("mkdir -p /etc/bargee
+         printf '%s\\n' 'engineRecovery: {minInterval: 1m}' 'images: {download: agent}' \
+             >/etc/bargee/config.yaml");
+    guest.install();
+    let mut acknowledged = Acknowledged::default();
+    for round in 1..=size_from_env("BARGEE_POWER_CUTS", 10).div_ceil(3) as u64 {
+        guest.ok("systemctl start docker-registry
+             curl -s --retry 60 --retry-connrefused --retry-delay 1 127.0.0.1:5000/v2/
+             rm -f /run/frozen");
+        // The journal's entry begins with the load. The agent is frozen soon after it appears,
+        // because a load can take less time than the next command needs to reach the guest.
+        let delay_ms = Random::new(&[seed, round]).below(1_000);
+        guest.ok(&format!(
+            "systemd-run -q sh -c 'until ls /var/lib/bargee/pulls-*.json; do sleep 0.05; done
+                 sleep 0.{delay_ms:03}; systemctl kill -s STOP --kill-whom=main bargee
+                 ls /var/lib/bargee >/run/listing; mv /run/listing /run/frozen'"
+        ));
+        acknowledged.deploy(&guest, 0, round);
+        let files = guest.until(|| {
+            let output = guest.exec("cat /run/frozen");
+            output.status.success().then_some(output.stdout).ok_or("no load has begun")
+        });
+        guest.cut_power();
+        guest.boot();
+        acknowledged.wait_for_recovery(&guest);
+        let was_loading = String::from_utf8_lossy(&files).contains("pulls-");
+        let report = guest.ok("journalctl -b -u bargee -o cat");
+        println!("cut {round}, during the load: {was_loading}; recovered after {report}");
+    }
+}
