@@ -234,7 +234,7 @@ set_up() {
     case $1 in
         lint) need_lint_tools ;;
         system)
-            need_commands promtool=prometheus faketime=faketime
+            need_commands promtool=prometheus faketime=faketime docker-registry=docker-registry
             need_packages python3-jsonschema
             ;;
         crash | crash-full | real-time) need_commands strace=strace ;;
@@ -353,7 +353,7 @@ run_part() {
             done
             ;;
         minimal)
-            for kind in tls iofog catalog cluster dashboard; do
+            for kind in tls iofog catalog cluster dashboard delta; do
                 step "check $kind" "$CARGO" check --locked --no-default-features --features "$kind"
             done
             step "check minimal" scripts/build.sh --minimal --check x86_64

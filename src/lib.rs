@@ -15,6 +15,7 @@ pub mod cli;
 pub mod cluster;
 pub mod compose;
 pub mod config;
+pub mod delta;
 pub mod domain;
 pub mod engine;
 #[cfg(feature = "iofog")]

@@ -17,12 +17,14 @@ pub enum Feature {
     Cluster,
     /// The web dashboard.
     Dashboard,
+    /// `bargee image delta`. Every build can apply deltas.
+    Delta,
 }
 
 impl Feature {
     /// All features, whether or not this build has them.
-    pub const ALL: [Self; 5] =
-        [Self::Tls, Self::Iofog, Self::Catalog, Self::Cluster, Self::Dashboard];
+    pub const ALL: [Self; 6] =
+        [Self::Tls, Self::Iofog, Self::Catalog, Self::Cluster, Self::Dashboard, Self::Delta];
 
     /// Returns the feature's name in `Cargo.toml`.
     pub fn name(self) -> &'static str {
@@ -32,6 +34,7 @@ impl Feature {
             Self::Catalog => "catalog",
             Self::Cluster => "cluster",
             Self::Dashboard => "dashboard",
+            Self::Delta => "delta",
         }
     }
 
@@ -44,6 +47,7 @@ impl Feature {
             Self::Catalog => cfg!(feature = "catalog"),
             Self::Cluster => cfg!(feature = "cluster"),
             Self::Dashboard => cfg!(feature = "dashboard"),
+            Self::Delta => cfg!(feature = "delta"),
         }
     }
 

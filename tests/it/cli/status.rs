@@ -81,7 +81,7 @@ fn agent_that_has_just_started_is_not_degraded() {
 #[test]
 fn version_works_with_and_without_an_agent() {
     let client = env!("CARGO_PKG_VERSION");
-    let features = ["tls", "iofog", "catalog", "cluster", "dashboard"];
+    let features = ["tls", "iofog", "catalog", "cluster", "dashboard", "delta"];
     let build = format!("{client} ({})", features.join(", "));
     let expected =
         |agent| CommandOutput::new(0, &format!("client  {build}\nagent   {agent}\n"), "");
