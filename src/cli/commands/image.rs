@@ -1,4 +1,5 @@
-//! Implements `bargee image`, which lists, pulls, loads, removes and prunes images.
+//! Implements `bargee image`, which lists, pulls, loads, removes and prunes images, and publishes
+//! deltas.
 
 use std::cmp::Reverse;
 use std::fs::File;
@@ -7,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 
+use super::image_delta;
 use crate::api::http::query::encode;
 use crate::api::wire::{Accepted, Image, List, PrunedImages, Task};
 use crate::cli::client::ApiError;
@@ -16,6 +18,7 @@ use crate::cli::output::progress::{Row, TransferProgress};
 use crate::cli::text;
 use crate::cli::wait::task::wait_for_pull;
 use crate::limits;
+use crate::util::feature::Feature;
 
 const SHORT_ID_DIGITS: usize = 12;
 
@@ -78,6 +81,7 @@ pub(crate) enum Command {
         #[arg(long)]
         dry_run: bool,
     },
+    Delta(image_delta::Args),
 }
 
 impl Command {
@@ -103,6 +107,10 @@ impl Command {
                 cx.delete_each("/v1/images", &names, "run `bargee image ls` to list images")
             }
             Self::Prune { dry_run } => prune(cx, dry_run),
+            Self::Delta(args) => {
+                Feature::Delta.require()?;
+                args.run(cx)
+            }
         }
     }
 }

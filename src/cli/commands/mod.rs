@@ -20,6 +20,7 @@ pub(crate) mod exec;
 pub(crate) mod graph;
 pub(crate) mod history;
 pub(crate) mod image;
+mod image_delta;
 pub(crate) mod inspect;
 pub(crate) mod journal;
 pub(crate) mod lifecycle;

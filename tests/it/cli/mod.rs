@@ -11,6 +11,7 @@ mod describe;
 mod events;
 mod exec;
 mod history;
+mod image_delta;
 mod images;
 mod input;
 mod journal;
