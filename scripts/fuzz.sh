@@ -25,7 +25,7 @@ DURATION_S=${1:-60}
 SEED=${2:-1}
 TARGETS=("${@:3}")
 [ ${#TARGETS[@]} -gt 0 ] ||
-    TARGETS=(manifest compose iofog iofog-sync config http docker cri-log node-message)
+    TARGETS=(manifest compose iofog iofog-sync config http docker cri-log node-message delta)
 TARGET_DIR=${CARGO_TARGET_DIR:-$TOP/target}
 
 need_cargo

@@ -23,6 +23,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         "cri-log" => targets::cri_log(bytes),
         "iofog-sync" => targets::iofog_sync(bytes),
         "node-message" => targets::node_message(bytes),
+        "delta" => targets::delta(bytes),
         other => panic!("unknown fuzz target {other}"),
     }
 });

@@ -19,7 +19,7 @@ use bargee::domain::iofog::{
 };
 use bargee::domain::report::{InstanceReport, NodeReport};
 use bargee::engine::fuzzing;
-use bargee::{compose, config, manifest};
+use bargee::{compose, config, delta, manifest};
 
 /// Checks that an accepted manifest parses to the same value from its stored form.
 pub fn manifest(bytes: &[u8]) {
@@ -152,5 +152,20 @@ pub fn node_message(bytes: &[u8]) {
         let _ = serde_json::from_slice::<NodeReport>(&piece.bytes);
         let report = serde_json::from_slice::<InstanceReport>(&piece.bytes).ok();
         let _ = report.and_then(|report| Some(report.status?.details.decode()));
+    }
+}
+
+/// Checks that no delta makes the decoder panic, hang or exceed its output limit. `bytes` is tried
+/// as a whole delta, and as the operations in one, which a fuzzer could not reach through zstd.
+pub fn delta(bytes: &[u8]) {
+    const MAX_BYTES: usize = 1 << 16;
+    let old = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/tar-diff/old.tar");
+    let old = File::open(old).unwrap();
+    let compressed = [b"tardf1\n\0".to_vec(), zstd::bulk::compress(bytes, 1).unwrap()].concat();
+    for input in [bytes, compressed.as_slice()] {
+        let mut out = Vec::new();
+        let result = delta::apply(input, &old, &mut out, MAX_BYTES as u64);
+        assert!(out.len() <= MAX_BYTES);
+        assert!(!matches!(result, Err(delta::ApplyError::Io(_))), "{result:?}");
     }
 }

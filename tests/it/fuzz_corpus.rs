@@ -71,3 +71,8 @@ fn iofog_sync() {
 fn node_message() {
     replay("tests/fuzz/corpus/node-message", targets::node_message);
 }
+
+#[test]
+fn delta() {
+    replay("tests/fuzz/corpus/delta", targets::delta);
+}
