@@ -6,6 +6,12 @@
 pub const MIN_DOWNLOAD_BYTES_PER_SECOND: u64 = 1_000;
 /// Default of `images.maxDeltaWriteRatio`.
 pub const DELTA_WRITE_RATIO: u64 = 100;
+/// How long an unfinished download is kept if no workload waits for an image of its repository.
+pub const DOWNLOAD_EXPIRY_MS: u64 = 24 * 3_600_000;
+/// How many times larger a layer usually is than its compressed blob. Registries do not say.
+pub const TYPICAL_LAYER_COMPRESSION: u64 = 3;
+/// The output of a delta is cut off at this multiple of the layer's compressed size.
+pub const MAX_DELTA_LAYER_COMPRESSION: u64 = 100;
 
 // Deltas
 

@@ -17,6 +17,7 @@ use crate::limits;
 use gc::ImageGc;
 use pulls::Pulls;
 
+pub(crate) mod download_plan;
 mod gc;
 pub(crate) mod origins;
 pub(crate) mod polls;
