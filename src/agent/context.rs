@@ -15,6 +15,7 @@ use super::engine::detect::EngineHandle;
 use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
 use super::images::origins::Origins;
+use super::images::staging::Downloads;
 use super::monitor::message::Message;
 use super::own_files::OwnFiles;
 use super::pools::PoolActivity;
@@ -59,6 +60,7 @@ pub struct AgentContext {
     pub volume_names: Arc<VolumeNames>,
     pub snapshots: Arc<SnapshotJournal>,
     pub pull_journals: Arc<PullJournals>,
+    pub downloads: Arc<Downloads>,
     /// The `images` section of the configuration, as last reloaded.
     pub images_config: Arc<Mutex<ImagesConfig>>,
     /// `images.trust` with its keys, as last reloaded.

@@ -34,6 +34,7 @@ pub fn list_users(
     let engine = context.engine.get()?;
     let containers = engine.resource_users()?;
     let mut resource_users = containers.clone();
+    resource_users.extend(context.downloads.resource_users());
     let mut ids: BTreeMap<String, String> = BTreeMap::new();
     for status in context.status_cache.workloads() {
         resource_users.push(anonymous_volume_usage(&status, &containers, volumes));

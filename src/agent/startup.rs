@@ -20,6 +20,7 @@ use super::engine::recovery::RecoveryCommand;
 use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
 use super::images::origins::Origins;
+use super::images::staging::Downloads;
 use super::images::trust;
 use super::iofog::ControllerLink;
 use super::monitor::message::Message;
@@ -221,6 +222,7 @@ fn create_context(
         trust_policy: Arc::new(trust::load_policy(config).into()),
         origins: Arc::new(Origins::load(&config.data_dir.value)),
         meter,
+        downloads: Arc::new(Downloads::new(&config.data_dir.value)),
         removal_reserve: Arc::new(RemovalReserve::new(&config.data_dir.value)),
         removal_lock: Arc::default(),
         store_reads,

@@ -1,6 +1,6 @@
-//! Pulls images, and records each pull in a journal file until its layers are synced to disk. After
-//! a power cut, the journal tells which images may be damaged. [`PullJournal`] explains how they
-//! are repaired.
+//! Makes the engine pull or load images, and records that in a journal file until the layers are
+//! synced to disk. After a power cut, the journal tells which images may be damaged.
+//! [`PullJournal`] explains how they are repaired.
 //!
 //! The journal is a file in the data directory, one per kind of engine. The file exists only while
 //! it has entries.
@@ -12,15 +12,18 @@ use std::{fs, io};
 
 use parking_lot::Mutex;
 
+use super::origins;
 use crate::agent::AgentContext;
 use crate::agent::credentials::registry_auth;
+use crate::domain::images::download_plan::{Downloader, is_link_failure};
 use crate::domain::images::pull_journal::{PullEntry, PullJournal, PullState};
 use crate::domain::runtime::EngineErrorKind::{Conflict, ImageNotFound, Transient, Unreachable};
 use crate::domain::runtime::{EngineError, EngineResult};
-use crate::domain::spec::Image;
+use crate::domain::spec::image_ref::with_digest;
+use crate::domain::spec::{Digest, Image};
 use crate::domain::status::{PullProgress, PullTraffic};
 use crate::domain::workload::PullPhase;
-use crate::engine::Engine;
+use crate::engine::{Engine, ImageLoad, PullRequest};
 use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{atomic_file, clock};
@@ -55,9 +58,10 @@ struct Recovery {
 }
 
 /// Pulls images onto one engine.
+#[derive(Clone, Copy)]
 pub struct Puller<'a> {
-    context: &'a AgentContext,
-    engine: &'a Engine,
+    pub(super) context: &'a AgentContext,
+    pub(super) engine: &'a Engine,
     file: &'a JournalFile,
 }
 
@@ -72,6 +76,24 @@ pub enum Report {
     Traffic(PullTraffic),
 }
 
+/// A running pull.
+pub(super) struct Job<'a> {
+    pub cancel: &'a Cancel,
+    report: &'a mut dyn FnMut(Report),
+    pub traffic: PullTraffic,
+    /// True if the engine has lost part of a download that the agent may take over.
+    pub was_interrupted: bool,
+}
+
+/// Where the engine gets the layers of an image.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    /// The engine pulls them. With `agent_may_take_over`, it is stopped once it loses progress.
+    Registry { agent_may_take_over: bool },
+    /// The engine loads the layers that the agent has staged.
+    Staged(&'a ImageLoad<'a>),
+}
+
 /// The image that a completed download resolved to.
 #[derive(Debug)]
 pub struct Pulled {
@@ -82,6 +104,28 @@ pub struct Pulled {
     /// The result of syncing the image to disk. After an error, the image exists but is not usable
     /// until a later sync succeeds.
     pub synced: EngineResult<()>,
+}
+
+impl<'a> Job<'a> {
+    pub fn new(cancel: &'a Cancel, report: &'a mut dyn FnMut(Report)) -> Self {
+        Self { cancel, report, traffic: PullTraffic::default(), was_interrupted: false }
+    }
+
+    pub fn report(&mut self, report: Report) {
+        (self.report)(report);
+    }
+
+    pub fn enter(&mut self, phase: PullPhase) {
+        self.report(Report::Phase(phase));
+    }
+
+    pub fn check_canceled(&self, image: &str) -> EngineResult<()> {
+        if self.cancel.is_cancelled() { Err(Self::canceled(image)) } else { Ok(()) }
+    }
+
+    pub fn canceled(image: &str) -> EngineError {
+        EngineError::new(Transient, "pull", image, "the pull was canceled")
+    }
 }
 
 impl PullJournals {
@@ -179,20 +223,35 @@ impl<'a> Puller<'a> {
         Err(EngineError::new(Transient, "load", image, text))
     }
 
-    /// Pulls an image and syncs it to disk. Fails like [`Engine::pull`].
-    pub fn pull(
+    /// Returns true unless the image `id`, which is on the device, could be what a power cut has
+    /// left of a pull. Call [`Self::recover_for`] first.
+    pub(super) fn is_intact(&self, image: &str, id: &str) -> EngineResult<bool> {
+        let journal = self.file.journal.lock();
+        let is_clean = journal.damaged().is_empty() && journal.plan_repair(image).is_none();
+        drop(journal);
+        Ok(is_clean
+            || !self.context.origins.of_image(id).is_empty()
+            || self.engine.image_id(image)?.as_deref() == Some(id))
+    }
+
+    /// Makes the engine write an image, gives it the name in `image`, and syncs it to disk.
+    /// `config` is the digest of its configuration, if known.
+    ///
+    /// With `config` or `image.digest`, the device must have no intact copy of the image, because
+    /// a repair would remove it.
+    pub(super) fn install(
         &self,
         image: &Image,
-        cancel: &Cancel,
-        report: &mut dyn FnMut(Report),
+        config: Option<&Digest>,
+        source: Source<'_>,
+        job: &mut Job<'_>,
     ) -> EngineResult<Pulled> {
-        self.repair(image, cancel, report)?;
-        let entry =
-            self.begin(image, PullState::Unsynced(self.context.pull_journals.boot.clone()))?;
-        let (downloaded, has_written) = self.download(image, cancel, report);
-        let pulled = downloaded.and_then(|()| {
-            let missing = || EngineError::new(Transient, "pull", &*image.name, "the image is gone");
-            let id = self.engine.image_id(&image.name)?.ok_or_else(missing)?;
+        self.repair(image, config, source, job)?;
+        let unsynced = PullState::Unsynced(self.context.pull_journals.boot.clone());
+        let entry = self.begin(image, config, unsynced)?;
+        let (written, has_written) = self.write(image, source, job);
+        let pulled = written.and_then(|id| {
+            let id = id.map_or_else(|| self.name_pulled_image(image), Ok)?;
             Ok(Pulled { is_new: entry.previous_id.as_ref() != Some(&id), id, synced: Ok(()) })
         });
         let mut synced = Ok(());
@@ -203,7 +262,7 @@ impl<'a> Puller<'a> {
                 // stays in the journal, so the next agent process syncs them.
                 return pulled;
             }
-            report(Report::Phase(PullPhase::Syncing));
+            job.enter(PullPhase::Syncing);
             let started_at = clock::boot_ms();
             synced = self.engine.sync_images();
             let elapsed_ms = clock::boot_ms().saturating_sub(started_at);
@@ -217,43 +276,103 @@ impl<'a> Puller<'a> {
         pulled.map(|pulled| Pulled { synced, ..pulled })
     }
 
-    /// Records an image pull in the journal of unfinished pulls, before the pull starts.
-    fn begin(&self, image: &Image, state: PullState) -> EngineResult<PullEntry> {
-        let entry = PullEntry::new(image, self.engine.image_id(&image.name)?, state);
+    /// Records an image pull in the journal of unfinished pulls, before the engine writes anything.
+    fn begin(
+        &self,
+        image: &Image,
+        config: Option<&Digest>,
+        state: PullState,
+    ) -> EngineResult<PullEntry> {
+        let mut entry = PullEntry::new(image, self.engine.image_id(&image.name)?, state);
+        entry.config = config.cloned();
         self.file.update(|journal| journal.add(entry.clone()));
         Ok(entry)
     }
 
-    /// Pulls an image. Returns the result, and whether the engine may have written image layers
-    /// that are not synced to disk yet.
+    /// Pulls or loads an image. Returns the result, which for a load has the image's ID, and
+    /// whether the engine may have written image layers that are not synced to disk yet.
+    fn write(
+        &self,
+        image: &Image,
+        source: Source<'_>,
+        job: &mut Job<'_>,
+    ) -> (EngineResult<Option<String>>, bool) {
+        match source {
+            Source::Registry { agent_may_take_over } => {
+                let (result, has_written) = self.download(image, agent_may_take_over, job);
+                (result.map(|()| None), has_written)
+            }
+            Source::Staged(load) => {
+                job.enter(PullPhase::Unpacking);
+                (self.engine.load_image(load, job.cancel).map(Some), true)
+            }
+        }
+    }
+
+    /// Makes the engine pull an image. Returns the result, and whether it may have written layers.
     fn download(
         &self,
         image: &Image,
-        cancel: &Cancel,
-        report: &mut dyn FnMut(Report),
+        agent_may_take_over: bool,
+        job: &mut Job<'_>,
     ) -> (EngineResult<()>, bool) {
-        let mut has_progressed = false;
-        let mounts = self.context.writable_mounts();
+        // The engine's pull has its own token, so that it can be stopped without ending the job.
+        let stop = job.cancel.child();
+        let (mut done_bytes, mut progress_at, mut has_gone_back) = (0, None, false);
+        let mut on_progress = |progress: PullProgress| {
+            has_gone_back |= progress.done_bytes < done_bytes;
+            let downloaded_bytes = progress.done_bytes.saturating_sub(done_bytes);
+            job.traffic.add(PullTraffic { downloaded_bytes, saved_bytes: 0 });
+            (done_bytes, progress_at) = (progress.done_bytes, Some(clock::boot_ms()));
+            job.report(Report::Progress(progress));
+            if has_gone_back && agent_may_take_over && !progress.is_complete() {
+                stop.cancel();
+            }
+        };
+        let (reference, mounts) = (reference_of(image), self.context.writable_mounts());
         let auth = self.context.credentials.prepare_pull(self.engine, image, &mounts);
         let result = auth.and_then(|auth| {
-            self.engine.pull(registry_auth::pull_request(image, &auth), cancel, &mut |progress| {
-                has_progressed = true;
-                report(Report::Progress(progress));
-            })
+            let request = registry_auth::pull_request(image, &auth);
+            self.engine.pull(PullRequest { image: &reference, ..request }, &stop, &mut on_progress)
         });
-        let has_written = result.as_ref().map_or(has_progressed, |downloaded| *downloaded);
+        if let (Err(error), Some(progress_at), true) = (&result, progress_at, agent_may_take_over) {
+            // The reconciler cancels a pull that has stalled, but also one that is not needed.
+            let quiet_ms = clock::boot_ms().saturating_sub(progress_at);
+            job.was_interrupted |= match job.cancel.is_cancelled() {
+                true => quiet_ms >= self.context.timing.pull_stall.0 / 2,
+                false => has_gone_back || is_link_failure(error),
+            };
+        }
+        let has_written = result.as_ref().map_or(progress_at.is_some(), |downloaded| *downloaded);
         (result.map(drop), has_written)
+    }
+
+    /// Returns the ID of the image that the engine has pulled. Tags it if it was pulled by digest.
+    fn name_pulled_image(&self, image: &Image) -> EngineResult<String> {
+        let missing = || EngineError::new(Transient, "pull", &*image.name, "the image is gone");
+        let id = self.engine.image_id(&reference_of(image))?.ok_or_else(missing)?;
+        if image.digest.is_some() && !image.name.contains('@') {
+            self.engine.restore_tag(&id, &image.name)?;
+        }
+        Ok(id)
     }
 
     /// Syncs and removes what unfinished pulls have left. A damaged image that cannot be removed is
     /// an error only if it is `wanted`, the image that is about to be pulled.
     fn recover_locked(&self, recovery: &mut Recovery, wanted: Option<&str>) -> EngineResult<()> {
         let Recovery { unsynced, unremovable } = recovery;
+        let damaged = self.file.journal.lock().damaged();
+        if Downloader::choose(&self.context.download_settings(), false) == Downloader::PreferEngine
+        {
+            let interrupted = damaged.iter().filter(|entry| !unremovable.contains(entry));
+            for entry in interrupted.chain(&*unsynced) {
+                self.context.downloads.mark_unfinished(&entry.image);
+            }
+        }
         if !unsynced.is_empty() {
             self.engine.sync_images()?;
             self.file.update(|journal| unsynced.drain(..).for_each(|e| journal.remove(&e)));
         }
-        let damaged = self.file.journal.lock().damaged();
         unremovable.retain(|entry| damaged.contains(entry));
         let mut result = Ok(());
         for entry in damaged {
@@ -284,39 +403,55 @@ impl<'a> Puller<'a> {
         result
     }
 
-    /// Removes all damaged images and layers that a pull of `image` could reuse.
+    /// Removes the damaged images that a pull of `image` could reuse. No other thread recovers or
+    /// repairs until the result is dropped.
+    pub(super) fn recover_for(
+        &self,
+        image: &Image,
+        job: &mut Job<'_>,
+    ) -> EngineResult<impl Sized + use<'a>> {
+        let (file, cancel) = (self.file, job.cancel);
+        let lock = || file.recovery.try_lock_for(Duration::from_millis(limits::PULL_PROGRESS_MS));
+        let is_clean = |recovery: &Recovery| {
+            recovery.unsynced.is_empty() && file.journal.lock().damaged().is_empty()
+        };
+        if let Some(guard) = lock().filter(|recovery| is_clean(recovery)) {
+            return Ok(guard);
+        }
+        while_repairing(job, || {
+            loop {
+                if let Some(mut recovery) = lock() {
+                    self.recover_locked(&mut recovery, Some(&*image.name))?;
+                    return Ok(recovery);
+                }
+                if cancel.is_cancelled() {
+                    return Err(Job::canceled(&image.name));
+                }
+            }
+        })
+    }
+
+    /// Removes all damaged images and layers that writing `image` could reuse.
     fn repair(
         &self,
         image: &Image,
-        cancel: &Cancel,
-        report: &mut dyn FnMut(Report),
+        config: Option<&Digest>,
+        source: Source<'_>,
+        job: &mut Job<'_>,
     ) -> EngineResult<()> {
-        let interval = Duration::from_millis(limits::PULL_PROGRESS_MS);
-        let lock = || self.file.recovery.try_lock_for(interval);
-        let is_clean = |recovery: &Recovery| {
-            recovery.unsynced.is_empty() && self.file.journal.lock().damaged().is_empty()
-        };
-        let _guard = match lock().filter(|recovery| is_clean(recovery)) {
-            Some(guard) => guard,
-            None => while_repairing(report, || {
-                loop {
-                    if let Some(mut recovery) = lock() {
-                        self.recover_locked(&mut recovery, Some(&*image.name))?;
-                        return Ok(recovery);
-                    }
-                    if cancel.is_cancelled() {
-                        let text = "the pull was canceled";
-                        return Err(EngineError::new(Transient, "pull", &*image.name, text));
-                    }
-                }
-            })?,
-        };
+        let _guard = self.recover_for(image, job)?;
         let Some(others) = self.file.journal.lock().plan_repair(&image.name) else { return Ok(()) };
         // Repair the requested image first. If the device is offline, that pull fails here, before
         // the other images' repairs can fail and be marked as deferred.
-        self.pull_and_discard(image, cancel, report)?;
+        self.write_and_discard(image, config, source, job)?;
+        if matches!(source, Source::Staged(_)) {
+            // Loading an image twice costs no traffic, so the other images can wait for their own
+            // pulls, which may find their layers staged too.
+            return Ok(());
+        }
         for other in others {
-            if let Err(error) = self.pull_and_discard(&other, cancel, report) {
+            let source = Source::Registry { agent_may_take_over: false };
+            if let Err(error) = self.write_and_discard(&other, None, source, job) {
                 log::warn!("failed to remove the layers of an interrupted pull: {error}");
                 self.file.update(|journal| journal.defer_repair(&other.name));
             }
@@ -324,17 +459,18 @@ impl<'a> Puller<'a> {
         Ok(())
     }
 
-    /// Pulls an image and removes it again, to delete the damaged layers that an interrupted pull
+    /// Writes an image and removes it again, to delete the damaged layers that an interrupted pull
     /// of it left. Docker and Podman only delete a layer together with an image that uses it.
-    fn pull_and_discard(
+    fn write_and_discard(
         &self,
         image: &Image,
-        cancel: &Cancel,
-        report: &mut dyn FnMut(Report),
+        config: Option<&Digest>,
+        source: Source<'_>,
+        job: &mut Job<'_>,
     ) -> EngineResult<()> {
-        let entry = self.begin(image, PullState::Damaged)?;
-        let (result, has_written) = self.download(image, cancel, report);
-        let was_removed = while_repairing(report, || self.discard(&entry))?;
+        let entry = self.begin(image, config, PullState::Damaged)?;
+        let (result, has_written) = self.write(image, source, job);
+        let was_removed = while_repairing(job, || self.discard(&entry))?;
         let is_repaired = was_removed || result.is_ok();
         self.file.update(|journal| {
             if is_repaired {
@@ -349,13 +485,14 @@ impl<'a> Puller<'a> {
         if was_removed {
             log::info!("removed {} with the layers that may have been damaged", image.name);
         }
-        if is_repaired { Ok(()) } else { result }
+        if is_repaired { Ok(()) } else { result.map(drop) }
     }
 
     /// Removes the image that the pull of `entry` created, and returns true if there was one. Keeps
     /// an image that a container uses or that a rollback needs, because it predates the pull.
     fn discard(&self, entry: &PullEntry) -> EngineResult<bool> {
-        let id = match self.engine.image_id(&entry.image) {
+        let (named, found) = (self.engine.image_id(&entry.image), self.find_by_content(entry)?);
+        let id = match found.clone().map_or_else(|| named.clone(), |id| Ok(Some(id))) {
             // An engine may fail to inspect a damaged image, and still be able to remove it.
             Err(error) if error.kind == Transient => None,
             Err(error) => return Err(error),
@@ -370,7 +507,10 @@ impl<'a> Puller<'a> {
             return Ok(false);
         }
         self.context.removal_reserve.make_room(Requester::Agent);
-        match self.engine.remove_unused_image(&entry.image) {
+        // Podman does not remove an image by its ID while it has both a tag and a digest.
+        let name = (found.is_none() || named == Ok(id)).then_some(&entry.image);
+        match name.into_iter().chain(&found).try_for_each(|it| self.engine.remove_unused_image(it))
+        {
             Err(error) if error.kind == Conflict => return Ok(false),
             result => result?,
         }
@@ -383,13 +523,29 @@ impl<'a> Puller<'a> {
         }
         Ok(true)
     }
+
+    /// Returns the ID of the image that the pull of `entry` created, which may have no name yet.
+    fn find_by_content(&self, entry: &PullEntry) -> EngineResult<Option<String>> {
+        let Self { context, engine, .. } = self;
+        let by_config = entry.config.iter().map(|it| origins::with_config(context, engine, it));
+        let references = entry.digest.iter().map(|digest| with_digest(&entry.image, digest));
+        let results = by_config.chain(references.map(|reference| engine.image_id(&reference)));
+        let is_damaged = |error: &EngineError| error.kind == Transient;
+        let mut ids = results.filter_map(Result::transpose);
+        ids.find(|id| !id.as_ref().is_err_and(is_damaged)).transpose()
+    }
+}
+
+/// Returns the reference by which the engine pulls `image`.
+fn reference_of(image: &Image) -> String {
+    image.digest.as_ref().map_or_else(|| image.name.to_string(), |it| with_digest(&image.name, it))
 }
 
 /// Runs `cleanup` without counting its duration toward the pull's stall timeout. Removing an image
 /// can take over a minute on a slow device, and reports no progress.
-fn while_repairing<T>(report: &mut dyn FnMut(Report), cleanup: impl FnOnce() -> T) -> T {
-    report(Report::Phase(PullPhase::Repairing));
+fn while_repairing<T>(job: &mut Job<'_>, cleanup: impl FnOnce() -> T) -> T {
+    job.enter(PullPhase::Repairing);
     let result = cleanup();
-    report(Report::Phase(PullPhase::Downloading));
+    job.enter(PullPhase::Downloading);
     result
 }

@@ -21,7 +21,9 @@ pub fn find_removable(
     }
     let Some(id) = origins::image_id(context, engine, &swap.unneeded)? else { return Ok(None) };
     let users = users_of_image(&id, &list_resource_users(context)?);
-    if users.iter().any(|user| *user != UserName::Workload(swap.workload.clone())) {
+    // The pull that has probed the new image may still be ending. Any pull can do without a base.
+    let mut users = users.iter().filter(|user| !matches!(user, UserName::Pull(_)));
+    if users.any(|user| *user != UserName::Workload(swap.workload.clone())) {
         return Ok(None);
     }
     let repository = |image: &str| (host_of(image).to_owned(), path_of(image));

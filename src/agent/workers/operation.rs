@@ -12,6 +12,7 @@ use super::{
 use crate::agent::AgentContext;
 use crate::agent::attach::Client;
 use crate::agent::credentials::secret_files::FileValues;
+use crate::agent::images::download;
 use crate::agent::images::journaled_pull::Puller;
 use crate::agent::images::trust;
 use crate::agent::inventory::report_disk_usage;
@@ -29,6 +30,7 @@ use crate::domain::runtime::{ContainerSummary, EngineError, EngineErrorKind, Eng
 use crate::domain::spec::{Port, Spec, WorkloadManifest, engine_support};
 use crate::engine::Engine;
 use crate::engine::host::ports;
+use crate::limits;
 use crate::os::writable_mounts::WritableMounts;
 use crate::os::{clock, liveness, log_context};
 use crate::store::Requester;
@@ -134,6 +136,7 @@ fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
     })?;
     context.removal_reserve.replenish();
     context.inline_configs.delete_unused(|| manifests_in_use(context, &items));
+    download::expire(context, limits::DOWNLOAD_EXPIRY_MS);
     report_disk_usage(context, engine);
     restart_policy::check(context, engine, &items);
     if let Some(peers) = peer_agents(&items, &context.store) {

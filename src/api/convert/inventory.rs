@@ -26,7 +26,7 @@ pub fn volume(entry: WithUsers<StoredVolume>) -> wire::Volume {
     let (workload, path) = origin.map(|origin| (origin.workload, origin.path)).unzip();
     let unmanaged = entry.users.iter().filter_map(|user| match user {
         UserName::Container(name) => Some(name.clone()),
-        UserName::Containerd | UserName::Workload(_) => None,
+        UserName::Containerd | UserName::Workload(_) | UserName::Pull(_) => None,
     });
     wire::Volume {
         application: application.to_owned(),

@@ -9,8 +9,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::domain::ids::DnsLabel;
-use crate::domain::spec::Image;
 use crate::domain::spec::image_ref::normalize;
+use crate::domain::spec::{Digest, Image};
 use crate::limits;
 
 /// The unfinished image pulls on one engine, oldest first. The serde names are written to disk and
@@ -27,6 +27,13 @@ pub struct PullEntry {
     platform: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     registry: Option<DnsLabel>,
+    /// The index or manifest that is pulled, if the tag does not decide that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<Digest>,
+    /// The digest of the image's configuration, if known. It identifies an image that the engine
+    /// has stored but not named yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config: Option<Digest>,
     /// The ID of the intact image that the reference resolved to before the pull.
     pub previous_id: Option<String>,
     state: PullState,
@@ -53,8 +60,9 @@ pub enum PullState {
 impl PullEntry {
     pub fn new(image: &Image, previous_id: Option<String>, state: PullState) -> Self {
         let platform = image.platform.as_deref().map(str::to_owned);
-        let registry = image.registry.clone();
-        Self { image: image.name.to_string(), platform, registry, previous_id, state }
+        let (registry, digest) = (image.registry.clone(), image.digest.clone());
+        let image = image.name.to_string();
+        Self { image, platform, registry, digest, config: None, previous_id, state }
     }
 
     /// Returns true if the entry is a pull of `image`, however its reference is spelled.
@@ -137,7 +145,7 @@ impl PullJournal {
             name: entry.image.as_str().into(),
             platform: entry.platform.as_deref().map(Into::into),
             registry: entry.registry.clone(),
-            digest: None,
+            digest: entry.digest.clone(),
         });
         let others: Vec<Image> = others.collect();
         (self.has_orphaned_layers(image) || !others.is_empty()).then_some(others)

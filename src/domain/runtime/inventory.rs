@@ -75,6 +75,8 @@ pub enum UserName {
     Containerd,
     /// A workload, or one of its containers.
     Workload(WorkloadKey),
+    /// A download that takes layers from the image, by the reference that it pulls.
+    Pull(String),
 }
 
 impl fmt::Display for UserName {
@@ -83,6 +85,7 @@ impl fmt::Display for UserName {
             Self::Container(name) => write!(f, "container {name}"),
             Self::Containerd => f.write_str("containerd itself"),
             Self::Workload(key) => key.fmt(f),
+            Self::Pull(image) => write!(f, "the pull of {image}"),
         }
     }
 }

@@ -39,6 +39,13 @@ pub fn version_of(image: &str) -> &str {
     version.map_or("latest", |(_, version)| version)
 }
 
+/// Replaces the tag or digest of an image reference with `digest`, and keeps its spelling.
+pub fn with_digest(image: &str, digest: &super::Digest) -> String {
+    let last_component = image.rsplit('/').next().unwrap_or(image);
+    let version_len = last_component.find([':', '@']).map_or(0, |at| last_component.len() - at);
+    format!("{}@{digest}", &image[..image.len() - version_len])
+}
+
 /// The host name of Docker Hub in image references.
 pub const DOCKER_HUB: &str = "docker.io";
 

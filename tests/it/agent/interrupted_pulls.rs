@@ -28,6 +28,8 @@ fn interrupt_pull(fault: InjectedFault, pull_boot: &str) -> Device {
     let journal = fs::read_to_string(&file).unwrap();
     write_file(&file, journal.replace(&boot_id(), pull_boot).as_bytes());
     device.engine.clear_requests();
+    // The agent would otherwise try to take the download over from Docker Hub.
+    device.set_env("BARGEE_IMAGES_DOWNLOAD", "engine");
     device
 }
 

@@ -1,0 +1,308 @@
+//! The path of a pull, from a reference to an image that is safely on the device.
+//!
+//! 1. If nothing requires more, the engine pulls the reference and the agent makes no request.
+//! 2. Otherwise the agent resolves the reference once, and uses only digests from then on.
+//! 3. It verifies the signature, if one is required.
+//! 4. If the device already has the image, that image only gets the tag.
+//! 5. Else the engine pulls the digest, or the agent stages the layers and the engine loads them.
+//! 6. The agent records the image's origin, and deletes what it has staged.
+//!
+//! A power cut is harmless at each point. Staging never touches the engine, and resumes from what
+//! was synced. The engine writes layers only within [`Puller::install`], whose journal entry makes
+//! the next boot remove them. The staged layers outlive that entry, so the repair needs no
+//! download.
+
+use super::download::{self, Download, Plan};
+use super::journaled_pull::{Job, Pulled, Puller, Report, Source};
+use super::origins::{self, Origin};
+use super::staging::Staging;
+use super::trust;
+use crate::domain::images::download_plan::{Downloader, is_link_failure};
+use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Pull, Transient};
+use crate::domain::runtime::PullErrorReason::DiskFull;
+use crate::domain::runtime::{EngineError, EngineResult};
+use crate::domain::spec::image_ref::{repository_of, version_of, with_digest};
+use crate::domain::spec::{Digest, Image};
+use crate::domain::status::PullTraffic;
+use crate::domain::workload::PullPhase;
+use crate::os::cancel::Cancel;
+use crate::registry::{Platform, Repository, ResolvedImage};
+
+/// One attempt to pull an image.
+struct Attempt<'a> {
+    puller: &'a Puller<'a>,
+    image: &'a Image,
+    downloader: Downloader,
+    requires_signature: bool,
+}
+
+impl Puller<'_> {
+    /// Pulls an image and syncs it to disk. Fails like
+    /// [`Engine::pull`](crate::engine::Engine::pull).
+    pub fn pull(
+        &self,
+        image: &Image,
+        cancel: &Cancel,
+        report: &mut dyn FnMut(Report),
+    ) -> EngineResult<Pulled> {
+        let mut job = Job::new(cancel, report);
+        let attempt = |job: &mut Job<'_>| {
+            let requires_signature = trust::requires_signature(self.context, &image.name)?;
+            self.recover_for(image, job)?;
+            let was_interrupted =
+                job.was_interrupted || self.context.downloads.is_unfinished(&image.name);
+            let downloader = Downloader::choose(&self.context.download_settings(), was_interrupted);
+            Attempt { puller: self, image, downloader, requires_signature }.run(job)
+        };
+        let mut pulled = attempt(&mut job);
+        if pulled.is_err() && job.was_interrupted {
+            self.context.downloads.mark_unfinished(&image.name);
+            if !cancel.is_cancelled() {
+                log::info!("the engine's pull of {} was interrupted; taking over", image.name);
+                job.enter(PullPhase::Downloading);
+                pulled = attempt(&mut job);
+            }
+        }
+        let traffic = job.traffic;
+        job.report(Report::Traffic(traffic));
+        pulled
+    }
+}
+
+impl Attempt<'_> {
+    fn run(&self, job: &mut Job<'_>) -> EngineResult<Pulled> {
+        let (context, name) = (self.puller.context, &*self.image.name);
+        // A digest that the device has, and that needs no check, works without a network. A name
+        // with a digest is pulled to find out whether the registry still has it.
+        if let Some(digest) = &self.image.digest
+            && !name.contains('@')
+            && !self.requires_signature
+            && self.image.platform.is_none()
+            && let Some(id) = self.find(&with_digest(name, digest))?
+            && self.puller.is_intact(name, &id)?
+        {
+            return self.tag(id);
+        }
+        if !self.must_resolve()? {
+            return self.pull_with_engine(self.image, None, job);
+        }
+        let staging =
+            context.downloads.lock(name, job.cancel).ok_or_else(|| Job::canceled(name))?;
+        let resolved = context.open_repository(self.image, job.cancel).and_then(|repository| {
+            let mut repository = repository.with_cache(staging.manifests());
+            Ok((self.resolve(&mut repository, &staging)?, repository))
+        });
+        let mut staged = Vec::new();
+        let pulled = match resolved {
+            Ok((image, mut repository)) => {
+                let pulled = self.pull_resolved(&image, &mut repository, &staging, job);
+                let downloaded_bytes = repository.received_bytes();
+                job.traffic.add(PullTraffic { downloaded_bytes, saved_bytes: 0 });
+                staged.extend(image.manifest.layers.into_iter().map(|blob| blob.digest));
+                staged.extend(image.diff_ids);
+                pulled
+            }
+            Err(error) if self.requires_signature => Err(error),
+            Err(error) => self
+                .give_up(error, &staging, job)
+                .and_then(|()| self.pull_with_engine(self.image, None, job)),
+        };
+        if pulled.as_ref().is_ok_and(|pulled| self.is_on_disk(pulled)) {
+            staging.finish(&staged);
+        }
+        pulled
+    }
+
+    /// Returns true if the agent needs to know more about the image than its name.
+    fn must_resolve(&self) -> EngineResult<bool> {
+        let Puller { context, engine, .. } = *self.puller;
+        Ok(match self.downloader {
+            _ if self.requires_signature => true,
+            Downloader::Engine => false,
+            Downloader::PreferAgent | Downloader::Agent => true,
+            // An engine may download an image again that it has only loaded, or that is in a new
+            // index.
+            Downloader::PreferEngine => {
+                let may_be_same = |id: String| {
+                    self.image.digest.is_some() || !context.origins.of_image(&id).is_empty()
+                };
+                self.find(&self.image.name)?.is_some_and(may_be_same)
+                    || download::may_have_deltas(context, engine, &self.image.name)?
+            }
+        })
+    }
+
+    /// Asks the registry which image is meant. If the registry is unreachable, uses the answer of
+    /// an earlier attempt that has staged the whole image.
+    fn resolve(
+        &self,
+        repository: &mut Repository,
+        staging: &Staging<'_>,
+    ) -> EngineResult<ResolvedImage> {
+        let Image { name, platform, digest, .. } = self.image;
+        let platform =
+            platform.as_deref().map_or_else(|| Some(Platform::native()), Platform::parse);
+        let text = "the platform must have the form OS/ARCHITECTURE or OS/ARCHITECTURE/VARIANT";
+        let platform =
+            platform.ok_or_else(|| EngineError::new(InvalidSpec, "pull", &**name, text))?;
+        let mut resolve = |version: &str| {
+            repository.resolve(version, &platform).map_err(|error| error.into_engine_error(name))
+        };
+        let resolved = resolve(digest.as_ref().map_or(version_of(name), Digest::as_str));
+        match (resolved, staging.completed_digest(name).filter(|_| digest.is_none())) {
+            (Err(error), Some(staged)) if is_link_failure(&error) => resolve(staged.as_str()),
+            (resolved, _) => resolved,
+        }
+    }
+
+    /// Performs steps 3 to 6.
+    fn pull_resolved(
+        &self,
+        image: &ResolvedImage,
+        repository: &mut Repository,
+        staging: &Staging<'_>,
+        job: &mut Job<'_>,
+    ) -> EngineResult<Pulled> {
+        let (Puller { context, engine, .. }, name) = (*self.puller, &*self.image.name);
+        let signer = trust::verify(context, repository, name, image)?;
+        let config = &image.config_digest;
+        let pulled = match origins::with_config(context, engine, config)? {
+            Some(id) if self.puller.is_intact(name, &id)? => self.tag(id)?,
+            suspect => {
+                let mut download = Download { context, engine, staging, repository, name, image };
+                let loaded = self
+                    .download_and_load(&mut download, suspect.as_deref(), job)
+                    .or_else(|error| self.give_up(error, staging, job).map(|()| None))?;
+                // From an index, the engine might choose another entry than the signed one, and
+                // Docker cannot store two platforms under one digest.
+                let is_exact = signer.is_some() || self.image.platform.is_some();
+                let digest =
+                    if is_exact { &image.manifest.descriptor.digest } else { &image.digest };
+                let pinned = Image { digest: Some(digest.clone()), ..self.image.clone() };
+                loaded.map_or_else(|| self.pull_with_engine(&pinned, Some(config), job), Ok)?
+            }
+        };
+        if !self.is_on_disk(&pulled) {
+            return Ok(pulled);
+        }
+        let origin = Origin {
+            repository: repository_of(name),
+            digest: image.digest.clone(),
+            config: config.clone(),
+            image_id: pulled.id.clone(),
+            created_ms: image.created_ms,
+            signer,
+        };
+        origins::record(context, engine, origin)?;
+        Ok(pulled)
+    }
+
+    /// Stages the image and loads it. Returns `None` if the engine should pull it instead. The
+    /// image `suspect` may be a damaged copy, so nothing is taken from it.
+    fn download_and_load(
+        &self,
+        download: &mut Download<'_>,
+        suspect: Option<&str>,
+        job: &mut Job<'_>,
+    ) -> EngineResult<Option<Pulled>> {
+        let (Puller { context, engine, .. }, name) = (*self.puller, &*self.image.name);
+        let needs_delta = self.downloader == Downloader::PreferEngine;
+        if self.downloader == Downloader::Engine
+            || needs_delta && !download::may_have_deltas(context, engine, name)?
+        {
+            return Ok(None);
+        }
+        if !engine.may_load_images() {
+            let text = "bargee cannot download the image, because loading it would bypass \
+                        Podman's policy.json; remove images.download and images.maxDownloadRate, \
+                        or move the policy to images.trust";
+            return Err(EngineError::new(Transient, "pull", name, text));
+        }
+        let images = download::local_images(engine, suspect)?;
+        let plan = download.plan(&images, true)?;
+        if needs_delta && !plan.has_deltas() {
+            return Ok(None);
+        }
+        match self.load(download, &plan, job)? {
+            // The base image may be gone, and Podman does not promise to accept omitted layers.
+            Err(error) if plan.omits_layers() && error.kind == Transient => {
+                job.check_canceled(name)?;
+                log::warn!("loading {name} again with all of its layers: {error}");
+                let plan = download.plan(&images, false)?;
+                self.load(download, &plan, job)?.map(Some)
+            }
+            loaded => loaded.map(Some),
+        }
+    }
+
+    /// Stages and loads an image. The outer error is that of staging, the inner one the engine's.
+    fn load(
+        &self,
+        download: &mut Download<'_>,
+        plan: &Plan,
+        job: &mut Job<'_>,
+    ) -> EngineResult<EngineResult<Pulled>> {
+        let load = download.stage(plan, job).inspect_err(|error| {
+            if error.kind == Pull(DiskFull) {
+                download::expire(self.puller.context, 0);
+            }
+        })?;
+        let image = download.image;
+        let pinned = Image { digest: Some(image.digest.clone()), ..self.image.clone() };
+        let config = Some(&image.config_digest);
+        let loaded = self.puller.install(&pinned, config, Source::Staged(&load), job);
+        if loaded.as_ref().is_err_and(|error| error.kind == Transient) {
+            image.diff_ids.iter().for_each(|diff_id| download.staging.delete_if_damaged(diff_id));
+        }
+        Ok(loaded)
+    }
+
+    fn pull_with_engine(
+        &self,
+        image: &Image,
+        config: Option<&Digest>,
+        job: &mut Job<'_>,
+    ) -> EngineResult<Pulled> {
+        let agent_may_take_over =
+            self.downloader == Downloader::PreferEngine && self.puller.engine.may_load_images();
+        self.puller.install(image, config, Source::Registry { agent_may_take_over }, job)
+    }
+
+    /// Handles a failure of the agent. Succeeds if the engine should pull the image instead.
+    fn give_up(
+        &self,
+        error: EngineError,
+        staging: &Staging<'_>,
+        job: &mut Job<'_>,
+    ) -> EngineResult<()> {
+        if job.cancel.is_cancelled()
+            || !self.downloader.engine_may_take_over(&error, staging.has_data())
+        {
+            return Err(error);
+        }
+        log::info!("leaving the download to the engine: {error}");
+        job.enter(PullPhase::Downloading);
+        Ok(())
+    }
+
+    /// Gives the pull's name to the intact image `id`. No layer is written, so this needs no entry
+    /// in the journal.
+    fn tag(&self, id: String) -> EngineResult<Pulled> {
+        let (engine, name) = (self.puller.engine, &*self.image.name);
+        let is_new = self.find(name)?.as_ref() != Some(&id);
+        if is_new && !name.contains('@') {
+            engine.restore_tag(&id, name)?;
+        }
+        let synced = if is_new { engine.sync_images() } else { Ok(()) };
+        Ok(Pulled { id, is_new, synced })
+    }
+
+    fn find(&self, reference: &str) -> EngineResult<Option<String>> {
+        origins::image_id(self.puller.context, self.puller.engine, reference)
+    }
+
+    /// Returns true if the image has been synced, which an agent that is stopping leaves out.
+    fn is_on_disk(&self, pulled: &Pulled) -> bool {
+        pulled.synced.is_ok() && !self.puller.context.status_cache.is_stopping()
+    }
+}
