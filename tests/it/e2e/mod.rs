@@ -11,6 +11,7 @@ mod control_plane;
 pub mod convergence;
 mod create;
 mod data_migration;
+mod deltas;
 mod dependencies;
 mod downloads;
 mod drain;
