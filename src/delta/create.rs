@@ -13,6 +13,8 @@ use super::matching::{Layer, Likeness};
 const ZSTD_LEVEL: i32 = 19;
 /// bsdiff needs 17 times the old file's size in memory, so a large file is compared in pieces.
 pub(super) const PIECE_BYTES: u64 = 48 << 20;
+/// The longest exact match that bsdiff gets to see.
+const MAX_MATCH_BYTES: usize = 4096;
 /// An unchanged run of this length is copied instead of being added to zeros.
 const MIN_COPY_BYTES: usize = 1024;
 
@@ -105,31 +107,41 @@ impl Writer<'_> {
             let expected = u128::from(start) * u128::from(old.size) / u128::from(new.size);
             let window_start = (expected as u64).saturating_sub(margin);
             let window = old.part(window_start, piece_bytes + 2 * margin).read(self.old)?;
-            let mut patch = Vec::new();
-            bsdiff(&window, &bytes, &mut patch)?;
-            self.translate(&patch, window_start)?;
+            self.changed_piece(&window, window_start, &bytes)?;
         }
         Ok(())
     }
 
-    /// Translates a bsdiff patch for the part of the selected file that begins at `position`.
-    ///
-    /// Each record has three numbers: how many bytes to add to the old file's, how many to insert,
-    /// and how far to move in the old file. The bytes to add and to insert follow.
-    fn translate(&mut self, mut patch: &[u8], mut position: u64) -> io::Result<()> {
+    /// Writes `new` as changes to `old`, which begins at `old_start` in the selected file.
+    fn changed_piece(&mut self, old: &[u8], old_start: u64, mut new: &[u8]) -> io::Result<()> {
         const SIGN: u64 = 1 << 63;
+        // bsdiff can take time quadratic in the length of a repetition, such as a run of zeros. It
+        // gets copies in which those are broken up, and only the alignment that it finds is used.
+        let marked = |bytes: &[u8], mark: u8| {
+            let mut copy = bytes.to_vec();
+            copy.chunks_exact_mut(MAX_MATCH_BYTES).for_each(|chunk| chunk[0] ^= mark);
+            copy
+        };
+        let mut patch = Vec::new();
+        bsdiff(&marked(old, 0x5a), &marked(new, 0xa5), &mut patch)?;
+
+        // Each record has three numbers: how many bytes to add to the old ones, how many to insert,
+        // and how far to move in `old`. The bytes to add and to insert follow.
+        let (mut patch, mut position) = (patch.as_slice(), 0);
         while let Some((head, rest)) = patch.split_first_chunk::<24>() {
             let numbers = head.as_chunks::<8>().0;
             let [added, inserted, jump] = [0, 1, 2].map(|at| u64::from_le_bytes(numbers[at]));
-            let (addends, rest) = rest.split_at(added as usize);
-            let (insertion, rest) = rest.split_at(inserted as usize);
-            self.add(position, addends)?;
+            let length = (added + inserted) as usize;
+            let (similar, insertion) = new[..length].split_at(added as usize);
+            let pairs = similar.iter().zip(&old[position as usize..]);
+            let addends: Vec<u8> = pairs.map(|(new, old)| new.wrapping_sub(*old)).collect();
+            self.add(old_start + position, &addends)?;
             if inserted > 0 {
                 self.operation(DATA, inserted, insertion)?;
             }
             position += added;
             position = if jump & SIGN == 0 { position + jump } else { position - (jump ^ SIGN) };
-            patch = rest;
+            (patch, new) = (&rest[length..], &new[length..]);
         }
         Ok(())
     }
