@@ -132,25 +132,37 @@ pub fn trusted_id(
 /// # Errors
 /// `ImageNotFound` if the image is missing or a pull could verify it, and otherwise `NotTrusted`.
 pub fn find_image(context: &AgentContext, engine: &Engine, spec: &Spec) -> EngineResult<String> {
-    let image = spec.image.as_str();
-    let text = match origins::image_id(context, engine, image)? {
-        Some(id) if is_trusted(context, image, &id) => return Ok(id),
-        Some(_) if spec.pull == PullPolicy::Never => {
-            let text = "the image on this device is not verified; allow a pull, or load it with \
-                        `bargee image load --trust`";
-            return Err(not_trusted(image, text.to_owned()));
-        }
-        Some(_) => "the image on this device is not verified",
-        None => "the image is not present on this device",
-    };
-    Err(EngineError::new(EngineErrorKind::ImageNotFound, "find image", image, text))
+    let missing = || not_found(spec, "the image is not present on this device");
+    require_trusted(
+        context,
+        spec,
+        origins::image_id(context, engine, &spec.image)?.ok_or_else(missing)?,
+    )
 }
 
-/// Decides which image `new` is created from. Fails like [`find_image`].
+fn require_trusted(context: &AgentContext, spec: &Spec, id: String) -> EngineResult<String> {
+    if is_trusted(context, &spec.image, &id) {
+        return Ok(id);
+    }
+    let text = "the image on this device is not verified";
+    if spec.pull != PullPolicy::Never {
+        return Err(not_found(spec, text));
+    }
+    let hint = "allow a pull, or load it with `bargee image load --trust`";
+    Err(not_trusted(&spec.image, format!("{text}; {hint}")))
+}
+
+fn not_found(spec: &Spec, text: &str) -> EngineError {
+    EngineError::new(EngineErrorKind::ImageNotFound, "find image", spec.image.as_str(), text)
+}
+
+/// Decides which image `new` is created from. Fails like [`find_image`], except that a revision
+/// that `is_deployed` keeps its image whatever the policy says.
 pub fn choose_image(
     context: &AgentContext,
     engine: &Engine,
     new: &mut NewContainer,
+    is_deployed: bool,
 ) -> EngineResult<()> {
     let spec = &new.manifest.spec;
     let recorded = origins::recorded_id(context, engine, &spec.image)?;
@@ -158,8 +170,10 @@ pub fn choose_image(
         return Ok(());
     }
     let id = match &new.image_id {
-        // A deployed revision keeps its image, even if the policy has changed since.
-        Some(id) if engine.has_image(id.as_str())? => id.to_string(),
+        Some(id) if engine.has_image(id.as_str())? => match is_deployed {
+            true => id.to_string(),
+            false => require_trusted(context, spec, id.to_string())?,
+        },
         _ => find_image(context, engine, spec)?,
     };
     // Replace the reference too, because an adapter falls back to it if the ID is gone.

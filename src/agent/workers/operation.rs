@@ -21,7 +21,8 @@ use crate::agent::panic::catch_panic;
 use crate::agent::snapshots;
 use crate::domain::ids::{ContainerId, ListId, StoreId, Uid};
 use crate::domain::protocol::{
-    Event, NewContainer, Operation, OperationKind, OperationResult, Pool, StartLimits,
+    CreateRequest, Event, NewContainer, Operation, OperationKind, OperationResult, Pool,
+    StartLimits,
 };
 use crate::domain::record::Desired;
 use crate::domain::runtime::container::label;
@@ -232,7 +233,8 @@ fn check_preconditions(
 
 /// Checks the preconditions of a new container, adds the mounts and environment variables that the
 /// agent provides, and creates the container.
-fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<OperationResult> {
+fn create(context: &AgentContext, request: &CreateRequest) -> EngineResult<OperationResult> {
+    let mut new = request.build();
     add_catalog_mounts(context, &mut new);
     devices::add_linked_devices(&mut new);
     new.attach = waiting_client(context, &new.manifest)?.map(|client| client.attach);
@@ -241,7 +243,7 @@ fn create(context: &AgentContext, mut new: NewContainer) -> EngineResult<Operati
         let Spec { mounts, configs, .. } = &mut Arc::make_mut(&mut new.manifest).spec;
         mounts.extend(configs.iter().map(|config| context.inline_configs.bind_mount(config)));
     }
-    trust::choose_image(context, context.engine.get()?, &mut new)?;
+    trust::choose_image(context, context.engine.get()?, &mut new, request.is_deployed)?;
     context.volume_names.record(&new.manifest.spec);
     let manifest = Arc::clone(&new.manifest);
     path_watch::call_engine(context, Some(&manifest.spec), move |engine| engine.create(&new))
@@ -333,7 +335,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         OperationKind::Snapshot(request) => {
             snapshots::worker::run(context, request).map(|()| OperationResult::SnapshotStepDone)
         }
-        OperationKind::Create(request) => create(context, request.build()),
+        OperationKind::Create(request) => create(context, request),
         OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
                 snapshots::worker::check_not_restoring(&context.snapshots, manifest)?;

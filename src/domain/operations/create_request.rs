@@ -29,6 +29,8 @@ pub(crate) fn create_request(
         name: container.name,
         manifest,
         image_id: container.image_id.map(ImageId::new),
+        is_deployed: workload.recreates_same_revision()
+            || workload.record().observed_generation == workload.record().generation,
         former_tag,
         ports_to_check: ports::ports_to_check(cx, workload),
         uid: workload.uid().clone(),

@@ -26,6 +26,9 @@ pub struct CreateRequest {
     pub manifest: Arc<WorkloadManifest>,
     /// The ID of the image of an earlier container with the same spec, to reuse if it still exists.
     pub image_id: Option<ImageId>,
+    /// True if the container replaces one of the same revision, so that it keeps `image_id` even if
+    /// the trust policy has changed.
+    pub is_deployed: bool,
     /// The tag that an update removed from the image `image_id`. On Docker and Podman, bargee adds
     /// it back before it creates the container.
     pub former_tag: Option<String>,
