@@ -5,8 +5,7 @@ use std::sync::Arc;
 use bargee::domain::ids::{ImageId, PullId};
 use bargee::domain::protocol::Event;
 use bargee::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
-use bargee::domain::status::PullProgress;
-use bargee::domain::workload::PullPhase;
+use bargee::domain::status::{PullPhase, PullProgress};
 use bargee::limits;
 
 use super::images::{IMAGE_SIZE_PERCENT, image_id, tag_of};

@@ -21,8 +21,7 @@ use crate::domain::runtime::EngineErrorKind::{Conflict, ImageNotFound, Transient
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::image_ref::with_digest;
 use crate::domain::spec::{Digest, Image};
-use crate::domain::status::{PullProgress, PullTraffic};
-use crate::domain::workload::PullPhase;
+use crate::domain::status::{PullPhase, PullProgress, PullTraffic};
 use crate::engine::{Engine, ImageLoad, PullRequest};
 use crate::limits;
 use crate::os::cancel::Cancel;

@@ -23,8 +23,7 @@ use crate::domain::runtime::PullErrorReason::DiskFull;
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::image_ref::{repository_of, version_of, with_digest};
 use crate::domain::spec::{Digest, Image};
-use crate::domain::status::PullTraffic;
-use crate::domain::workload::PullPhase;
+use crate::domain::status::{PullPhase, PullTraffic};
 use crate::os::cancel::Cancel;
 use crate::registry::{Platform, Repository, ResolvedImage};
 

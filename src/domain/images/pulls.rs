@@ -14,11 +14,12 @@ use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::Image;
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::state::{Cx, Outbox};
-use crate::domain::status::{PullPace, PullProgress, PullTraffic, TaskAction, TaskState};
+use crate::domain::status::{
+    PullPace, PullPhase, PullProgress, PullTraffic, TaskAction, TaskState,
+};
 use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Timing;
-use crate::domain::workload::PullPhase;
 use crate::limits;
 
 /// All image pulls that a workload or a user's task is waiting for.

@@ -17,11 +17,10 @@ use crate::domain::protocol::request::Request;
 use crate::domain::protocol::scan::{ManifestDirPath, Scan};
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineInfo, MountCheck, ProbeResult};
 use crate::domain::status::{
-    ClusterConnection, ControllerConnection, JoinStatus, PullProgress, PullTraffic,
+    ClusterConnection, ControllerConnection, JoinStatus, PullPhase, PullProgress, PullTraffic,
     TransitionReason,
 };
 use crate::domain::time::{BootInstant, Millis};
-use crate::domain::workload::PullPhase;
 
 /// An input to the reconciler.
 #[derive(Debug)]

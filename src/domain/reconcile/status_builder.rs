@@ -9,13 +9,13 @@ use crate::domain::record::{Desired, Exit, Retry, Run, WorkloadRecord};
 use crate::domain::runtime::{ContainerState, EngineErrorKind, HealthResult, Observation};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{
-    Blocker, ContainerStatus, FailureStatus, Pull, PullPace, PullProgress, PullStage, PullStatus,
-    RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause, UpdateStep,
-    WaitStatus, WorkloadStatus,
+    Blocker, ContainerStatus, FailureStatus, Pull, PullPace, PullPhase, PullProgress, PullStage,
+    PullStatus, RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause,
+    UpdateStep, WaitStatus, WorkloadStatus,
 };
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
-use crate::domain::workload::{InFlightKind, PullPhase, Slot, Workload};
+use crate::domain::workload::{InFlightKind, Slot, Workload};
 
 /// The core of a workload's status: its state, runtime state and reason, plus the deadline that the
 /// reason refers to, such as the next retry.

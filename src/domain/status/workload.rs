@@ -322,6 +322,22 @@ pub struct RejectedResize {
     pub message: String,
 }
 
+/// The stage of an image pull.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum PullPhase {
+    /// The image pull is queued, because the maximum number of concurrent pulls is running.
+    #[default]
+    Queued,
+    /// The agent is cleaning up after an earlier pull that was interrupted.
+    Repairing,
+    /// The engine or the agent is downloading the image.
+    Downloading,
+    /// Layers are being exported, rebuilt from deltas, loaded or extracted, without the network.
+    Unpacking,
+    /// The download has ended, and its layers are being synced to disk.
+    Syncing,
+}
+
 /// Progress of an image pull. `total_bytes` is 0 while the size is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PullProgress {

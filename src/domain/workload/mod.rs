@@ -51,7 +51,6 @@ pub use catalog::CatalogGate;
 pub use compare::Comparison;
 pub use events::EventOutcome;
 pub use operation::{Dispatch, InFlight, InFlightKind};
-pub use pull::PullPhase;
 pub use rollout::remove_first::RemoveFirstStage;
 pub use rollout::rollback::UpdateFailure;
 pub use schedule::DrainRank;

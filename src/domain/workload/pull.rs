@@ -5,6 +5,7 @@ use crate::domain::record::{Desired, DesiredRevision, Fallback, Retry, WorkloadR
 use crate::domain::runtime::{EngineError, EngineErrorKind, PullErrorReason};
 use crate::domain::spec::image_ref::normalize;
 use crate::domain::spec::{Image, PullPolicy};
+use crate::domain::status::PullPhase;
 use crate::domain::timing::Context;
 use crate::domain::workload::restart::backoff;
 use crate::domain::workload::{FollowUp, Workload};
@@ -40,22 +41,6 @@ pub(super) struct LocalImage {
 struct FailedPull {
     image: Image,
     error: EngineError,
-}
-
-/// The stage of an image pull.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum PullPhase {
-    /// The image pull is queued, because the maximum number of concurrent pulls is running.
-    #[default]
-    Queued,
-    /// The agent is cleaning up after an earlier pull that was interrupted.
-    Repairing,
-    /// The engine or the agent is downloading the image.
-    Downloading,
-    /// Layers are being exported, rebuilt from deltas, loaded or extracted, without the network.
-    Unpacking,
-    /// The download has ended, and its layers are being synced to disk.
-    Syncing,
 }
 
 impl Workload {

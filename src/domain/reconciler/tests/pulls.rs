@@ -4,8 +4,7 @@
 use super::*;
 
 use crate::domain::runtime::PullErrorReason;
-use crate::domain::status::{PullPace, PullProgress, PullTraffic};
-use crate::domain::workload::PullPhase;
+use crate::domain::status::{PullPace, PullPhase, PullProgress, PullTraffic};
 use crate::limits::PULL_STALL_MS;
 
 /// Returns a test world in which pulls hang until the test releases their responses.

@@ -8,7 +8,7 @@ use crate::domain::runtime::{Health, MountCheck, StaleMount};
 use crate::domain::spec::{
     Check, Condition, Dependency, HealthCheck, OnUnhealthy, OnUpdateFailure, RestartSpec, Test,
 };
-use crate::domain::workload::PullPhase;
+use crate::domain::status::PullPhase;
 
 pub(super) fn base_manifest(
     policy: RestartPolicy,
