@@ -377,19 +377,32 @@ fn forward_requests(
     }
 }
 
-/// Reads an HTTP request body whose length is given by the `Content-Length` header in `head`.
+/// Reads the body of the HTTP request `head`, and keeps its encoding.
 fn read_body(client: &mut BufReader<UnixStream>, head: &str) -> io::Result<Vec<u8>> {
     let lower = head.to_ascii_lowercase();
-    assert!(
-        !lower.contains("\r\ntransfer-encoding:"),
-        "the proxy requires a Content-Length: {head}"
-    );
+    if lower.contains("\r\ntransfer-encoding: chunked") {
+        return read_chunks(client);
+    }
     let length = lower
         .split_once("\r\ncontent-length:")
         .map_or(0, |(_, rest)| rest.lines().next().unwrap_or_default().trim().parse().unwrap());
     let mut body = vec![0; length];
     client.read_exact(&mut body)?;
     Ok(body)
+}
+
+fn read_chunks(client: &mut BufReader<UnixStream>) -> io::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    loop {
+        let mut line = String::new();
+        client.read_line(&mut line)?;
+        let size = u64::from_str_radix(line.trim(), 16).map_err(io::Error::other)?;
+        body.extend(line.as_bytes());
+        client.by_ref().take(size + 2).read_to_end(&mut body)?;
+        if size == 0 {
+            return Ok(body);
+        }
+    }
 }
 
 /// Reads a request head up to the empty line. Returns an empty string if the client has
