@@ -4153,6 +4153,11 @@ components:
           type: integer
           format: uint64
           minimum: 0
+        imageDigest:
+          description: >-
+            The digest to which a coordinator resolved the image's tag for `generation`.
+            Omitted if the nodes resolve the image themselves.
+          type: string
         instances:
           description: >-
             The instances that are furthest from being ready, without their manifests. Only
@@ -4880,8 +4885,9 @@ components:
         fields:
           description: >-
             The manifest fields that differ from the previous entry in the history. The
-            path `imageId` stands for a new image under the same tag, and `rebuild` for a
-            generation that changes nothing else. Omitted for read-only tokens.
+            path `imageId` stands for a new image under the same tag, `imageDigest` for the same
+            in a cluster, and `rebuild` for a generation that changes nothing else. Omitted
+            for read-only tokens.
           type: array
           items:
             $ref: "#/components/schemas/FieldChange"
@@ -4928,6 +4934,13 @@ components:
           minimum: 0
         tags:
           description: The image's tags, or its digest references if it has no tags.
+          type: array
+          items:
+            type: string
+        untrustedFor:
+          description: >-
+            The workloads that keep the image although `images.trust` would now refuse it
+            for them.
           type: array
           items:
             type: string
@@ -5505,6 +5518,16 @@ components:
           description: The reason why the workload is not running yet.
           type: string
       additionalProperties: false
+    PollProblem:
+      description: |-
+        Why a workload with `update.poll` does not follow its tag.
+
+        - `Failed`: The last poll failed, and is retried.
+        - `OlderImage`: The tag names an image that was built before the running one.
+      type: string
+      enum:
+        - Failed
+        - OlderImage
     Pool:
       description: The nodes that have the same `pool` setting.
       type: object
@@ -5616,6 +5639,7 @@ components:
         - `rateLimited`: The registry's rate limit was exceeded.
         - `diskFull`: The engine's disk is full.
         - `stalled`: The image pull stopped making progress.
+        - `notTrusted`: The device's `images.trust` refuses the image.
       type: string
       enum:
         - dns
@@ -5627,12 +5651,27 @@ components:
         - rateLimited
         - diskFull
         - stalled
+        - notTrusted
     PullProgress:
       description: The progress of an image pull.
       type: object
       properties:
+        bytesPerSecond:
+          description: >-
+            The download rate in the last 10 to 20 seconds. Omitted if it is not known yet,
+            if the pull is stalled, and after the download.
+          type: integer
+          format: uint64
+          minimum: 0
         doneBytes:
           description: Bytes of the image downloaded so far.
+          type: integer
+          format: uint64
+          minimum: 0
+        remainingMs:
+          description: >-
+            Milliseconds until `totalBytes` is reached at that rate. Omitted without a rate
+            or a total.
           type: integer
           format: uint64
           minimum: 0
@@ -5690,11 +5729,13 @@ components:
         - `ForeignContainer`: The workload's container was created by an agent with a different database.
         - `EngineReplaced`: The engine was replaced and does not have the workload's container.
         - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
+        - `WaitingForUpdateWindow`: An update is postponed until `update.window` opens, or until the clock is set.
         - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be downloaded or mounted.
         - `WaitingForCluster`: The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still assigned.
         - `ImagePullQueued`: The pull waits for other pulls to finish.
         - `PullingImage`: The image is being pulled.
         - `ImagePullBackOff`: The pull failed and will be retried; see `pullError`.
+        - `ImageNotTrusted`: The device's `images.trust` refuses the image. A previous generation keeps running.
         - `ContainerCreating`: The engine is creating the container.
         - `ContainerStarting`: The engine is starting the container.
         - `StartBackOff`: Another kind of attempt failed and will be retried.
@@ -5741,11 +5782,13 @@ components:
         - ForeignContainer
         - EngineReplaced
         - WaitingForCatalogItem
+        - WaitingForUpdateWindow
         - CatalogItemFailed
         - WaitingForCluster
         - ImagePullQueued
         - PullingImage
         - ImagePullBackOff
+        - ImageNotTrusted
         - ContainerCreating
         - ContainerStarting
         - StartBackOff
@@ -6317,6 +6360,11 @@ components:
         containerId:
           description: ID of the container that the workload's state transition concerns, if any.
           type: string
+        downloadedBytes:
+          description: Bytes that an image pull downloaded, in the event for the end of that pull.
+          type: integer
+          format: uint64
+          minimum: 0
         from:
           description: >-
             The workload's state before the transition, such as `Pending(Starting)`.
@@ -6348,6 +6396,13 @@ components:
           description: The kind of event that caused the workload's state transition.
           allOf:
             - $ref: "#/components/schemas/TransitionReason"
+        savedBytes:
+          description: >-
+            Bytes that this pull did not download, because of deltas and layers copied on
+            the device.
+          type: integer
+          format: uint64
+          minimum: 0
         seq:
           description: >-
             Sequence number, increasing over the life of the store, with a gap after a
@@ -6618,6 +6673,12 @@ components:
           type: integer
           format: uint32
           minimum: 0
+        pollProblem:
+          description: >-
+            Why a workload with `update.poll` does not follow its tag. `stateInfo` has the
+            details.
+          allOf:
+            - $ref: "#/components/schemas/PollProblem"
         ports:
           description: Published ports, such as `0.0.0.0:8080->80/tcp`.
           type: array
