@@ -52,16 +52,23 @@ struct Container<M = MountPoint> {
 impl Docker {
     /// Lists all of the engine's images. Never returns a partial list.
     pub(crate) fn images(&self) -> EngineResult<Vec<StoredImage>> {
+        Ok(self.list_images()?.into_iter().map(to_stored_image).collect())
+    }
+
+    fn list_images(&self) -> EngineResult<Vec<Image>> {
         let request = ApiRequest::get("list images", "", "/images/json");
-        let images: Option<Vec<Image>> = self.transport.get_json(&request)?;
-        Ok(images.unwrap_or_default().into_iter().map(to_stored_image).collect())
+        let list = || self.transport.get_json::<Option<Vec<Image>>>(&request);
+        let images = match list() {
+            // Podman fails if an image is removed while it builds the list.
+            Err(error) if self.is_podman() && error.message.contains("image not known") => list(),
+            images => images,
+        };
+        Ok(images?.unwrap_or_default())
     }
 
     /// Returns the references by digest of the image with this ID.
     pub(crate) fn repo_digests(&self, id: &str) -> EngineResult<Vec<String>> {
-        let request = ApiRequest::get("list images", "", "/images/json");
-        let images: Option<Vec<Image>> = self.transport.get_json(&request)?;
-        let image = images.into_iter().flatten().find(|image| image.id == id);
+        let image = self.list_images()?.into_iter().find(|image| image.id == id);
         Ok(image.and_then(|image| image.repo_digests).unwrap_or_default())
     }
 
