@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::deploy::{blocked_reason, print_changes, report_failures, waiting_rows};
+use super::deploy::{blocked_reason, print_changes, print_pulls, report_failures, waiting_rows};
 use super::rollout::{WaitFor, WaitState};
 use super::staged::{Outcome, StagedWatch, done_nodes, unreachable_warning};
 use crate::api::wire::{AppliedWorkload, ClusterRollout, RolloutReason};
@@ -30,7 +30,7 @@ pub(crate) fn wait_for_staged_rollouts(
         applied.iter().map(|item| StagedWatch::new(item, wait_for, start_ms)).collect();
     let mut display = LiveDisplay::new(cx.io);
     let mut printed = Printed::default();
-    let mut outage_since_ms = None;
+    let (mut outage_since_ms, mut next_pull_line_ms) = (None, 0);
     loop {
         let result = poll(cx, &mut watches);
         let now_ms = cx.io.clock.now_ms();
@@ -69,6 +69,13 @@ pub(crate) fn wait_for_staged_rollouts(
                 display.draw(&rows);
             }
             None => printed.print_changes(cx.io, &watches),
+        }
+        if display.is_none() && now_ms >= next_pull_line_ms {
+            for watch in watches.iter().filter(|watch| watch.outcome.is_none()) {
+                if print_pulls(cx.io, &watch.instances) {
+                    next_pull_line_ms = now_ms + limits::PROGRESS_LINE_INTERVAL_MS;
+                }
+            }
         }
         // A long rollout changes rarely, and the user may be on a slow link.
         let delay_ms = (now_ms - start_ms) / 10;

@@ -88,7 +88,7 @@ fn has_more_time(workload: &Workload) -> bool {
 }
 
 /// Prints a line for each download that has a rate or is stalled. Returns true if there is one.
-fn print_pulls(io: &mut Io, watches: &[RolloutWatch]) -> bool {
+pub(super) fn print_pulls(io: &mut Io, watches: &[RolloutWatch]) -> bool {
     let mut has_printed = false;
     for watch in watches.iter().filter(|watch| !watch.is_finished()) {
         if let Some(pull) = watch.pull.filter(|it| it.bytes_per_second > 0 || it.stalled_ms > 0) {

@@ -56,7 +56,10 @@ fn deploy_waits_for_a_slow_download_but_not_for_the_update_window() {
                 set_result(report, "Pending", "");
                 let status = report.status.as_mut().unwrap();
                 status.update = UpdateState::Progressing;
-                let pull = PullSample { done_bytes: now_ms, ..Default::default() };
+                // Only a pull with a rate is printed.
+                let bytes_per_second = if (minutes.get(), *node) == (4, "n1") { 1_000 } else { 0 };
+                let (done_bytes, total_bytes) = (now_ms, 300_000);
+                let pull = PullSample { done_bytes, total_bytes, bytes_per_second, stalled_ms: 0 };
                 status.pull = is_pulling.then_some(pull);
             });
         }
