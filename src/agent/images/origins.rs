@@ -21,22 +21,40 @@ use crate::os::atomic_file;
 pub struct Origins {
     path: PathBuf,
     table: Mutex<OriginTable>,
-    /// Held for a whole change, so that readers of `table` do not wait for the disk.
-    writer: Mutex<()>,
+    /// True once the file has been read. Locked for a whole change, so that readers of `table` do
+    /// not wait for the disk.
+    is_read: Mutex<bool>,
 }
 
 impl Origins {
     /// Reads the file. If it is damaged, images are verified again when they are next deployed.
     pub fn load(data_dir: &Path) -> Self {
         let path = data_dir.join("image-origins.json");
-        let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        let table = read.unwrap_or_else(|error: io::Error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                log::warn!("failed to read the origins of images from {}: {error}", path.display());
-            }
-            OriginTable::default()
-        });
-        Self { path, table: Mutex::new(table), writer: Mutex::default() }
+        let origins = Self { path, table: Mutex::default(), is_read: Mutex::default() };
+        if let Err(error) = origins.read_once(&mut origins.is_read.lock()) {
+            origins.log_unreadable(&error);
+        }
+        origins
+    }
+
+    /// Adds the file's content to the table, unless that has been done. After an error, the file
+    /// may be intact and must not be replaced.
+    fn read_once(&self, is_read: &mut bool) -> io::Result<()> {
+        if *is_read {
+            return Ok(());
+        }
+        match fs::read(&self.path).map(|bytes| serde_json::from_slice(&bytes)) {
+            Ok(Ok(stored)) => self.table().add_older(stored),
+            Ok(Err(error)) => self.log_unreadable(&error.into()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        *is_read = true;
+        Ok(())
+    }
+
+    fn log_unreadable(&self, error: &io::Error) {
+        log::warn!("failed to read the origins of images from {}: {error}", self.path.display());
     }
 
     pub(super) fn table(&self) -> MutexGuard<'_, OriginTable> {
@@ -50,7 +68,8 @@ impl Origins {
 
     /// Trusts these images whatever the policy says. Changes nothing if the write fails.
     pub fn vouch_for(&self, ids: Vec<String>) -> io::Result<()> {
-        let _writer = self.writer.lock();
+        let mut is_read = self.is_read.lock();
+        self.read_once(&mut is_read)?;
         let mut table = self.table().clone();
         table.vouch_for(ids);
         self.write(&table)?;
@@ -66,13 +85,14 @@ impl Origins {
     /// Changes the table, and writes it if it differs. A failed write is only logged, because a
     /// full data directory must not keep a workload down.
     fn update(&self, change: impl FnOnce(&mut OriginTable)) {
-        let _writer = self.writer.lock();
+        let mut is_read = self.is_read.lock();
+        let read = self.read_once(&mut is_read);
         let mut table = self.table().clone();
         change(&mut table);
         if table == *self.table() {
             return;
         }
-        if let Err(error) = self.write(&table) {
+        if let Err(error) = read.and_then(|()| self.write(&table)) {
             log::warn!(
                 "failed to record the origins of images in {}: {error}",
                 self.path.display()
@@ -156,4 +176,33 @@ pub fn repo_digests(
 
 fn first_present(engine: &Engine, ids: &[String]) -> EngineResult<Option<String>> {
     ids.iter().find_map(|id| engine.image_id(id).transpose()).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::spec::trust::TrustRule;
+
+    #[test]
+    fn file_that_could_not_be_read_is_not_replaced() {
+        let data = tempfile::tempdir().unwrap();
+        let [path, aside] = ["image-origins.json", "aside"].map(|name| data.path().join(name));
+        Origins::load(data.path()).vouch_for(vec!["before".into()]).unwrap();
+        // A link to itself cannot be read, but can be replaced.
+        fs::rename(&path, &aside).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        let origins = Origins::load(data.path());
+        origins.update(|table| table.vouch_for(vec!["during".into()]));
+        origins.vouch_for(vec!["refused".into()]).unwrap_err();
+        assert!(path.is_symlink());
+
+        fs::rename(&aside, &path).unwrap();
+        origins.vouch_for(vec!["after".into()]).unwrap();
+        let stored = Origins::load(data.path());
+        let is_trusted = |id| stored.table().is_trusted(id, &TrustRule::Reject);
+        assert_eq!(
+            ["before", "during", "refused", "after"].map(is_trusted),
+            [true, true, false, true]
+        );
+    }
 }

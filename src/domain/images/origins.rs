@@ -48,6 +48,13 @@ impl OriginTable {
         }
     }
 
+    /// Adds the records of a table that predates this one.
+    pub fn add_older(&mut self, older: Self) {
+        let newer = std::mem::replace(self, older);
+        newer.origins.into_iter().for_each(|origin| self.add(origin));
+        self.vouched.extend(newer.vouched);
+    }
+
     /// Trusts these images under every rule.
     pub fn vouch_for(&mut self, ids: Vec<String>) {
         self.vouched.extend(ids);
