@@ -542,7 +542,7 @@ fn reference_of(image: &Image) -> String {
 
 /// Runs `cleanup` without counting its duration toward the pull's stall timeout. Removing an image
 /// can take over a minute on a slow device, and reports no progress.
-fn while_repairing<T>(job: &mut Job<'_>, cleanup: impl FnOnce() -> T) -> T {
+pub(super) fn while_repairing<T>(job: &mut Job<'_>, cleanup: impl FnOnce() -> T) -> T {
     job.enter(PullPhase::Repairing);
     let result = cleanup();
     job.enter(PullPhase::Downloading);

@@ -13,7 +13,7 @@
 //! download.
 
 use super::download::{self, Download, Plan};
-use super::journaled_pull::{Job, Pulled, Puller, Report, Source};
+use super::journaled_pull::{Job, Pulled, Puller, Report, Source, while_repairing};
 use super::origins::{self, Origin};
 use super::staging::Staging;
 use super::trust;
@@ -85,8 +85,11 @@ impl Attempt<'_> {
         if !self.must_resolve()? {
             return self.pull_with_engine(self.image, None, job);
         }
+        // A canceled pull keeps the directory until the engine has finished its load.
+        let (downloads, cancel) = (&context.downloads, job.cancel);
+        let wait = || while_repairing(job, || downloads.lock(name, cancel));
         let staging =
-            context.downloads.lock(name, job.cancel).ok_or_else(|| Job::canceled(name))?;
+            downloads.try_lock(name, cancel).or_else(wait).ok_or_else(|| Job::canceled(name))?;
         let resolved = context.open_repository(self.image, job.cancel).and_then(|repository| {
             let mut repository = repository.with_cache(staging.manifests());
             Ok((self.resolve(&mut repository, &staging)?, repository))

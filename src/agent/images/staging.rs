@@ -17,7 +17,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use crate::domain::runtime::{ResourceUser, UserName};
@@ -41,7 +41,6 @@ pub struct Downloads {
     root: PathBuf,
     /// The directories that are in use, each with the local images that its pull reads.
     in_use: Mutex<BTreeMap<PathBuf, Vec<ResourceUser>>>,
-    released: Condvar,
 }
 
 /// The staging directory of one repository, which no other pull can use until this is dropped.
@@ -55,7 +54,7 @@ pub struct Staging<'a> {
 impl Downloads {
     pub fn new(data_dir: &Path) -> Self {
         let root = data_dir.join("downloads");
-        Self { root, in_use: Mutex::default(), released: Condvar::new() }
+        Self { root, in_use: Mutex::default() }
     }
 
     fn directory(&self, image: &str) -> PathBuf {
@@ -79,12 +78,19 @@ impl Downloads {
     /// Waits until no other pull uses the directory of `image`. Returns `None` if canceled. Writes
     /// nothing.
     pub fn lock<'a>(&'a self, image: &str, cancel: &'a Cancel) -> Option<Staging<'a>> {
-        let (directory, mut in_use) = (self.directory(image), self.in_use.lock());
-        while in_use.contains_key(&directory) {
-            if cancel.is_cancelled() {
-                return None;
+        loop {
+            let staging = self.try_lock(image, cancel);
+            if staging.is_some() || !cancel.sleep(Duration::from_millis(limits::PULL_PROGRESS_MS)) {
+                return staging;
             }
-            self.released.wait_for(&mut in_use, Duration::from_millis(limits::PULL_PROGRESS_MS));
+        }
+    }
+
+    /// Like [`Self::lock`], but returns `None` instead of waiting.
+    pub fn try_lock<'a>(&'a self, image: &str, cancel: &'a Cancel) -> Option<Staging<'a>> {
+        let (directory, mut in_use) = (self.directory(image), self.in_use.lock());
+        if in_use.contains_key(&directory) {
+            return None;
         }
         in_use.insert(directory.clone(), Vec::new());
         Some(Staging { downloads: self, directory, cancel })
@@ -272,7 +278,6 @@ impl Drop for Staging<'_> {
     fn drop(&mut self) {
         self.delete_scratch();
         self.downloads.in_use.lock().remove(&self.directory);
-        self.downloads.released.notify_all();
     }
 }
 

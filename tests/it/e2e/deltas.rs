@@ -310,3 +310,21 @@ fn load_is_repeated_without_a_network_after_a_power_cut() {
         assert_eq!(site.staged_repositories(), 0);
     }
 }
+
+/// A wait that is reported as a download would run into the stall timeout of downloads.
+#[test]
+#[ignore = "test.sh --full docker podman"]
+fn wait_for_a_canceled_load_is_reported_as_cleanup() {
+    let proxy = Proxy::start(&shared().socket());
+    let site = Site::start_at(&proxy.url(), 10, "agent");
+    site.push(1);
+    site.push(2);
+    proxy.hold("/tag?");
+    site.agent.deploy(&[api(&site.name(1))]);
+    proxy.wait_held();
+    site.agent.deploy(&[api(&site.name(2))]);
+    site.agent.until("api", "the wait", |api| api.state_info.starts_with("cleaning up after"));
+    proxy.release();
+    site.agent.until_state("api", "Running(Ok)");
+    site.assert_runs(2);
+}
