@@ -213,7 +213,7 @@ impl<'a> Puller<'a> {
             return Ok(());
         }
         let entry = PullEntry::new(&Image::new(image), None, PullState::Damaged);
-        if !self.discard(&entry)? {
+        if !self.discard(&entry, None)? {
             return Ok(());
         }
         self.file.update(|journal| journal.mark_repaired(image));
@@ -381,7 +381,7 @@ impl<'a> Puller<'a> {
                 continue;
             }
             log::info!("the device went down during the pull of {}; discarding it", entry.image);
-            let discarded = self.discard(&entry);
+            let discarded = self.discard(&entry, None);
             // Other pulls may be running by the time of a retry, and their layers must stay.
             let has_no_orphans = !is_retry && self.engine.remove_orphaned_layers()?;
             match discarded {
@@ -469,7 +469,8 @@ impl<'a> Puller<'a> {
     ) -> EngineResult<()> {
         let entry = self.begin(image, config, PullState::Damaged)?;
         let (result, has_written) = self.write(image, source, job);
-        let was_removed = while_repairing(job, || self.discard(&entry))?;
+        let loaded = result.clone().unwrap_or_default();
+        let was_removed = while_repairing(job, || self.discard(&entry, loaded))?;
         let is_repaired = was_removed || result.is_ok();
         self.file.update(|journal| {
             if is_repaired {
@@ -489,8 +490,12 @@ impl<'a> Puller<'a> {
 
     /// Removes the image that the pull of `entry` created, and returns true if there was one. Keeps
     /// an image that a container uses or that a rollback needs, because it predates the pull.
-    fn discard(&self, entry: &PullEntry) -> EngineResult<bool> {
-        let (named, found) = (self.engine.image_id(&entry.image), self.find_by_content(entry)?);
+    ///
+    /// `loaded` is the ID that a load returned. In Docker's containerd image store, nothing else
+    /// identifies an image that has no tag.
+    fn discard(&self, entry: &PullEntry, loaded: Option<String>) -> EngineResult<bool> {
+        let named = self.engine.image_id(&entry.image);
+        let found = if loaded.is_some() { loaded } else { self.find_by_content(entry)? };
         let id = match found.clone().map_or_else(|| named.clone(), |id| Ok(Some(id))) {
             // An engine may fail to inspect a damaged image, and still be able to remove it.
             Err(error) if error.kind == Transient => None,

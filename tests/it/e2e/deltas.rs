@@ -1,6 +1,7 @@
 //! Tests where the agent gets the layers of an image, and what it does when a source fails.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
 use bargee::api::wire::{self, List, Transition, Workload};
@@ -119,6 +120,18 @@ impl Site {
         }
     }
 
+    /// Restarts the agent as if a power cut had left layers of these images, but not the images.
+    fn restart_with_orphaned_layers(&mut self, images: &[&str]) {
+        self.agent.kill9();
+        let entries = images.iter().map(|image| json!({"image": image, "state": "orphanedLayers"}));
+        write_file(&self.journal(), json!(Vec::from_iter(entries)).to_string().as_bytes());
+        self.agent.start();
+    }
+
+    fn journal(&self) -> PathBuf {
+        self.agent.data_dir().join(format!("pulls-{}.json", shared().kind().name()))
+    }
+
     fn staged_repositories(&self) -> usize {
         fs::read_dir(self.agent.data_dir().join("downloads")).map_or(0, Iterator::count)
     }
@@ -134,6 +147,10 @@ fn api(image: &str) -> Manifest {
 /// Returns a delta with these operations.
 fn tar_diff(operations: &[u8]) -> Vec<u8> {
     [b"tardf1\n\0".to_vec(), zstd::encode_all(operations, 1).unwrap()].concat()
+}
+
+fn has_removed(proxy: &Proxy, image: &str) -> bool {
+    proxy.requests().iter().any(|line| line.starts_with("DELETE") && line.contains(image))
 }
 
 fn assert_one_layer(bytes: u64, case: &str) {
@@ -327,4 +344,17 @@ fn wait_for_a_canceled_load_is_reported_as_cleanup() {
     proxy.release();
     site.agent.until_state("api", "Running(Ok)");
     site.assert_runs(2);
+}
+
+/// In Docker's containerd image store, such an image has neither a name nor a predictable ID.
+#[test]
+#[ignore = "test.sh --full docker podman"]
+fn repair_removes_an_image_that_was_loaded_by_its_digest() {
+    let proxy = Proxy::start(&shared().socket());
+    let mut site = Site::start_at(&proxy.url(), 11, "agent");
+    let name = format!("{}/{REPOSITORY}@{}", site.relay.host, site.push(1).1);
+    site.restart_with_orphaned_layers(&[&name]);
+    site.deploy(api(&name), 1);
+    let id = site.agent.workload("api").image_id;
+    assert!(has_removed(&proxy, id.trim_start_matches("sha256:")), "{:#?}", proxy.requests());
 }
