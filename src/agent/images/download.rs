@@ -21,6 +21,7 @@ use crate::domain::runtime::EngineErrorKind::{Pull, Transient, Unreachable};
 use crate::domain::runtime::PullErrorReason::{DiskFull, RateLimited};
 use crate::domain::runtime::{EngineError, EngineResult, StoredImage};
 use crate::domain::spec::image_ref::{is_same, repository_of};
+use crate::domain::spec::trust::Signer;
 use crate::domain::spec::{Digest, UpdateStrategy};
 use crate::domain::status::{PullPhase, PullProgress, PullTraffic};
 use crate::engine::{Engine, ImageLoad, LayerData};
@@ -38,6 +39,8 @@ pub(super) struct Download<'a> {
     /// The reference that the image is loaded under.
     pub name: &'a str,
     pub image: &'a ResolvedImage,
+    /// The key whose signature was verified, if one is required.
+    pub signer: Option<&'a Signer>,
 }
 
 /// What a download takes from the images on the device.
@@ -212,6 +215,10 @@ impl<'a> Download<'a> {
         let bytes = sum(files.filter_map(|file| Some(fs::metadata(file).ok()?.len())));
         self.check_space(0, bytes, bytes)?;
         let image = self.image;
+        if let Some(signer) = self.signer {
+            let recorded = self.staging.record_signer(&image.manifest.descriptor.digest, signer);
+            recorded.map_err(|error| self.disk_error(error))?;
+        }
         let complete = self.staging.mark_complete(self.name, &image.digest);
         complete.map_err(|error| self.disk_error(error))?;
         let layers = image.diff_ids.iter().enumerate().map(|(index, diff_id)| {
@@ -271,7 +278,9 @@ impl<'a> Download<'a> {
 
     fn rebuild(&self, layer: &RebuiltLayer, old: &Path) -> io::Result<()> {
         if !old.exists() {
-            return Err(io::Error::other("the engine has not exported the old layer"));
+            return Err(io::Error::other(
+                "the engine no longer has the old layer, or cannot export it",
+            ));
         }
         let Some(delta) = &layer.delta else { return self.staging.add_layer(old, &layer.diff_id) };
         let delta = BufReader::new(File::open(self.staging.blob(&delta.digest))?);

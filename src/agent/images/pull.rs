@@ -166,12 +166,15 @@ impl Attempt<'_> {
         job: &mut Job<'_>,
     ) -> EngineResult<Pulled> {
         let (Puller { context, engine, .. }, name) = (*self.puller, &*self.image.name);
-        let signer = trust::verify(context, repository, name, image)?;
+        let staged = staging.signer(&image.manifest.descriptor.digest);
+        let signer = trust::verify(context, repository, name, image, staged.as_ref())?;
         let config = &image.config_digest;
         let pulled = match origins::with_config(context, engine, config)? {
             Some(id) if self.puller.is_intact(name, &id)? => self.tag(id)?,
             suspect => {
-                let mut download = Download { context, engine, staging, repository, name, image };
+                let signer = signer.as_ref();
+                let mut download =
+                    Download { context, engine, staging, repository, name, image, signer };
                 let loaded = self
                     .download_and_load(&mut download, suspect.as_deref(), job)
                     .or_else(|error| self.give_up(error, staging, job).map(|()| None))?;

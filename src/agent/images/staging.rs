@@ -7,6 +7,7 @@
 //! | Path | Content | Why it is safe |
 //! |---|---|---|
 //! | `manifests/` | Manifests and configurations | They are verified whenever they are read. |
+//! | `manifests/*.*` | The digest and signer of a staged image | They are replaced atomically. |
 //! | `blobs/` | Layers and deltas | The registry client knows how much of each was synced. |
 //! | `layers/` | Layers to load, by diff ID | They are verified and synced before they move here. |
 //! | `scratch/` | Exported and half-written layers | It is emptied before use. |
@@ -23,6 +24,7 @@ use sha2::{Digest as _, Sha256};
 use crate::domain::runtime::{ResourceUser, UserName};
 use crate::domain::spec::Digest;
 use crate::domain::spec::image_ref::{normalize, repository_of};
+use crate::domain::spec::trust::Signer;
 use crate::limits;
 use crate::os::cancel::Cancel;
 use crate::os::{atomic_file, clock, disk};
@@ -255,6 +257,22 @@ impl Staging<'_> {
     /// Returns the digest that [`Self::mark_complete`] has recorded for `image`.
     pub fn completed_digest(&self, image: &str) -> Option<Digest> {
         Digest::parse(&fs::read_to_string(self.completion_file(image)).ok()?)
+    }
+
+    /// Records who signed the staged image with this manifest, so that loading it again needs no
+    /// network either.
+    pub fn record_signer(&self, manifest: &Digest, signer: &Signer) -> io::Result<()> {
+        let fill = &mut |out: &mut dyn Write| Ok(serde_json::to_writer(out, signer)?);
+        atomic_file::replace(&self.signer_file(manifest), 0o600, fill)
+    }
+
+    /// Returns what [`Self::record_signer`] has recorded.
+    pub fn signer(&self, manifest: &Digest) -> Option<Signer> {
+        serde_json::from_slice(&fs::read(self.signer_file(manifest)).ok()?).ok()
+    }
+
+    fn signer_file(&self, manifest: &Digest) -> PathBuf {
+        self.manifests().join(format!("{}.signer", manifest.hex()))
     }
 
     fn completion_file(&self, image: &str) -> PathBuf {

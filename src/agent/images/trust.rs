@@ -83,7 +83,8 @@ pub fn requires_signature(context: &AgentContext, image: &str) -> EngineResult<b
 }
 
 /// Verifies the signature of the index or the platform's manifest, and returns its signer. Returns
-/// `None` if `image` needs no signature.
+/// `None` if `image` needs no signature. `staged` is the signer that an unfinished pull of the image
+/// has verified, and counts only while the policy has its key.
 ///
 /// # Errors
 /// `NotTrusted`, or the registry's error if a signature may exist that could not be read.
@@ -92,13 +93,17 @@ pub fn verify(
     repository: &mut Repository,
     image: &str,
     resolved: &ResolvedImage,
+    staged: Option<&Signer>,
 ) -> EngineResult<Option<Signer>> {
     let Some(keys) = required_keys(context, image)? else { return Ok(None) };
     let mut subjects = vec![&resolved.digest, &resolved.manifest.descriptor.digest];
     subjects.dedup();
     let was_verified = |signer: &Signer| {
         let table = context.origins.table();
-        table.iter().any(|it| it.digest == resolved.digest && it.signer.as_ref() == Some(signer))
+        staged == Some(signer)
+            || table
+                .iter()
+                .any(|it| it.digest == resolved.digest && it.signer.as_ref() == Some(signer))
     };
     if let Some(signer) = keys.iter().map(PublicKey::signer).find(was_verified) {
         return Ok(Some(signer));

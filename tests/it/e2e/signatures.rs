@@ -22,6 +22,7 @@ use crate::support::engine::{IMAGE, shared};
 use crate::support::images::{TestImage, architecture, descriptor};
 use crate::support::manifest::Manifest;
 use crate::support::model_registry::{OCI_MANIFEST, sha256};
+use crate::support::proxy::Proxy;
 use crate::support::registry::archive;
 use crate::support::relay::Relay;
 use crate::support::until;
@@ -326,4 +327,30 @@ fn stricter_policy_stops_nothing_and_doctor_lists_what_it_would_refuse() {
     let old = expect_recreated(&agent);
     agent.deploy(&[shop.web(":1").with("env.A", "2")]);
     expect_refused(&agent, &old);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman"]
+fn interrupted_load_is_repeated_offline_while_its_key_is_trusted() {
+    let (shop, proxy) = (Shop::start(), Proxy::start(&shared().socket()));
+    let mut agent = Agent::new(shared(), &proxy.url());
+    agent.set_env("BARGEE_IMAGES_TRUST", shop.policy());
+    agent.set_env("BARGEE_IMAGES_DOWNLOAD", "agent");
+    agent.start();
+    shop.sign(&shop.push("1", "1"));
+    proxy.hold("/images/load");
+    agent.deploy(&[shop.web(":1")]);
+    proxy.wait_held();
+    agent.kill9();
+    proxy.drop_held();
+    shop.relay.refuse(true);
+    agent.set_boot_id("after-the-power-cut");
+
+    let key_file = shop.directory.path().join("cosign.pub");
+    write_file(&key_file, new_key().public_key_pem().as_bytes());
+    agent.start();
+    agent.until("web", "a failed verification", |web| web.pull_error == "connect");
+    write_file(&key_file, shop.key.public_key_pem().as_bytes());
+    agent.restart();
+    agent.until_running(&["web"]);
 }
