@@ -15,6 +15,10 @@ pub const MAX_DELTA_LAYER_COMPRESSION: u64 = 100;
 
 // Deltas
 
+/// The delays before a request for deltas is repeated, if it fails while the registry is reachable.
+/// After the last one, whole layers are downloaded.
+pub const DELTA_RETRY_DELAYS_MS: [u64; 3] = [500, 2_000, 5_000];
+
 // Signatures
 
 /// Maximum size of a file with a public key.

@@ -9,6 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::journaled_pull::{Job, Report};
 use super::staging::Staging;
@@ -80,21 +81,31 @@ impl Plan {
 impl<'a> Download<'a> {
     /// Chooses the source of each layer among `images`, and protects those images from pruning.
     /// Without `may_omit`, the load gets all layers, also those that the engine has.
-    pub fn plan(&mut self, images: &[LocalImage], may_omit: bool) -> EngineResult<Plan> {
+    pub fn plan(
+        &mut self,
+        images: &[LocalImage],
+        may_omit: bool,
+        job: &mut Job<'_>,
+    ) -> EngineResult<Plan> {
         let mut plan = Plan::default();
         if let Some(base) = choose_base(&self.image.diff_ids, images).filter(|_| may_omit) {
             plan.reused = self.engine.reusable_layers(&base.id, &self.image.diff_ids)?;
             plan.base = (plan.reused > 0).then(|| base.id.clone());
         }
         if !self.missing(&plan).is_empty() && !self.removes_first() {
-            self.plan_export(&mut plan, images)?;
+            self.plan_export(&mut plan, images, job)?;
         }
         self.staging.protect(self.name, plan.base.iter().chain(&plan.exported).cloned());
         Ok(plan)
     }
 
-    fn plan_export(&mut self, plan: &mut Plan, images: &[LocalImage]) -> EngineResult<()> {
-        let deltas = self.find_deltas()?;
+    fn plan_export(
+        &mut self,
+        plan: &mut Plan,
+        images: &[LocalImage],
+        job: &mut Job<'_>,
+    ) -> EngineResult<()> {
+        let deltas = self.find_deltas(job)?;
         let deltas_to = |diff_id: &Digest| -> Vec<&Delta> {
             deltas.iter().filter(|delta| delta.to == *diff_id).collect()
         };
@@ -133,12 +144,15 @@ impl<'a> Download<'a> {
         Ok(())
     }
 
-    fn find_deltas(&mut self) -> EngineResult<Vec<Delta>> {
+    fn find_deltas(&mut self, job: &mut Job<'_>) -> EngineResult<Vec<Delta>> {
         if !may_have_deltas(self.context, self.engine, self.name)? {
             return Ok(Vec::new());
         }
-        let found = delta::find(self.repository, &self.image.manifest.descriptor.digest);
-        let mut deltas = match found.map_err(|error| error.into_engine_error(self.name)) {
+        let found = self.retry(job, |this, _| {
+            let found = delta::find(this.repository, &this.image.manifest.descriptor.digest);
+            found.map_err(|error| error.into_engine_error(this.name))
+        })?;
+        let mut deltas = match found {
             Err(error) if error.kind == Pull(RateLimited) => return Err(error),
             Err(error) => {
                 log::warn!("failed to look for deltas: {error}");
@@ -148,6 +162,35 @@ impl<'a> Download<'a> {
         };
         deltas.retain(|delta| !self.staging.is_rejected(&delta.blob.digest));
         Ok(deltas)
+    }
+
+    /// Runs a step that the download can do without, but should not skip because of a bad link.
+    /// The outer error ends the attempt, because the link is down or the pull was canceled. The
+    /// inner one means that the step keeps failing although the registry is reachable.
+    pub fn retry<T>(
+        &mut self,
+        job: &mut Job<'_>,
+        mut step: impl FnMut(&mut Self, &mut Job<'_>) -> EngineResult<T>,
+    ) -> EngineResult<EngineResult<T>> {
+        let mut delays = limits::DELTA_RETRY_DELAYS_MS.into_iter();
+        self.staging.set_link_broken(false);
+        loop {
+            let result = step(self, job);
+            job.check_canceled(self.name)?;
+            if !result.as_ref().is_err_and(is_link_failure) {
+                return Ok(result);
+            }
+            // Restarts the stall timeout, which the steps together could exceed.
+            job.enter(PullPhase::Downloading);
+            let probe = self.repository.head(self.image.digest.as_str());
+            let error = probe.err().map(|error| error.into_engine_error(self.name));
+            if let Some(error) = error.filter(is_link_failure) {
+                self.staging.set_link_broken(true);
+                return Err(error);
+            }
+            let Some(delay_ms) = delays.next() else { return Ok(result) };
+            job.cancel.sleep(Duration::from_millis(delay_ms));
+        }
     }
 
     /// Returns true if the image is for a disk that is too small for an export.
@@ -300,8 +343,8 @@ impl<'a> Download<'a> {
         job: &mut Job<'_>,
     ) -> EngineResult<bool> {
         let before = self.remaining_bytes(delta);
-        let Err(error) = self.fetch(delta, progress, job) else { return Ok(true) };
-        job.check_canceled(self.name)?;
+        let fetched = self.retry(job, |this, job| this.fetch(delta, progress, job))?;
+        let Err(error) = fetched else { return Ok(true) };
         // If the link broke while the delta was arriving, the next attempt continues the delta.
         let is_resumable = is_link_failure(&error) && self.remaining_bytes(delta) < before;
         if is_resumable || error.kind == Pull(RateLimited) {

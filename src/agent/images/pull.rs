@@ -224,7 +224,7 @@ impl Attempt<'_> {
             return Err(EngineError::new(Transient, "pull", name, text));
         }
         let images = download::local_images(engine, suspect)?;
-        let plan = download.plan(&images, true)?;
+        let plan = download.plan(&images, true, job)?;
         if needs_delta && !plan.has_deltas() {
             return Ok(None);
         }
@@ -233,7 +233,7 @@ impl Attempt<'_> {
             Err(error) if plan.omits_layers() && error.kind == Transient => {
                 job.check_canceled(name)?;
                 log::warn!("loading {name} again with all of its layers: {error}");
-                let plan = download.plan(&images, false)?;
+                let plan = download.plan(&images, false, job)?;
                 self.load(download, &plan, job)?.map(Some)
             }
             loaded => loaded.map(Some),
@@ -281,7 +281,7 @@ impl Attempt<'_> {
         job: &mut Job<'_>,
     ) -> EngineResult<()> {
         if job.cancel.is_cancelled()
-            || !self.downloader.engine_may_take_over(&error, staging.has_data())
+            || !self.downloader.engine_may_take_over(&error, staging.has_begun())
         {
             return Err(error);
         }

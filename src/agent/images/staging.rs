@@ -7,7 +7,7 @@
 //! | Path | Content | Why it is safe |
 //! |---|---|---|
 //! | `manifests/` | Manifests and configurations | They are verified whenever they are read. |
-//! | `manifests/*.*` | The digest and signer of a staged image | They are replaced atomically. |
+//! | `manifests/*.*` | Notes for the next attempt | They are empty, or replaced atomically. |
 //! | `blobs/` | Layers and deltas | The registry client knows how much of each was synced. |
 //! | `layers/` | Layers to load, by diff ID | They are verified and synced before they move here. |
 //! | `scratch/` | Exported and half-written layers | It is emptied before use. |
@@ -34,6 +34,7 @@ const MANIFESTS: &str = "manifests";
 const BLOBS: &str = "blobs";
 const LAYERS: &str = "layers";
 const SCRATCH: &str = "scratch";
+const LINK_BROKEN: &str = "link.broken";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const BUFFER_BYTES: usize = 256 << 10;
 
@@ -141,9 +142,21 @@ impl Staging<'_> {
     }
 
     /// Returns true if any blob or layer has been downloaded, even in part.
-    pub fn has_data(&self) -> bool {
+    fn has_data(&self) -> bool {
         let files = [BLOBS, LAYERS].into_iter().flat_map(|it| entries(&self.directory.join(it)));
         files.filter_map(|file| fs::metadata(file).ok()).any(|metadata| metadata.len() > 0)
+    }
+
+    /// Records whether an attempt has ended because the link broke after the agent had reached the
+    /// registry.
+    pub fn set_link_broken(&self, is_broken: bool) {
+        let path = self.manifests().join(LINK_BROKEN);
+        let _ = if is_broken { File::create(path).map(drop) } else { fs::remove_file(path) };
+    }
+
+    /// Returns true if the agent has begun a download that the engine could not continue.
+    pub fn has_begun(&self) -> bool {
+        self.has_data() || self.manifests().join(LINK_BROKEN).exists()
     }
 
     /// Returns how many bytes may still be staged. Some space is left for the agent's own state.

@@ -358,3 +358,43 @@ fn repair_removes_an_image_that_was_loaded_by_its_digest() {
     let id = site.agent.workload("api").image_id;
     assert!(has_removed(&proxy, id.trim_start_matches("sha256:")), "{:#?}", proxy.requests());
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn failed_request_for_a_delta_is_repeated() {
+    let site = Site::start(12, "auto");
+    site.push(1);
+    site.update(1);
+    let publish = |version| {
+        site.push(version);
+        site.publish_deltas(version - 1, version);
+    };
+
+    // The first blob is the image's configuration, and the second is the delta.
+    publish(2);
+    let (mut lookups, mut blobs) = (0, 0);
+    site.relay.drop_requests(move |request| {
+        let [is_lookup, is_blob] = ["/referrers/", "/blobs/"].map(|part| request.contains(part));
+        (lookups, blobs) = (lookups + u32::from(is_lookup), blobs + u32::from(is_blob));
+        is_lookup && lookups <= 2 || is_blob && (2..=3).contains(&blobs)
+    });
+    assert!(site.update(2) < FEW_BYTES);
+
+    // The link breaks during the lookup, and would be back in time for the engine.
+    publish(3);
+    let (before, mut is_down) = (site.relay.received(), false);
+    site.relay.drop_requests(move |request| {
+        is_down |= request.contains("/referrers/");
+        is_down && request.contains("bargee/")
+    });
+    site.agent.deploy(&[api(&site.name(3)).fast_restart()]);
+    site.agent.until("api", "a failed update", |api| api.failed_update.is_some());
+    assert_ne!(site.agent.run(&["image", "pull", &site.name(3)]).code, 0);
+    site.relay.drop_requests(|_| false);
+    site.agent.ok(&["image", "pull", &site.name(3)]);
+    assert!(site.relay.received() - before < FEW_BYTES);
+
+    publish(4);
+    site.relay.drop_requests(|request| request.contains("/referrers/"));
+    assert!(site.update(4) >= LAYER_BYTES);
+}

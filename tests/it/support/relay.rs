@@ -20,10 +20,13 @@ struct Shared {
     changed: Condvar,
 }
 
+type RequestFilter = Box<dyn FnMut(&str) -> bool + Send>;
+
 #[derive(Default)]
 struct State {
     clients: Vec<TcpStream>,
     is_refusing: bool,
+    drops_request: Option<RequestFilter>,
     reset_after: Option<u64>,
     pause_at: Option<u64>,
     received: u64,
@@ -57,7 +60,8 @@ impl Relay {
                     && let Ok(server) = TcpStream::connect(&target)
                 {
                     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-                    spawn_copy(&client, &server, |from, to| io::copy(from, to).map(drop));
+                    let sender = Arc::clone(&shared);
+                    spawn_copy(&client, &server, move |from, to| sender.copy_to_server(from, to));
                     let shared = Arc::clone(&shared);
                     spawn_copy(&server, &client, move |from, to| shared.copy_to_client(from, to));
                     state.clients.push(client);
@@ -77,6 +81,11 @@ impl Relay {
                 let _ = client.shutdown(Shutdown::Both);
             }
         }
+    }
+
+    /// Closes a connection instead of passing on a plain HTTP request that `filter` selects.
+    pub fn drop_requests(&self, filter: impl FnMut(&str) -> bool + Send + 'static) {
+        self.shared.state.lock().drops_request = Some(Box::new(filter));
     }
 
     /// Closes each connection once it has carried `bytes`.
@@ -111,6 +120,18 @@ impl Relay {
 }
 
 impl Shared {
+    fn copy_to_server(&self, client: &mut TcpStream, server: &mut TcpStream) -> io::Result<()> {
+        let mut buffer = [0; 16 << 10];
+        while let length @ 1.. = client.read(&mut buffer)? {
+            let request = String::from_utf8_lossy(&buffer[..length]);
+            if self.state.lock().drops_request.as_mut().is_some_and(|drops| drops(&request)) {
+                break;
+            }
+            server.write_all(&buffer[..length])?;
+        }
+        Ok(())
+    }
+
     fn copy_to_client(&self, server: &mut TcpStream, client: &mut TcpStream) -> io::Result<()> {
         let (mut buffer, mut sent) = ([0; 16 << 10], 0);
         while let length @ 1.. = server.read(&mut buffer)? {
