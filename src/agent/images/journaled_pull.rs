@@ -237,7 +237,7 @@ impl<'a> Puller<'a> {
     /// `config` is the digest of its configuration, if known.
     ///
     /// With `config` or `image.digest`, the device must have no intact copy of the image, because
-    /// a repair would remove it.
+    /// a repair would remove it. For a staged image, the caller does [`Self::other_repairs`] first.
     pub(super) fn install(
         &self,
         image: &Image,
@@ -440,14 +440,18 @@ impl<'a> Puller<'a> {
     ) -> EngineResult<()> {
         let _guard = self.recover_for(image, job)?;
         let Some(others) = self.file.journal.lock().plan_repair(&image.name) else { return Ok(()) };
+        if matches!(source, Source::Staged(_)) {
+            // The agent has already repaired the other images that could share a layer.
+            let is_damaged = self.file.journal.lock().has_orphaned_layers(&image.name);
+            return if is_damaged {
+                self.write_and_discard(image, config, source, job)
+            } else {
+                Ok(())
+            };
+        }
         // Repair the requested image first. If the device is offline, that pull fails here, before
         // the other images' repairs can fail and be marked as deferred.
         self.write_and_discard(image, config, source, job)?;
-        if matches!(source, Source::Staged(_)) {
-            // Loading an image twice costs no traffic, so the other images can wait for their own
-            // pulls, which may find their layers staged too.
-            return Ok(());
-        }
         for other in others {
             let source = Source::Registry { agent_may_take_over: false };
             if let Err(error) = self.write_and_discard(&other, None, source, job) {
@@ -458,9 +462,24 @@ impl<'a> Puller<'a> {
         Ok(())
     }
 
+    /// See [`PullJournal::other_repairs`].
+    pub(super) fn other_repairs(&self, image: &str, config: &Digest) -> Vec<Image> {
+        self.file.journal.lock().other_repairs(image, config)
+    }
+
+    /// Gives up the repair of `other`. Instead, `image` is loaded twice, which removes the shared
+    /// layers unless a layer of `other` lies above them.
+    pub(super) fn defer_repair(&self, other: &Image, image: &Image) {
+        self.file.update(|journal| {
+            journal.defer_repair(&other.name);
+            journal.mark_orphaned(&PullEntry::new(image, None, PullState::Damaged));
+        });
+    }
+
     /// Writes an image and removes it again, to delete the damaged layers that an interrupted pull
     /// of it left. Docker and Podman only delete a layer together with an image that uses it.
-    fn write_and_discard(
+    /// Hold the result of [`Self::recover_for`] during this call.
+    pub(super) fn write_and_discard(
         &self,
         image: &Image,
         config: Option<&Digest>,

@@ -17,8 +17,8 @@ use super::journaled_pull::{Job, Pulled, Puller, Report, Source, while_repairing
 use super::origins::{self, Origin};
 use super::staging::Staging;
 use super::trust;
-use crate::domain::images::download_plan::{Downloader, is_link_failure};
-use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Pull, Transient};
+use crate::domain::images::download_plan::{Downloader, LocalImage, is_link_failure};
+use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Pull, Transient, Unreachable};
 use crate::domain::runtime::PullErrorReason::DiskFull;
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::image_ref::{repository_of, version_of, with_digest};
@@ -91,7 +91,7 @@ impl Attempt<'_> {
         let staging =
             downloads.try_lock(name, cancel).or_else(wait).ok_or_else(|| Job::canceled(name))?;
         let resolved = context.open_repository(self.image, job.cancel).and_then(|repository| {
-            let mut repository = repository.with_cache(staging.manifests());
+            let mut repository = repository.with_cache(downloads.manifests(name));
             Ok((self.resolve(&mut repository, &staging)?, repository))
         });
         let mut staged = Vec::new();
@@ -141,18 +141,12 @@ impl Attempt<'_> {
         repository: &mut Repository,
         staging: &Staging<'_>,
     ) -> EngineResult<ResolvedImage> {
-        let Image { name, platform, digest, .. } = self.image;
-        let platform =
-            platform.as_deref().map_or_else(|| Some(Platform::native()), Platform::parse);
-        let text = "the platform must have the form OS/ARCHITECTURE or OS/ARCHITECTURE/VARIANT";
-        let platform =
-            platform.ok_or_else(|| EngineError::new(InvalidSpec, "pull", &**name, text))?;
-        let mut resolve = |version: &str| {
-            repository.resolve(version, &platform).map_err(|error| error.into_engine_error(name))
-        };
-        let resolved = resolve(digest.as_ref().map_or(version_of(name), Digest::as_str));
+        let Image { name, digest, .. } = self.image;
+        let resolved = resolve(repository, self.image);
         match (resolved, staging.completed_digest(name).filter(|_| digest.is_none())) {
-            (Err(error), Some(staged)) if is_link_failure(&error) => resolve(staged.as_str()),
+            (Err(error), Some(staged)) if is_link_failure(&error) => {
+                resolve(repository, &pin(self.image, &staged))
+            }
             (resolved, _) => resolved,
         }
     }
@@ -183,7 +177,7 @@ impl Attempt<'_> {
                 let is_exact = signer.is_some() || self.image.platform.is_some();
                 let digest =
                     if is_exact { &image.manifest.descriptor.digest } else { &image.digest };
-                let pinned = Image { digest: Some(digest.clone()), ..self.image.clone() };
+                let pinned = pin(self.image, digest);
                 loaded.map_or_else(|| self.pull_with_engine(&pinned, Some(config), job), Ok)?
             }
         };
@@ -228,6 +222,7 @@ impl Attempt<'_> {
         if needs_delta && !plan.has_deltas() {
             return Ok(None);
         }
+        self.repair_others(download, &images, job)?;
         match self.load(download, &plan, job)? {
             // The base image may be gone, and Podman does not promise to accept omitted layers.
             Err(error) if plan.omits_layers() && error.kind == Transient => {
@@ -238,6 +233,71 @@ impl Attempt<'_> {
             }
             loaded => loaded.map(Some),
         }
+    }
+
+    /// Removes the damaged layers that interrupted pulls of other images have left, if the load of
+    /// `download` could reuse them.
+    fn repair_others(
+        &self,
+        download: &mut Download<'_>,
+        images: &[LocalImage],
+        job: &mut Job<'_>,
+    ) -> EngineResult<()> {
+        let (name, image) = (download.name, download.image);
+        for other in self.puller.other_repairs(name, &image.config_digest) {
+            match download.retry(job, |download, job| self.repair(&other, download, images, job))? {
+                Ok(true) => {}
+                Ok(false) => {
+                    let text = format!("the repair of {} has to finish first", other.name);
+                    return Err(EngineError::new(Transient, "pull", name, text));
+                }
+                Err(error) if error.kind == Unreachable => return Err(error),
+                Err(error) => {
+                    log::warn!("failed to remove the layers of an interrupted pull: {error}");
+                    self.puller.defer_repair(&other, self.image);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Stages, loads and removes `other` if it shares a layer with `wanted`. What is staged stays,
+    /// for a pull of `other`. Returns false if another pull is using that staging directory.
+    fn repair(
+        &self,
+        other: &Image,
+        wanted: &Download<'_>,
+        images: &[LocalImage],
+        job: &mut Job<'_>,
+    ) -> EngineResult<bool> {
+        let (Puller { context, engine, .. }, name) = (*self.puller, &*other.name);
+        let repository = context.open_repository(other, job.cancel)?;
+        let repository = &mut repository.with_cache(context.downloads.manifests(name));
+        let image = &resolve(repository, other)?;
+        let config = &image.config_digest;
+        // An engine reuses a layer only if all layers below it match too.
+        if image.diff_ids.first() != wanted.image.diff_ids.first() {
+            return Ok(true);
+        }
+        if let Some(id) = origins::with_config(context, engine, config)?
+            && self.puller.is_intact(name, &id)?
+        {
+            return Ok(true);
+        }
+        // Waiting could deadlock, because the other pull may need this pull's directory.
+        let locked = context.downloads.try_lock(name, job.cancel);
+        let own = (repository_of(name) == repository_of(wanted.name)).then_some(wanted.staging);
+        let Some(staging) = own.or(locked.as_ref()) else { return Ok(false) };
+        let mut download =
+            Download { context, engine, staging, repository, name, image, signer: None };
+        let repaired = download.plan(images, true, job).and_then(|plan| {
+            let (load, other) = (download.stage(&plan, job)?, pin(other, &image.digest));
+            let _guard = self.puller.recover_for(&other, job)?;
+            self.puller.write_and_discard(&other, Some(config), Source::Staged(&load), job)
+        });
+        let downloaded_bytes = repository.received_bytes();
+        job.traffic.add(PullTraffic { downloaded_bytes, saved_bytes: 0 });
+        repaired.map(|()| true)
     }
 
     /// Stages and loads an image. The outer error is that of staging, the inner one the engine's.
@@ -253,7 +313,7 @@ impl Attempt<'_> {
             }
         })?;
         let image = download.image;
-        let pinned = Image { digest: Some(image.digest.clone()), ..self.image.clone() };
+        let pinned = pin(self.image, &image.digest);
         let config = Some(&image.config_digest);
         let loaded = self.puller.install(&pinned, config, Source::Staged(&load), job);
         if loaded.as_ref().is_err_and(|error| error.kind == Transient) {
@@ -310,4 +370,17 @@ impl Attempt<'_> {
     fn is_on_disk(&self, pulled: &Pulled) -> bool {
         pulled.synced.is_ok() && !self.puller.context.status_cache.is_stopping()
     }
+}
+
+fn resolve(repository: &mut Repository, image: &Image) -> EngineResult<ResolvedImage> {
+    let Image { name, platform, digest, .. } = image;
+    let platform = platform.as_deref().map_or_else(|| Some(Platform::native()), Platform::parse);
+    let text = "the platform must have the form OS/ARCHITECTURE or OS/ARCHITECTURE/VARIANT";
+    let platform = platform.ok_or_else(|| EngineError::new(InvalidSpec, "pull", &**name, text))?;
+    let version = digest.as_ref().map_or(version_of(name), Digest::as_str);
+    repository.resolve(version, &platform).map_err(|error| error.into_engine_error(name))
+}
+
+fn pin(image: &Image, digest: &Digest) -> Image {
+    Image { digest: Some(digest.clone()), ..image.clone() }
 }

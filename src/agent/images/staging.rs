@@ -64,6 +64,12 @@ impl Downloads {
         self.root.join(Digest::of(repository_of(image).as_bytes()).hex())
     }
 
+    /// Returns the directory in which the registry client caches the manifests of `image`. Using it
+    /// needs no lock.
+    pub fn manifests(&self, image: &str) -> PathBuf {
+        self.directory(image).join(MANIFESTS)
+    }
+
     /// Returns true if a download from the repository of `image` has begun and not finished.
     pub fn is_unfinished(&self, image: &str) -> bool {
         self.directory(image).join(BLOBS).is_dir()
@@ -122,8 +128,7 @@ impl Downloads {
 }
 
 impl Staging<'_> {
-    /// Returns the directory in which the registry client caches manifests.
-    pub fn manifests(&self) -> PathBuf {
+    fn manifests(&self) -> PathBuf {
         self.directory.join(MANIFESTS)
     }
 
@@ -185,7 +190,7 @@ impl Staging<'_> {
     pub fn protect(&self, image: &str, ids: impl Iterator<Item = String>) {
         let name = UserName::Pull(image.to_owned());
         let users = ids.map(|image| ResourceUser { name: name.clone(), image, volumes: vec![] });
-        self.downloads.in_use.lock().insert(self.directory.clone(), users.collect());
+        self.downloads.in_use.lock().entry(self.directory.clone()).or_default().extend(users);
     }
 
     /// Stages what `fill` writes as the layer `diff_id`. Fails if that is longer than `max_bytes`

@@ -70,6 +70,15 @@ impl PullEntry {
         normalize(&self.image) == normalize(image)
     }
 
+    fn to_image(&self) -> Image {
+        Image {
+            name: self.image.as_str().into(),
+            platform: self.platform.as_deref().map(Into::into),
+            registry: self.registry.clone(),
+            digest: self.digest.clone(),
+        }
+    }
+
     fn has_only_layers(&self) -> bool {
         matches!(self.state, PullState::OrphanedLayers | PullState::RepairDeferred)
     }
@@ -141,14 +150,20 @@ impl PullJournal {
     /// pulled and removed first.
     pub fn plan_repair(&self, image: &str) -> Option<Vec<Image>> {
         let orphaned = self.0.iter().filter(|entry| entry.state == PullState::OrphanedLayers);
-        let others = orphaned.filter(|entry| !entry.is_for(image)).map(|entry| Image {
-            name: entry.image.as_str().into(),
-            platform: entry.platform.as_deref().map(Into::into),
-            registry: entry.registry.clone(),
-            digest: entry.digest.clone(),
-        });
+        let others = orphaned.filter(|entry| !entry.is_for(image)).map(PullEntry::to_image);
         let others: Vec<Image> = others.collect();
         (self.has_orphaned_layers(image) || !others.is_empty()).then_some(others)
+    }
+
+    /// Returns the images of [`Self::plan_repair`], and the one that an interrupted pull of `image`
+    /// was for if the tag has since moved to the configuration `config`.
+    pub fn other_repairs(&self, image: &str, config: &Digest) -> Vec<Image> {
+        let own = self.0.iter().filter(|entry| entry.has_only_layers() && entry.is_for(image));
+        let moved = own.filter(|entry| match &entry.config {
+            Some(old) => old != config,
+            None => entry.digest.is_some(),
+        });
+        moved.map(PullEntry::to_image).chain(self.plan_repair(image).unwrap_or_default()).collect()
     }
 
     /// Records that the damaged layers left by an interrupted pull of `image` were removed.
@@ -193,5 +208,14 @@ mod tests {
         assert_eq!(journal.plan_repair("web"), Some(Vec::new()));
         journal.mark_repaired("web");
         assert!(journal.is_empty());
+    }
+
+    #[test]
+    fn image_that_a_tag_has_left_is_repaired_like_any_other() {
+        let old = Image { digest: Some(Digest::of(b"manifest")), ..image("web") };
+        let entry = PullEntry::new(&old, None, PullState::OrphanedLayers);
+        let journal = PullJournal(vec![PullEntry { config: Some(Digest::of(b"old")), ..entry }]);
+        assert_eq!(journal.other_repairs("web", &Digest::of(b"old")), []);
+        assert_eq!(journal.other_repairs("web", &Digest::of(b"new")), [old]);
     }
 }

@@ -398,3 +398,24 @@ fn failed_request_for_a_delta_is_repeated() {
     site.relay.drop_requests(|request| request.contains("/referrers/"));
     assert!(site.update(4) >= LAYER_BYTES);
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman"]
+fn load_first_repairs_the_interrupted_images_that_share_a_layer() {
+    let proxy = Proxy::start(&shared().socket());
+    let mut site = Site::start_at(&proxy.url(), 13, "agent");
+    site.push(1);
+    site.registry.push_image(REPOSITORY, "related", &site.build(2));
+    site.registry.push_image("other", "sibling", &site.build(3));
+    site.registry.push_image("other", "unrelated", &TestImage::default().layer(&[("a", b"a")]));
+    let [related, sibling, unrelated] = ["shop/api:related", "other:sibling", "other:unrelated"]
+        .map(|name| format!("{}/{name}", site.relay.host));
+    site.restart_with_orphaned_layers(&[&related, &sibling, &unrelated]);
+    site.update(1);
+    assert!(has_removed(&proxy, "related") && has_removed(&proxy, "sibling"));
+    let requests = proxy.requests();
+    let count = |part: &str| requests.iter().filter(|line| line.contains(part)).count();
+    assert_eq!((count("/images/load"), count("/images/create")), (3, 0));
+    let journal = fs::read_to_string(site.journal()).unwrap();
+    assert_eq!([related, sibling, unrelated].map(|it| journal.contains(&it)), [false, false, true]);
+}
