@@ -101,6 +101,15 @@ impl Engine {
         }
     }
 
+    /// Returns true if an image's ID is the digest of its index or manifest, and not that of its
+    /// configuration.
+    pub fn has_manifest_ids(&self) -> EngineResult<bool> {
+        match self {
+            Self::Docker(docker) => docker.uses_containerd_store(),
+            Self::Containerd(_) => Ok(false),
+        }
+    }
+
     /// Returns false if a load could bypass a signature policy that the engine applies to pulls.
     pub fn may_load_images(&self) -> bool {
         match self {

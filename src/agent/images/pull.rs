@@ -21,7 +21,7 @@ use crate::domain::images::download_plan::{Downloader, LocalImage, is_link_failu
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Pull, Transient, Unreachable};
 use crate::domain::runtime::PullErrorReason::DiskFull;
 use crate::domain::runtime::{EngineError, EngineResult};
-use crate::domain::spec::image_ref::{repository_of, version_of, with_digest};
+use crate::domain::spec::image_ref::{is_same, repository_of, version_of, with_digest};
 use crate::domain::spec::{Digest, Image};
 use crate::domain::status::{PullPhase, PullTraffic};
 use crate::os::cancel::Cancel;
@@ -129,9 +129,20 @@ impl Attempt<'_> {
                     self.image.digest.is_some() || !context.origins.of_image(&id).is_empty()
                 };
                 self.find(&self.image.name)?.is_some_and(may_be_same)
+                    // Only an origin lets the agent recognize the image in another index.
+                    || self.follows_tag() && engine.has_manifest_ids()?
                     || download::may_have_deltas(context, engine, &self.image.name)?
             }
         })
+    }
+
+    /// Returns true if a poll or a cluster may later replace the image by its digest.
+    fn follows_tag(&self) -> bool {
+        self.image.digest.is_some()
+            || self.puller.context.status_cache.workloads().iter().any(|status| {
+                let spec = &status.manifest.spec;
+                spec.update.poll.is_some() && is_same(&spec.image, &self.image.name)
+            })
     }
 
     /// Asks the registry which image is meant. If the registry is unreachable, uses the answer of
