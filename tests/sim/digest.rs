@@ -34,7 +34,7 @@ pub fn encode_op(op: &OperationKind) -> String {
     match op {
         OperationKind::Inspect(target) => format!("inspect {}", target.as_str()),
         OperationKind::CheckPaths(manifest) => format!("check-paths {}", manifest.key.name),
-        OperationKind::Preflight(manifest, _) => format!("check-update {}", manifest.key.name),
+        OperationKind::Preflight(manifest, ..) => format!("check-update {}", manifest.key.name),
         OperationKind::FindRepoDigest(.., swap) => format!("find-digest {}", swap.unneeded),
         OperationKind::UndoUpdate(_) => "undo update".to_owned(),
         OperationKind::EvictImage(swap) => format!("evict {}", swap.unneeded),

@@ -288,7 +288,7 @@ impl World {
                 Ok(OperationResult::Removed)
             }
             OperationKind::UndoUpdate(_) => Ok(OperationResult::Undone),
-            OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
+            OperationKind::Preflight(manifest, ports, _) => self.check_update(manifest, ports),
             OperationKind::Create(new) => self.create(&new.build()),
             OperationKind::Start(id, manifest, limits) => {
                 let model = &mut self.engine.model;

@@ -95,7 +95,7 @@ pub fn op(op: &OperationKind) -> String {
     match op {
         OperationKind::Create(new) => format!("create {} of {}", new.name, new.manifest.spec.image),
         OperationKind::Start(id, ..) => format!("start {id}"),
-        OperationKind::Preflight(manifest, _) => format!("check update of {}", manifest.key),
+        OperationKind::Preflight(manifest, ..) => format!("check update of {}", manifest.key),
         OperationKind::CheckPaths(manifest) => format!("check paths of {}", manifest.key),
         other => format!("{other:?}"),
     }

@@ -8,7 +8,7 @@ use std::{env, io};
 use crossbeam_channel::{Receiver, bounded};
 
 use super::detect::{EngineDetector, EngineHandle};
-use crate::agent::images::journaled_pull::Puller;
+use crate::agent::images::journaled_pull::{Puller, reference_of};
 use crate::agent::images::trust;
 use crate::agent::panic::catch_panic;
 use crate::agent::stats::usage::is_process_alive;
@@ -110,7 +110,7 @@ impl PendingMigration {
         let engine = self.target.get()?;
         let puller = Puller::new(context, engine);
         puller.recover();
-        let is_present = trust::trusted_id(context, engine, &image.name)?.is_some();
+        let is_present = trust::trusted_id(context, engine, &reference_of(image))?.is_some();
         if is_present && puller.check_is_synced(&image.name).is_ok() {
             return Ok(());
         }

@@ -560,7 +560,7 @@ impl<'a> Puller<'a> {
 }
 
 /// Returns the reference by which the engine pulls `image`.
-fn reference_of(image: &Image) -> String {
+pub fn reference_of(image: &Image) -> String {
     image.digest.as_ref().map_or_else(|| image.name.to_string(), |it| with_digest(&image.name, it))
 }
 

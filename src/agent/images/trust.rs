@@ -11,9 +11,9 @@ use super::origins;
 use crate::agent::AgentContext;
 use crate::config::Config;
 use crate::domain::ids::{ImageId, WorkloadKey};
-use crate::domain::protocol::NewContainer;
+use crate::domain::protocol::{CreateRequest, NewContainer};
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
-use crate::domain::spec::image_ref::repository_of;
+use crate::domain::spec::image_ref::{repository_of, with_digest};
 use crate::domain::spec::trust::{PublicKey, Signer, TrustPolicy, TrustRule};
 use crate::domain::spec::{PullPolicy, Spec};
 use crate::engine::Engine;
@@ -132,16 +132,21 @@ pub fn trusted_id(
     Ok(origins::image_id(context, engine, image)?.filter(|id| is_trusted(context, image, id)))
 }
 
-/// Returns the ID of the image from which a new revision of `spec` is created.
+/// Returns the ID of the image `reference`, from which a new revision of `spec` is created.
 ///
 /// # Errors
 /// `ImageNotFound` if the image is missing or a pull could verify it, and otherwise `NotTrusted`.
-pub fn find_image(context: &AgentContext, engine: &Engine, spec: &Spec) -> EngineResult<String> {
+pub fn find_image(
+    context: &AgentContext,
+    engine: &Engine,
+    spec: &Spec,
+    reference: &str,
+) -> EngineResult<String> {
     let missing = || not_found(spec, "the image is not present on this device");
     require_trusted(
         context,
         spec,
-        origins::image_id(context, engine, &spec.image)?.ok_or_else(missing)?,
+        origins::image_id(context, engine, reference)?.ok_or_else(missing)?,
     )
 }
 
@@ -167,22 +172,29 @@ pub fn choose_image(
     context: &AgentContext,
     engine: &Engine,
     new: &mut NewContainer,
-    is_deployed: bool,
+    request: &CreateRequest,
 ) -> EngineResult<()> {
     let spec = &new.manifest.spec;
     let recorded = origins::recorded_id(context, engine, &spec.image)?;
-    if recorded.is_none() && rule_for(context, &spec.image) == TrustRule::Allow {
+    let is_plain = recorded.is_none() && rule_for(context, &spec.image) == TrustRule::Allow;
+    if is_plain && request.digest.is_none() {
         return Ok(());
     }
     let id = match &new.image_id {
-        Some(id) if engine.has_image(id.as_str())? => match is_deployed {
+        Some(id) if engine.has_image(id.as_str())? => match request.is_deployed {
             true => id.to_string(),
             false => require_trusted(context, spec, id.to_string())?,
         },
-        _ => find_image(context, engine, spec)?,
+        _ => {
+            let pinned = request.digest.as_ref().map(|digest| with_digest(&spec.image, digest));
+            find_image(context, engine, spec, pinned.as_ref().unwrap_or(&spec.image))?
+        }
     };
-    // Replace the reference too, because an adapter falls back to it if the ID is gone.
-    Arc::make_mut(&mut new.manifest).spec.image.clone_from(&id);
+    // Replace the reference too, because an adapter falls back to it if the ID is gone. A tag that
+    // names the same image stays, so that the engine's tools show it.
+    if !is_plain || engine.image_id(&spec.image)?.as_ref() != Some(&id) {
+        Arc::make_mut(&mut new.manifest).spec.image.clone_from(&id);
+    }
     new.image_id = Some(ImageId::new(id));
     Ok(())
 }

@@ -243,7 +243,7 @@ fn create(context: &AgentContext, request: &CreateRequest) -> EngineResult<Opera
         let Spec { mounts, configs, .. } = &mut Arc::make_mut(&mut new.manifest).spec;
         mounts.extend(configs.iter().map(|config| context.inline_configs.bind_mount(config)));
     }
-    trust::choose_image(context, context.engine.get()?, &mut new, request.is_deployed)?;
+    trust::choose_image(context, context.engine.get()?, &mut new, request)?;
     context.volume_names.record(&new.manifest.spec);
     let manifest = Arc::clone(&new.manifest);
     path_watch::call_engine(context, Some(&manifest.spec), move |engine| engine.create(&new))
@@ -315,10 +315,12 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             context.inline_configs.write(&manifest.spec.configs)?;
             FileValues::read(&manifest.spec, &mounts).map(|_| OperationResult::HostPathsOk)
         }
-        OperationKind::Preflight(manifest, ports) => {
+        OperationKind::Preflight(manifest, ports, image_id) => {
             check_preconditions(context, &manifest.spec, ports)?;
             engine.check_creatable(&manifest.spec)?;
-            trust::find_image(context, engine, &manifest.spec).map(|_| OperationResult::PreflightOk)
+            let reference = image_id.as_ref().map_or(&*manifest.spec.image, |id| id.as_str());
+            trust::find_image(context, engine, &manifest.spec, reference)?;
+            Ok(OperationResult::PreflightOk)
         }
         OperationKind::FindRepoDigest(manifest, ports, swap) => {
             check_preconditions(context, &manifest.spec, ports)?;

@@ -127,7 +127,14 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
                  {from}"
             ));
         }
-        match inputs.images.get(&spec.image_ref()) {
+        if workload.reason.awaits_window() {
+            return Wait(format!(
+                "{key}: its update waits for an update window, and the running generation exists \
+                 only on {from}"
+            ));
+        }
+        let image = Image { digest: workload.rollout.digest.clone(), ..spec.image_ref() };
+        match inputs.images.get(&image) {
             Some(Ok(())) => {}
             Some(Err(missing)) if missing.retry_at > inputs.now => {
                 let (image, to, reason) = (&spec.image, inputs.to.as_str(), &missing.reason);
@@ -135,7 +142,7 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
             }
             _ => {
                 let may_pull = spec.pull != PullPolicy::Never;
-                return MigrationDecision::EnsureImage { image: spec.image_ref(), may_pull };
+                return MigrationDecision::EnsureImage { image, may_pull };
             }
         }
     }

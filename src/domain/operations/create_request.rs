@@ -29,6 +29,7 @@ pub(crate) fn create_request(
         name: container.name,
         manifest,
         image_id: container.image_id.map(ImageId::new),
+        digest: workload.next_image().digest,
         is_deployed: workload.recreates_same_revision()
             || workload.record().observed_generation == workload.record().generation,
         former_tag,

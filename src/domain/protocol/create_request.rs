@@ -12,7 +12,7 @@ use crate::domain::runtime::container::{NetworkOwner, app_network_name, label};
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
 use crate::domain::spec::network::DEFAULT_NETWORK;
-use crate::domain::spec::{Attachment, Network, Port, WorkloadManifest};
+use crate::domain::spec::{Attachment, Digest, Network, Port, WorkloadManifest};
 
 /// A request to create a workload's container.
 ///
@@ -26,6 +26,8 @@ pub struct CreateRequest {
     pub manifest: Arc<WorkloadManifest>,
     /// The ID of the image of an earlier container with the same spec, to reuse if it still exists.
     pub image_id: Option<ImageId>,
+    /// The digest that the revision is pinned to. The container is then never created from its tag.
+    pub digest: Option<Digest>,
     /// True if the container replaces one of the same revision, so that it keeps `image_id` even if
     /// the trust policy has changed.
     pub is_deployed: bool,

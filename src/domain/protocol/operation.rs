@@ -37,8 +37,9 @@ pub enum OperationKind {
     /// touching any container.
     CheckPaths(Arc<WorkloadManifest>),
     /// Check the preconditions of an update while the old container is still running: the host
-    /// paths exist, these ports are free, and the image is on the device.
-    Preflight(Arc<WorkloadManifest>, Vec<Port>),
+    /// paths exist, these ports are free, and the image is on the device. The ID is that of a
+    /// pinned image, which is looked up instead of the tag.
+    Preflight(Arc<WorkloadManifest>, Vec<Port>, Option<ImageId>),
     /// Check that an update's host paths exist and that these host ports are free, then look up the
     /// repo digest of the image that [`Self::EvictImage`] would remove.
     FindRepoDigest(Arc<WorkloadManifest>, Vec<Port>, Box<ImageSwap>),

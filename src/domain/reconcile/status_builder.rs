@@ -144,6 +144,8 @@ fn rollout_status(workload: &Workload, context: Context) -> RolloutStatus {
         running_since: running_since(workload, context),
         rollback_manifests: rollback_manifests(record),
         kept_images: kept_images(record),
+        digest: record.revision.digest.clone(),
+        pinned_image_id: record.revision.pinned_image_id().map(str::to_owned),
         snapshot: workload.needed_snapshot().cloned(),
         previous_process: previous.map(|details| (details.id.clone(), details.pid)),
         rejected_resize: workload.rollout().rejected_resize.clone(),

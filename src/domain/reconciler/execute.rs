@@ -2,7 +2,7 @@
 //! operation.
 
 use super::Reconciler;
-use crate::domain::ids::{Uid, WorkloadKey};
+use crate::domain::ids::{ImageId, Uid, WorkloadKey};
 use crate::domain::journal::WriteAhead;
 use crate::domain::operations::create_request;
 use crate::domain::persistence::CommitKind;
@@ -199,7 +199,8 @@ impl Reconciler {
         let op = if *decision == Decision::FindRepoDigest {
             OperationKind::FindRepoDigest(manifest, ports, Box::new(workload.planned_image_swap()?))
         } else {
-            OperationKind::Preflight(manifest, ports)
+            let image_id = workload.record().revision.pinned_image_id().map(ImageId::new);
+            OperationKind::Preflight(manifest, ports, image_id)
         };
         Some(Call::unrecorded(InFlightKind::Preflight(workload.record().generation), op))
     }

@@ -36,6 +36,11 @@ impl DesiredRevision {
         Self { image_id, digest, ..Self::new(container.spec_hash.clone(), manifest) }
     }
 
+    /// Returns the ID of the image, if the revision has a digest and that has been pulled.
+    pub fn pinned_image_id(&self) -> Option<&str> {
+        self.digest.as_ref().and(self.image_id.as_deref())
+    }
+
     /// Returns the desired hash of a workload that has this revision and `manifest`.
     pub fn hash_for(&self, manifest: &WorkloadManifest) -> SpecHash {
         self.hash.clone().unwrap_or_else(|| spec_hash(manifest))

@@ -12,9 +12,7 @@ use super::{Details, InstanceReport, InstanceStatus, NodeReport, ReportedConditi
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::ids::{InstanceId, Source, WorkloadKey};
 use crate::domain::record::Desired;
-use crate::domain::status::{
-    Blocker, ClusterConnection, NodeStatus, State, StatusReason, UpdateStep, WorkloadStatus,
-};
+use crate::domain::status::{ClusterConnection, NodeStatus, State, StatusReason, WorkloadStatus};
 
 /// Returns a report for each instance that the node has, rejects or has removed. `details` supplies
 /// [`InstanceStatus::details`]. A [`super::PullSampler`] adds [`InstanceStatus::pull`].
@@ -60,10 +58,7 @@ pub fn instance_reports(
             active: instance.active,
             updating: instance.updating,
             update: instance.update.clone(),
-            awaits_window: matches!(
-                workload.reason,
-                StatusReason::Updating(_, UpdateStep::Blocked(Blocker::UpdateWindow(_)))
-            ),
+            awaits_window: workload.reason.awaits_window(),
             pull: None,
             started_locally: instance.assignment.started_locally,
             details: details(workload).into(),

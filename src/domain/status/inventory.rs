@@ -20,7 +20,7 @@ pub fn workload_usage<E>(
         let image = image_id(&manifest.spec.image)?;
         all_users.push(ResourceUser { name: name.clone(), image, volumes: volumes.collect() });
     }
-    let kept = status.rollout.kept_images.iter().cloned();
+    let kept = status.rollout.kept_images.iter().chain(&status.rollout.pinned_image_id).cloned();
     all_users.extend(kept.map(|image| ResourceUser {
         name: name.clone(),
         image,

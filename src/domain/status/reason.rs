@@ -236,6 +236,15 @@ pub enum PullStage {
 }
 
 impl StatusReason {
+    /// Returns true if the workload waits for an update window, its own or that of another workload.
+    pub fn awaits_window(&self) -> bool {
+        matches!(
+            self,
+            Self::Blocked(Blocker::UpdateWindow(_))
+                | Self::Updating(_, UpdateStep::Blocked(Blocker::UpdateWindow(_)))
+        )
+    }
+
     /// Describes in one line why the workload is in its state. The line is empty if the state needs
     /// no explanation. `wait` is the time until the workload's next attempt or deadline, if the
     /// message should count down.

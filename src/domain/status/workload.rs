@@ -232,6 +232,10 @@ pub struct RolloutStatus {
     /// IDs of images that must not be pruned because the agent needs them to recreate a container,
     /// even if no existing container uses them.
     pub kept_images: Vec<String>,
+    /// The digest that the desired revision is pinned to, if any.
+    pub digest: Option<Digest>,
+    /// The ID of the image with that digest, which must not be pruned even if its tag has moved.
+    pub pinned_image_id: Option<String>,
     /// The snapshot of the workload's data that must not be removed, because a rollback needs it.
     pub snapshot: Option<SnapshotId>,
     /// The ID and PID of the old container that is kept for rolling back an update, if the engine

@@ -83,7 +83,7 @@ impl Workload {
     }
 
     /// Returns the image of the next container to be created.
-    fn next_image(&self) -> Image {
+    pub fn next_image(&self) -> Image {
         match self.next_revision().filter(|revision| revision.spec_hash != self.desired_hash) {
             Some(old) => {
                 Image { digest: old.digest.clone(), ..self.next_manifest().spec.image_ref() }

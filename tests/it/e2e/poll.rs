@@ -55,3 +55,42 @@ fn workload_follows_its_tag_to_newer_images_and_waits_for_its_window() {
     agent.ok(&["rebuild", "web"]);
     assert_ne!(agent.workload("web").image_id, updated.image_id);
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn pinned_image_that_is_gone_is_pulled_by_its_digest_although_the_tag_names_another() {
+    let (registry, agent) = (DockerRegistry::start(), Agent::on(shared()));
+    let built = |year: u32| TestImage::busybox().created(&format!("{year}-02-01T00:00:00Z"));
+    let image = format!("{}/pinned:stable", registry.host);
+    registry.push_image("pinned", "stable", &built(2021));
+    let manifest = Manifest::new("web", &["/busybox", "sleep", "100000"])
+        .with("image", image.clone())
+        .with("pull", "missing")
+        .with("stop.signal", "SIGKILL")
+        .with("update.poll", "1s")
+        .with("update.verifyFor", "1s");
+    agent.deploy(&[manifest]);
+    agent.until("web", "running", |web| web.pid != 0);
+    registry.push_image("pinned", "stable", &built(2022));
+    let pinned = agent.until("web", "the update", |web| {
+        (web.observed_generation, web.rollout.phase) == (2, RolloutPhase::Complete)
+    });
+
+    registry.push_image("pinned", "stable", &built(2020));
+    agent.ok(&["image", "pull", &image]);
+    agent.ok(&["quiesce"]);
+    agent.remove(&pinned.container_id);
+    match agent.engine() {
+        "containerd" => {
+            let images = agent.containerd().images().unwrap();
+            let stored = images.iter().find(|image| image.id == pinned.image_id);
+            agent.containerd().remove_image(stored.unwrap()).unwrap();
+        }
+        _ => assert!(agent.docker().delete(&format!("/images/{}?force=1", pinned.image_id))),
+    }
+    agent.ok(&["resume"]);
+    let recreated = agent.until("web", "a new container", |web| {
+        web.pid != 0 && web.container_id != pinned.container_id
+    });
+    assert_eq!(recreated.image_id, pinned.image_id);
+}

@@ -358,3 +358,24 @@ fn skipping_the_cleanup_is_acknowledged_only_once_it_is_durable() {
     assert!(world.store.durable.migration.old_engines.is_empty());
     assert!(!world.status.conditions.contains(kind) && world.status.old_engines.is_empty());
 }
+
+#[test]
+fn migration_fetches_the_pinned_digest_and_waits_for_an_update_window() {
+    let polling = |spec: &mut Spec| spec.update.poll = Some(Millis(60 * MINUTE));
+    let mut world = World::new();
+    world.engine.tags.insert("image:1".to_owned(), "one".to_owned());
+    let digest = Some(world.move_tag("second", "two"));
+    world.apply(&[&workload("web", polling)]);
+    world.advance(3 * MINUTE);
+    let image = Image { digest, ..world.status_of("web").manifest.spec.image_ref() };
+    assert_eq!(
+        planned_step(&world, false),
+        MigrationDecision::EnsureImage { image, may_pull: true }
+    );
+
+    world.apply(&[&workload("web", |spec| {
+        spec.image = "image:2".to_owned();
+        super::window::at_night(spec);
+    })]);
+    assert_waits(&planned_step(&world, false), "update window");
+}

@@ -6,6 +6,7 @@ use jiff::tz::TimeZone;
 use super::*;
 use crate::domain::spec::{Condition, Dependency, UpdateStrategy, UpdateWindow};
 use crate::domain::status::WindowWait;
+use crate::domain::status::inventory::workload_usage;
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
@@ -141,6 +142,9 @@ fn polled_image_is_deployed_in_the_window_without_the_registry() {
     world.polled_image = None;
     world.feed(Event::ClockSet);
     assert_eq!(world.web_version(), (2, "one"));
+    // The image is kept even if its tag moves to another one.
+    let users = workload_usage(world.status_of("web"), |_| Ok::<_, ()>("other".to_owned()));
+    assert!(users.unwrap().iter().any(|user| user.image == "two"));
     world.advance_to(2 * HOUR);
     assert_eq!((world.web_version(), world.pulled_digests.len()), ((2, "two"), 1));
 }

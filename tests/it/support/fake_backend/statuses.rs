@@ -78,6 +78,8 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         rollout: RolloutStatus {
             rollback_manifests: Vec::new(),
             kept_images: Vec::new(),
+            digest: None,
+            pinned_image_id: None,
             snapshot: None,
             is_verifying: false,
             is_outdated: false,

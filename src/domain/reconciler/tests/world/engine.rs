@@ -225,7 +225,7 @@ impl Engine {
                 self.check_paths(manifest)?;
                 self.fail_if_injected(FaultPoint::Check).map(|()| OperationResult::HostPathsOk)
             }
-            OperationKind::Preflight(manifest, ports) => self.check_update(manifest, ports),
+            OperationKind::Preflight(manifest, ports, _) => self.check_update(manifest, ports),
             OperationKind::FindRepoDigest(.., swap) => {
                 let is_needed = self.missing_images.contains(&swap.needed);
                 Ok(OperationResult::RepoDigest(is_needed.then(|| format!("{}@d", swap.repository))))
