@@ -147,7 +147,7 @@ impl<'a> DependencyIndex<'a> {
             return unmet.and(blocked_by_message(operation, &blockers.listed, blockers.unlisted));
         }
         match status.reason {
-            StatusReason::Blocked(Blocker::Dependencies(_)) => unmet,
+            StatusReason::Blocked(Blocker::Dependencies(_) | Blocker::UpdateWindow(_)) => unmet,
             _ => unmet.and(status.reason.message(wait)),
         }
     }

@@ -4,7 +4,7 @@ use crate::api::wire::{self, Reason, Substate};
 use crate::domain::record::{Exit, ExitReason};
 use crate::domain::runtime::{PullErrorReason, StaleMount};
 use crate::domain::status::{
-    Blocker, Pull, PullStage, SnapshotWait, State, StatusReason, StopCause, UpdateStep,
+    Blocker, Pull, PullStage, SnapshotWait, State, StatusReason, StopCause, UpdateStep, WindowWait,
     WorkloadStatus,
 };
 
@@ -104,6 +104,7 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::Snapshot(SnapshotWait::RestoreFailed(_)) => Reason::SnapshotRestoreFailed,
         Blocker::Snapshot(SnapshotWait::Discarding) => return None,
         Blocker::HostPort(_) => Reason::WaitingForHostPort,
+        Blocker::UpdateWindow(WindowWait::OtherWorkload(_)) => Reason::WaitingForOtherUpdate,
         Blocker::UpdateWindow(_) => Reason::WaitingForUpdateWindow,
         Blocker::Dependents(_) => Reason::WaitingForDependents,
         Blocker::Quiesced | Blocker::EngineRestart | Blocker::StartSlot => return None,

@@ -130,7 +130,9 @@ impl Workload {
             }
             _ if is_failure(reason) => return reason.to_string(),
             _ if self.is_blocked() => "Waiting (blocked)",
-            Reason::WaitingForUpdateWindow if is_running => "Running (update pending)",
+            Reason::WaitingForUpdateWindow | Reason::WaitingForOtherUpdate if is_running => {
+                "Running (update pending)"
+            }
             Reason::WaitingForUpdateWindow => "Completed (update pending)",
             _ if is_running && self.runtime_state == RuntimeState::Updating => "Updating",
             Reason::NotInspected => "Unknown",
@@ -139,6 +141,7 @@ impl Workload {
             | Reason::WaitingForDependents
             | Reason::WaitingForRemoval
             | Reason::WaitingForHostPort
+            | Reason::WaitingForOtherUpdate
             | Reason::WaitingForCatalogItem
             | Reason::WaitingForCluster
             | Reason::WaitingForNode
@@ -269,6 +272,7 @@ fn is_failure(reason: Reason) -> bool {
         | WaitingForHostPort
         | WaitingForCatalogItem
         | WaitingForUpdateWindow
+        | WaitingForOtherUpdate
         | WaitingForCluster
         | WaitingForNode
         | ImagePullQueued

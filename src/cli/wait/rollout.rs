@@ -140,14 +140,21 @@ impl RolloutWatch {
             }
             Some(workload) if self.pruned => describe_wait(workload),
             Some(workload)
-                if workload.reason == Reason::WaitingForUpdateWindow
-                    && !workload.cluster.as_ref().is_some_and(|instance| instance.pending) =>
+                if matches!(
+                    workload.reason,
+                    Reason::WaitingForUpdateWindow | Reason::WaitingForOtherUpdate
+                ) && !workload.cluster.as_ref().is_some_and(|instance| instance.pending) =>
             {
                 let target = match node_of(workload) {
                     "" => self.key.clone(),
                     node => format!("--cluster --node {node} {}", self.key),
                 };
-                let hint = format!("run `bargee rebuild {target}` to update now");
+                let hint = match workload.reason {
+                    Reason::WaitingForOtherUpdate => {
+                        "rebuild the workload that has the window to update now".to_owned()
+                    }
+                    _ => format!("run `bargee rebuild {target}` to update now"),
+                };
                 let error = super::queued_error(&self.name(), "deploy", &workload.state_info);
                 WaitState::Queued(error.with_hint(hint))
             }

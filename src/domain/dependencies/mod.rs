@@ -28,9 +28,11 @@ pub(crate) mod unsatisfiable;
 mod update;
 mod update_plan;
 pub mod warnings;
+mod window;
 
 pub(crate) use removal::assign_drain_ranks;
 pub(crate) use update::release_affected_dependents;
+pub(crate) use window::check_window;
 
 /// Debug builds compare each incrementally updated result with a full scan, up to this many
 /// dependents.

@@ -169,12 +169,26 @@ pub(crate) fn is_current_port_taken(cx: &Cx, workload: &Workload) -> bool {
     holders(cx, workload, workload.current_ports()).next().is_some()
 }
 
-/// Returns true if the workload was rolled back, and needs `port` to start its old revision again.
+/// Returns the other workloads that have a host port of a generation that has yet to start.
+pub(crate) fn awaited_holders<'a>(
+    cx: &'a Cx,
+    workload: &'a Workload,
+) -> impl Iterator<Item = &'a Workload> {
+    let (record, ports) = (workload.record(), workload.claimed_ports());
+    let needs_ports = record.observed_generation < record.generation
+        && !workload.update_in_backoff()
+        && ports.iter().any(|port| port.host_port.is_some());
+    needs_ports.then(|| holders(cx, workload, ports)).into_iter().flatten().map(|(other, _)| other)
+}
+
+/// Returns true if the workload needs `port` to start its old revision again, because its update
+/// was rolled back or waits for a window.
 fn reserves(cx: &Cx, workload: &Workload, port: &Port) -> bool {
-    workload.is_rolled_back_at(cx.now())
+    let state = workload.dependencies();
+    let is_postponed = workload.is_window_closed() && state.awaited_window.is_some();
+    (is_postponed || workload.is_rolled_back_at(cx.now()) && state.unmet.is_empty())
         && port.overlaps_any(workload.current_ports())
         && !workload.will_not_restart(cx.env.context())
-        && workload.dependencies().unmet.is_empty()
 }
 
 /// Returns the host port conflict that keeps the workload from executing `decision` now, if any.
@@ -239,7 +253,9 @@ fn choose_remedy(cx: &Cx, workload: &Workload, holder: &Workload, port: &Port) -
 
 /// Returns true if the workload's update only has to stop the old container and start the new one.
 fn is_ready(cx: &Cx, workload: &Workload) -> bool {
-    workload.needs_update() && !workload.is_preparing_update(cx.env.context())
+    workload.needs_update()
+        && !workload.is_window_closed()
+        && !workload.is_preparing_update(cx.env.context())
 }
 
 /// Returns true if the workload is in a cycle of workloads that each need a host port of the next,

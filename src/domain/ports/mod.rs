@@ -7,5 +7,6 @@ mod handover;
 
 pub(crate) use conflicts::{PortClaim, check_host_processes, find_conflict};
 pub(crate) use handover::{
-    PortGate, PortHandover, is_current_port_taken, ports_to_check, retry_related_updates,
+    PortGate, PortHandover, awaited_holders, is_current_port_taken, ports_to_check,
+    retry_related_updates,
 };

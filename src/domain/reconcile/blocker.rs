@@ -2,7 +2,7 @@
 //! [`find_blocker`], so a workload does not wait for one reason while it reports another.
 
 use crate::domain::reconcile::decision::{Decision, DependencyGate, begins_new_run};
-use crate::domain::status::{Blocker, CatalogWait};
+use crate::domain::status::{Blocker, CatalogWait, WindowWait};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
 
@@ -35,12 +35,13 @@ pub(super) fn find_blocker(workload: &Workload, query: Query, context: Context) 
     let blockers = [
         (workload.snapshot_wait().map(Blocker::Snapshot), Holds::UntilRechecked),
         (lease.filter(|_| will_start).map(Blocker::Cluster), Holds::NewRun),
+        (other_window(workload), Holds::UntilRechecked),
         (unmet_dependencies(workload, query), Holds::NewRun),
         (workload.blocked_on().cloned(), Holds::UntilRechecked),
         (catalog_wait(workload, context).cloned().map(Blocker::Catalog), Holds::CreateOrStart),
         (workload.deferral().cloned(), Holds::UntilRechecked),
         (blocking_dependents(workload), Holds::UntilRechecked),
-        (workload.window_wait().map(Blocker::UpdateWindow), Holds::UntilRechecked),
+        (workload.window_wait().cloned().map(Blocker::UpdateWindow), Holds::UntilRechecked),
     ];
     let counts = |holds| match (query, holds) {
         (Query::Status, _) => true,
@@ -57,6 +58,15 @@ pub(super) fn find_blocker(workload: &Workload, query: Query, context: Context) 
 fn stays_down(workload: &Workload, context: Context) -> bool {
     let has_ended = workload.record().current.is_some() || workload.is_finished_one_off();
     has_ended && workload.will_not_restart(context)
+}
+
+/// Returns the window behind a wait for a dependency or a host port, if the workload has no old
+/// revision to run meanwhile.
+fn other_window(workload: &Workload) -> Option<Blocker> {
+    let state = workload.dependencies();
+    let waits = !workload.is_window_closed() && (!state.unmet.is_empty() || workload.awaits_port());
+    let other = state.awaited_window.clone().filter(|_| waits)?;
+    Some(Blocker::UpdateWindow(WindowWait::OtherWorkload(other)))
 }
 
 /// The list of unmet dependencies is recorded after planning, so the planner goes by the gate.

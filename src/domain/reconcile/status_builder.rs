@@ -397,6 +397,8 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     let idle = idle_runtime_state(workload);
     let pulling_or_idle = if is_downloading(workload) { RuntimeState::Pulling } else { idle };
     if let Some(blocker) = find_blocker(workload, Query::Status, context)
+        // The old revision of a postponed update reports its own state.
+        && !(matches!(blocker, Blocker::UpdateWindow(_)) && workload.is_window_closed())
         && let Some((state, runtime)) = blocked_state(&blocker, idle, pulling_or_idle)
     {
         return summary(state, runtime, StatusReason::Blocked(blocker));
@@ -421,16 +423,17 @@ fn blocked_state(
     let waiting = State::PendingWaitingToStart;
     Some(match blocker {
         // A pause has its own field in the status, which leaves the reason free for the last exit.
-        Blocker::Quiesced | Blocker::Dependents(_) | Blocker::UpdateWindow(_) => return None,
+        Blocker::Quiesced | Blocker::Dependents(_) => return None,
         Blocker::StartSlot | Blocker::EngineRestart => (State::PendingStarting, idle),
         Blocker::Snapshot(_) => (waiting, RuntimeState::Updating),
         Blocker::Catalog(wait) if wait.is_permanent() => {
             (State::PendingStartingFailed, RuntimeState::Failed)
         }
         Blocker::Catalog(wait) if wait.is_failure() => (waiting, RuntimeState::Failed),
-        Blocker::Cluster(_) | Blocker::Dependencies(_) | Blocker::Catalog(_) => {
-            (waiting, pulling_or_idle)
-        }
+        Blocker::Cluster(_)
+        | Blocker::Dependencies(_)
+        | Blocker::Catalog(_)
+        | Blocker::UpdateWindow(_) => (waiting, pulling_or_idle),
         _ => (waiting, idle),
     })
 }

@@ -4,6 +4,7 @@
 use std::mem;
 
 use super::Reconciler;
+use crate::domain::dependencies;
 use crate::domain::ids::Uid;
 use crate::domain::ports::PortGate;
 use crate::domain::protocol::Effect;
@@ -104,10 +105,10 @@ impl Reconciler {
         if !is_idle {
             workload.retry_update(waited_for_port, context);
         }
-        workload.check_window(self.cx.env.is_clock_set, context);
         for (level, message) in workload.take_log_lines(context) {
             self.cx.out.emit(Effect::Log(level, message));
         }
+        dependencies::check_window(&mut self.cx, uid);
         self.engine.check_start_event_received(&mut self.cx, uid);
         self.operations.end_overdue_waits(&mut self.cx, uid);
         if self.engine.adopt(&mut self.cx, uid, false).is_some() {

@@ -93,6 +93,9 @@ impl fmt::Display for Blocker {
             Self::UpdateWindow(WindowWait::OpensAt(at_ms)) => {
                 write!(f, "waiting for the update window, which opens at {}", rfc3339::utc(*at_ms))
             }
+            Self::UpdateWindow(WindowWait::OtherWorkload(key)) => {
+                write!(f, "waiting for the update of {key}, which waits for its window")
+            }
             Self::UpdateWindow(WindowWait::ClockNotSet) => f.write_str(
                 "the update window counts as closed until the clock is set by NTP or a \
                  hardware clock",
@@ -102,12 +105,14 @@ impl fmt::Display for Blocker {
 }
 
 /// Why the window of an update is closed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WindowWait {
     /// The window opens at this time, in Unix milliseconds.
     OpensAt(u64),
     /// The device does not know the time.
     ClockNotSet,
+    /// The window is that of this workload, whose update must come first.
+    OtherWorkload(Box<WorkloadKey>),
 }
 
 /// The work on a snapshot that a workload waits for.

@@ -200,6 +200,8 @@ pub enum Reason {
     WaitingForCatalogItem,
     /// An update is postponed until `update.window` opens, or until the clock is set.
     WaitingForUpdateWindow,
+    /// The update of a dependency, or of the holder of a host port, waits for its window.
+    WaitingForOtherUpdate,
     /// A model or knowledge base is not defined, or could not be downloaded or mounted.
     CatalogItemFailed,
     /// The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still

@@ -58,6 +58,9 @@ pub struct DependencyState {
     /// started since. The leader may lift the stop before the dependency's container is replaced,
     /// so the workload must still wait for that.
     pub awaits_cluster_update: bool,
+    /// The workload whose closed update window holds back this one's update or start. That is this
+    /// workload, or one that it waits for, directly or through others.
+    pub awaited_window: Option<Box<WorkloadKey>>,
 }
 
 impl DependencyState {
@@ -229,6 +232,14 @@ impl Workload {
             self.dependencies.admitted_generation == Some(self.record.generation);
         let was_admitted = is_desired_admitted || self.is_on_old_revision() && !self.needs_update();
         was_admitted && !self.waits_after_dependency_update()
+    }
+
+    /// Returns true if the workload's latest generation has yet to pass the check of its
+    /// dependencies.
+    pub fn awaits_admission(&self) -> bool {
+        self.record.observed_generation < self.record.generation
+            && self.dependencies.admitted_generation != Some(self.record.generation)
+            && !self.update_in_backoff()
     }
 
     /// Returns true if the workload's next start is the first one of its latest generation.

@@ -174,3 +174,88 @@ fn dependent_starts_its_old_version_after_a_reboot_and_is_updated_after_its_depe
     assert_eq!((world.running_generation("web"), world.running_generation("api")), (2, 2));
     assert_eq!(world.call_count("start"), 2);
 }
+
+#[test]
+fn updates_and_first_starts_behind_a_window_report_it_and_old_versions_survive_a_reboot() {
+    let dependent = |name: &str, number: u32, of: &str| {
+        let condition = Condition::Running;
+        let edge = Dependency { condition, on_update: condition.default_on_update() };
+        workload(name, |spec| {
+            spec.image = format!("{name}:{number}");
+            spec.depends_on = [(workload(of, |_| {}).key.clone(), edge)].into();
+        })
+    };
+    for mut world in both_engines() {
+        world.apply(&[&version(1, |_| {}), &dependent("api", 1, "web")]);
+        world.advance(MINUTE);
+        let (api, new) = (dependent("api", 2, "web"), dependent("new", 1, "api"));
+        world.apply(&[&version(2, |_| {}), &api, &new]);
+        for _ in 0..2 {
+            assert_eq!(
+                world.status_of("api").reason,
+                StatusReason::Updating(2, UpdateStep::Blocked(behind_web()))
+            );
+            assert_eq!(world.status_of("new").reason, StatusReason::Blocked(behind_web()));
+            assert_eq!(["web", "api"].map(|name| world.running_generation(name)), [1, 1]);
+            world.cut_power();
+            world.crash_and_restart();
+            world.feed(Event::ClockSet);
+            world.advance(MINUTE);
+        }
+        world.advance_to(2 * HOUR + MINUTE);
+        assert_eq!(["web", "api", "new"].map(|name| world.running_generation(name)), [2, 2, 1]);
+    }
+}
+
+fn behind_web() -> Blocker {
+    Blocker::UpdateWindow(WindowWait::OtherWorkload(Box::new(version(1, |_| {}).key.clone())))
+}
+
+#[test]
+fn host_ports_stay_with_the_old_versions_until_the_window_opens() {
+    let web = |number, port| version(number, |spec| spec.ports = vec![tcp_port(port)]);
+    let other = |name, port| workload(name, |spec| spec.ports = vec![tcp_port(port)]);
+    let names = ["web", "a", "z"];
+    for mut world in both_engines() {
+        world.feed(Event::ClockSet);
+        world.apply(&[&web(1, 80), &other("a", 81), &other("z", 82)]);
+        world.advance(MINUTE);
+        world.engine.calls.clear();
+        world.apply(&[&web(2, 82), &other("a", 80), &other("z", 81)]);
+        world.advance(MINUTE);
+        assert_eq!(world.call_count("SIG"), 0);
+        for name in names {
+            world.exit(name, 1);
+            world.advance(MINUTE);
+            assert_eq!(names.map(|name| world.running_generation(name)), [1, 1, 1]);
+        }
+        world.cut_power();
+        world.crash_and_restart();
+        world.feed(Event::ClockSet);
+        world.advance_to(2 * HOUR - 1);
+        assert_eq!(names.map(|name| world.running_generation(name)), [1, 1, 1]);
+        assert_eq!(
+            world.status_of("z").reason,
+            StatusReason::Updating(2, UpdateStep::Blocked(behind_web()))
+        );
+        world.advance(MINUTE);
+        assert_eq!(names.map(|name| world.running_generation(name)), [2, 2, 2]);
+        assert_eq!(world.call_count("port conflict"), 0);
+    }
+}
+
+#[test]
+fn snapshot_is_taken_only_once_the_window_opens() {
+    for world in both_engines() {
+        let mut world = updated(world, |spec| {
+            spec.mounts = vec![disk_mount()];
+            spec.update.snapshot = vec!["/data".to_owned()];
+        });
+        world.exit("web", 1);
+        world.advance_to(2 * HOUR - 1);
+        assert_eq!((world.call_count("data"), world.call_count("SIG")), (0, 0));
+        assert_eq!(world.running_generation("web"), 1);
+        world.advance(1);
+        assert_eq!((world.running_generation("web"), world.call_count("data Take")), (2, 1));
+    }
+}

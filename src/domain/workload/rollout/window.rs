@@ -3,15 +3,18 @@
 //! While the window is closed, an update pulls its image and passes the preflight check. From then
 //! on [`Workload::needs_update`] is false, so the old container is supervised as if nothing had
 //! changed. A switch that has begun is finished even if the window closes meanwhile.
+//!
+//! An update that must follow a postponed one, as a dependent or for a host port, is postponed too.
 
-use crate::domain::record::Fallback;
+use crate::domain::ids::WorkloadKey;
+use crate::domain::record::{Desired, Fallback};
 use crate::domain::status::WindowWait;
 use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
-use crate::domain::workload::{RemoveFirstStage, Slot, Workload};
+use crate::domain::workload::{InFlightKind, RemoveFirstStage, Slot, Workload};
 
 /// The effect of `update.window` on the current attempt of an update.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(in crate::domain::workload) enum WindowState {
     /// No update is ready to switch containers, or none is subject to a window.
     #[default]
@@ -25,19 +28,47 @@ pub(in crate::domain::workload) enum WindowState {
 }
 
 impl Workload {
-    /// Records whether the window lets the pending update replace the container now.
-    pub fn check_window(&mut self, is_clock_set: bool, context: Context) {
-        let before = self.rollout.window;
-        if before == WindowState::Overridden {
-            return;
+    /// Records whether the window lets the pending update replace the container now. `inherited`
+    /// is another workload whose window holds this one back.
+    pub fn check_window(
+        &mut self,
+        is_clock_set: bool,
+        inherited: Option<WorkloadKey>,
+        context: Context,
+    ) {
+        let was_closed = self.is_window_closed();
+        if self.rollout.window != WindowState::Overridden {
+            self.rollout.window = self.own_window(is_clock_set, context);
         }
+        let is_own = self.is_window_closed() && self.record.desired == Desired::Running;
+        let awaited = if is_own { Some(self.key().clone()) } else { inherited };
+        if let Some(other) = awaited.as_ref().filter(|_| !is_own)
+            && self.rollout.window != WindowState::Overridden
+            && self.is_subject_to_window(context)
+            && !self.may_have_started_next()
+        {
+            let wait = WindowWait::OtherWorkload(Box::new(other.clone()));
+            self.rollout.window = WindowState::Closed(wait, None);
+        }
+        self.dependencies.awaited_window = awaited.map(Box::new);
+        if was_closed && !self.is_window_closed() {
+            // The check may be days old.
+            self.rollout.preflight_generation = None;
+        }
+    }
+
+    fn may_have_started_next(&self) -> bool {
+        self.in_flight_kind() == Some(InFlightKind::Start(Slot::Next))
+            || self.container_id(Slot::Next).is_some() && self.may_be_running(Slot::Next)
+    }
+
+    fn own_window(&self, is_clock_set: bool, context: Context) -> WindowState {
         let window = self.record.manifest.spec.update.window.as_ref();
         let Some(window) = window.filter(|_| self.is_subject_to_window(context)) else {
-            self.rollout.window = WindowState::Unused;
-            return;
+            return WindowState::Unused;
         };
         let now = context.now;
-        self.rollout.window = match window.opens_at_ms(now.wall_ms).filter(|_| is_clock_set) {
+        match window.opens_at_ms(now.wall_ms).filter(|_| is_clock_set) {
             _ if self.is_switching() => WindowState::Open,
             None => WindowState::Closed(WindowWait::ClockNotSet, None),
             Some(at_ms) if at_ms > now.wall_ms => {
@@ -46,10 +77,6 @@ impl Workload {
             }
             Some(_) if self.is_pulling() || self.must_pull_before_create() => WindowState::Unused,
             Some(_) => WindowState::Open,
-        };
-        if matches!(before, WindowState::Closed(..)) && !self.is_window_closed() {
-            // The check may be days old.
-            self.rollout.preflight_generation = None;
         }
     }
 
@@ -81,8 +108,8 @@ impl Workload {
 
     /// Returns why the update waits for its window, once it has nothing left to prepare. The
     /// strategy `remove-first` prepares nothing, because it must stop the old container to pull.
-    pub fn window_wait(&self) -> Option<WindowWait> {
-        let WindowState::Closed(wait, _) = self.rollout.window else { return None };
+    pub fn window_wait(&self) -> Option<&WindowWait> {
+        let WindowState::Closed(wait, _) = &self.rollout.window else { return None };
         let removes_first =
             self.remove_first_stage().is_some_and(|stage| *stage != RemoveFirstStage::Declined);
         (removes_first || self.preflight_passed() && !self.is_pulling()).then_some(wait)
