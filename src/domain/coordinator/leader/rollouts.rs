@@ -55,11 +55,15 @@ struct Extension {
 
 impl Extension {
     /// Takes note of the report of an instance that is updating.
-    fn observe(&mut self, placed: PlacedInstance) {
+    fn observe(&mut self, view: &ClusterView, placed: PlacedInstance) {
         let assigned = placed.assignment().map(|it| it.generation);
         let status = placed.trusted_status().filter(|it| Some(it.generation) == assigned);
         let Some(status) = status else { return };
-        self.is_earned |= status.awaits_window;
+        // The window may be that of a dependency. Without any, a node could hold a rollout forever.
+        let assignments = placed.node.instances.values().filter_map(|it| it.assignment());
+        let mut manifests = assignments.filter_map(|it| view.manifest_of(it));
+        self.is_earned |=
+            status.awaits_window && manifests.any(|it| it.spec.update.window.is_some());
         if let Some(pull) = status.pull {
             let most = self.pulled_bytes.entry(placed.node_name.clone()).or_default();
             self.is_earned |= pull.done_bytes > *most;
@@ -188,7 +192,7 @@ fn plan_step(
                 Some(wait) => (now.instant, Extension { is_earned: false, ..wait.extension }),
                 None => (now.instant, Extension::default()),
             };
-            let mut wait = Wait::new(rollout, stage, awaited, since, extension);
+            let mut wait = Wait::new(view, rollout, stage, awaited, since, extension);
             // No report tells when a node appears on which only the latest generation fits.
             let must_poll = awaited == Awaited::Node && view.staged_rollout(key).is_some();
             wait.deadline = (wait.can_time_out() || must_poll).then(|| since + timeout);
@@ -241,6 +245,7 @@ fn differences(
 
 impl Wait {
     fn new(
+        view: &ClusterView,
         rollout: Rollout,
         stage: (u64, u32),
         awaited: Awaited,
@@ -248,7 +253,7 @@ impl Wait {
         mut extension: Extension,
     ) -> Self {
         let is_updating = |it: &PlacedInstance| rollout.progress(*it) == NodeProgress::Updating;
-        rollout.members().filter(is_updating).for_each(|placed| extension.observe(placed));
+        rollout.members().filter(is_updating).for_each(|placed| extension.observe(view, placed));
         let members = rollout.members();
         let members: BTreeMap<_, _> = members
             .map(|it| (it.node_name.clone(), (it.id.clone(), rollout.progress(it))))
@@ -275,7 +280,7 @@ impl Wait {
         self.members.extend(after.map(|after| (node.clone(), (id, after))));
         if let Some(placed) = placed.filter(|_| after == Some(NodeProgress::Updating)) {
             self.updating += 1;
-            self.extension.observe(placed);
+            self.extension.observe(view, placed);
         }
         self.updating -= usize::from(before == NodeProgress::Updating);
         let has_failed = after == Some(NodeProgress::Failed) && self.awaited != Awaited::Revert;

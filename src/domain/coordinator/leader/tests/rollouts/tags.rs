@@ -202,6 +202,12 @@ fn leader_polls_soon_then_at_the_interval_and_sooner_after_a_failure() {
 fn batch_outlasts_its_deadline_while_a_node_waits_for_its_window() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.report_delay(|status| status.awaits_window = true);
+    cluster.wait_minutes(11);
+    assert_eq!(cluster.rollout().phase, Phase::Paused, "no manifest has a window");
+
+    let window = "update: {window: {start: '02:00', end: '03:00'}}";
+    let mut cluster = rolling_out(&format!("{ONE_BY_ONE}, {window}"));
+    cluster.report_delay(|status| status.awaits_window = true);
     (0..5).for_each(|_| cluster.wait_minutes(11));
     cluster.report_delay(|_| {});
     cluster.wait_minutes(11);
