@@ -58,3 +58,7 @@ pub const CLUSTER_TAG_ERROR_BYTES: usize = 512;
 pub const CLUSTER_POLL_RETRY_MS: u64 = 300_000;
 /// Minimum time between a node's reports of the progress of one download.
 pub const CLUSTER_PULL_REPORT_INTERVAL_MS: u64 = 10_000;
+
+/// The file that tells the agent that the clock was set in a way that the kernel does not report,
+/// such as from GPS. A reboot removes it.
+pub const CLOCK_SET_FILE: &str = "/run/bargee-clock-set";

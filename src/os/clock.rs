@@ -1,12 +1,14 @@
 //! Reads the boot clock and the wall clock. The rest of the program gets the time only through this
 //! module.
 
+use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::time::{ClockId, clock_gettime};
 
 use super::ffi;
+use crate::limits;
 
 /// 2025-01-01 in Unix milliseconds. This predates bargee, so an earlier system time must be wrong.
 pub const EARLIEST_PLAUSIBLE_TIME_MS: u64 = 1_735_689_600_000;
@@ -43,11 +45,26 @@ pub fn wall_ms() -> u64 {
     millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
-/// Returns true if the wall clock can be believed. Without a hardware clock, a device boots in 1970
-/// or at the time of its last shutdown, and only NTP corrects that.
+/// Returns true if the wall clock can be believed. Without a hardware clock that has a battery, a
+/// device boots in 1970 or at the time of its last shutdown.
 pub fn is_wall_clock_set() -> bool {
-    wall_ms() >= EARLIEST_PLAUSIBLE_TIME_MS
-        && (ffi::is_clock_synchronized() || Path::new("/sys/class/rtc/rtc0").exists())
+    let now_ms = wall_ms();
+    now_ms >= EARLIEST_PLAUSIBLE_TIME_MS
+        && (ffi::is_clock_synchronized()
+            || Path::new(limits::CLOCK_SET_FILE).exists()
+            || hardware_clock_agrees(Path::new("/sys/class/rtc"), now_ms))
+}
+
+/// Returns true if one of the hardware clocks in `directory` shows about `now_ms`. One that has
+/// lost power cannot be read, or is years behind.
+fn hardware_clock_agrees(directory: &Path, now_ms: u64) -> bool {
+    /// The clocks drift apart by seconds per day.
+    const TOLERANCE_SECONDS: u64 = 15 * 60;
+    let clocks = fs::read_dir(directory).into_iter().flatten().flatten();
+    let times =
+        clocks.filter_map(|clock| fs::read_to_string(clock.path().join("since_epoch")).ok());
+    let mut seconds = times.filter_map(|text| text.trim().parse::<u64>().ok());
+    seconds.any(|seconds| seconds.abs_diff(now_ms / 1_000) <= TOLERANCE_SECONDS)
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -60,7 +77,24 @@ fn read(clock: ClockId) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
+
+    #[test]
+    fn hardware_clock_counts_only_if_it_shows_the_wall_clock_time() {
+        let directory = tempfile::tempdir().unwrap();
+        let agrees_with = |name: &str, seconds: &str| {
+            let clock = directory.path().join(name);
+            fs::create_dir(&clock).unwrap();
+            let mut file = fs::File::create(clock.join("since_epoch")).unwrap();
+            file.write_all(seconds.as_bytes()).unwrap();
+            hardware_clock_agrees(directory.path(), 1_800_000_000_000)
+        };
+        assert!(!agrees_with("rtc0", "946684800\n"));
+        assert!(!agrees_with("rtc1", "1800003600\n"));
+        assert!(agrees_with("rtc2", "1800000060\n"));
+    }
 
     #[test]
     fn boot_clock_is_monotonic() {

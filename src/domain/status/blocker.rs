@@ -96,9 +96,11 @@ impl fmt::Display for Blocker {
             Self::UpdateWindow(WindowWait::OtherWorkload(key)) => {
                 write!(f, "waiting for the update of {key}, which waits for its window")
             }
-            Self::UpdateWindow(WindowWait::ClockNotSet) => f.write_str(
-                "the update window counts as closed until the clock is set by NTP or a \
-                 hardware clock",
+            Self::UpdateWindow(WindowWait::ClockNotSet) => write!(
+                f,
+                "the update window counts as closed until the clock is set by NTP or a hardware \
+                 clock; if it is set in another way, create {} after each boot",
+                limits::CLOCK_SET_FILE
             ),
         }
     }
