@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::credentials::registry_auth;
 use super::images::trust;
 use super::server::{listeners, tokens};
 use super::{AgentError, alerts, cluster};
@@ -26,6 +27,7 @@ pub fn check_config_files(config: &Config) -> Result<Vec<String>, Vec<String>> {
     Ok(cluster::credentials_warning(config)
         .into_iter()
         .chain(trust::read_policy(config).1)
+        .chain(registry_auth::logins(&config.images).check())
         .collect())
 }
 

@@ -9,7 +9,7 @@ use crossbeam_channel::{RecvTimeoutError, Sender, TrySendError, bounded};
 use parking_lot::Mutex;
 
 use super::attach::WaitingClients;
-use super::credentials::registry_auth::RegistryCredentials;
+use super::credentials::registry_auth::{self, RegistryCredentials};
 use super::credentials::secret_files::Secrets;
 use super::engine::detect::EngineHandle;
 use super::engine::volume_names::VolumeNames;
@@ -37,7 +37,6 @@ use crate::manifest::Documents;
 use crate::os::cancel::Cancel;
 use crate::os::thread;
 use crate::os::writable_mounts::WritableMounts;
-use crate::registry::logins::Logins;
 use crate::registry::{Meter, Repository};
 use crate::store::RemovalReserve;
 
@@ -143,10 +142,7 @@ impl AgentContext {
     /// downloads that are running.
     pub fn set_images_config(&self, config: &ImagesConfig) {
         self.meter.set_rate(config.max_download_rate.value);
-        self.credentials.set_logins(Logins {
-            file: config.auth_file.value.clone(),
-            helpers: config.credential_helpers.value.clone(),
-        });
+        self.credentials.set_logins(registry_auth::logins(config));
         *self.images_config.lock() = config.clone();
     }
 

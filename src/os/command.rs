@@ -1,8 +1,8 @@
 //! Runs a command that the user has configured, with a timeout.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread;
 use std::time::Duration;
 
@@ -26,32 +26,42 @@ pub fn run(program: &str, arguments: &[String], timeout_ms: u64) -> Result<(), S
     if status.success() { Ok(()) } else { Err(format!("{program} ended with {status}")) }
 }
 
-/// Runs `program` with the short text `input` on stdin, and returns its exit status and stdout.
+/// Runs `program` with the short text `input` on stdin, and returns its exit status and output.
 ///
 /// # Errors
-/// Returns a message if the program cannot be started, times out or prints more than `max_bytes`.
+/// Returns a message if the program cannot be started, times out, or prints more than `max_bytes`
+/// on one stream.
 pub fn output(
     program: &str,
     arguments: &[&str],
     input: &str,
     max_bytes: usize,
     timeout_ms: u64,
-) -> Result<(ExitStatus, Vec<u8>), String> {
-    let failed = |error: std::io::Error| format!("failed to run {program}: {error}");
-    let ((stdin, mut to_child), (from_child, stdout)) =
-        (std::io::pipe().map_err(failed)?, std::io::pipe().map_err(failed)?);
+) -> Result<Output, String> {
+    let failed = |error: io::Error| format!("failed to run {program}: {error}");
+    let (stdin, mut to_child) = io::pipe().map_err(failed)?;
     to_child.write_all(input.as_bytes()).map_err(failed)?;
     drop(to_child);
-    // Never block on the output: a process that the program leaves behind may keep the pipe open.
-    fcntl(&from_child, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(|e| failed(e.into()))?;
-    let child = spawn(program, Command::new(program).args(arguments).stdin(stdin).stdout(stdout))?;
-    let (mut from_child, mut output) = (from_child.take(max_bytes as u64 + 1), Vec::new());
-    let status = wait(program, child, timeout_ms, || match from_child.read_to_end(&mut output) {
-        Err(error) if error.kind() != ErrorKind::WouldBlock => Err(failed(error)),
-        _ if output.len() > max_bytes => Err(format!("{program} printed over {max_bytes} bytes")),
-        _ => Ok(()),
+    let output_pipe = || -> io::Result<_> {
+        let (reader, writer) = io::pipe()?;
+        // Never block: a process that the program leaves behind may keep the pipe open.
+        fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        Ok(((reader.take(max_bytes as u64 + 1), Vec::new()), writer))
+    };
+    let ((out, stdout), (err, stderr)) =
+        (output_pipe().map_err(failed)?, output_pipe().map_err(failed)?);
+    let mut streams = [out, err];
+    let mut command = Command::new(program);
+    let child = spawn(program, command.args(arguments).stdin(stdin).stdout(stdout).stderr(stderr))?;
+    let status = wait(program, child, timeout_ms, || {
+        streams.iter_mut().try_for_each(|(pipe, bytes)| match pipe.read_to_end(bytes) {
+            Err(error) if error.kind() != ErrorKind::WouldBlock => Err(failed(error)),
+            _ if pipe.limit() == 0 => Err(format!("{program} printed over {max_bytes} bytes")),
+            _ => Ok(()),
+        })
     })?;
-    Ok((status, output))
+    let [stdout, stderr] = streams.map(|(_, bytes)| bytes);
+    Ok(Output { status, stdout, stderr })
 }
 
 fn spawn(program: &str, command: &mut Command) -> Result<Child, String> {
@@ -92,8 +102,9 @@ mod tests {
     #[ignore = "test.sh system"]
     fn output_is_limited_in_size_and_time() {
         let run = |script, timeout_ms| output("sh", &["-c", script], "in", 10, timeout_ms);
-        let (status, printed) = run("cat; sleep 5 2>&- & exit 3", 60_000).unwrap();
-        assert_eq!((status.code(), printed), (Some(3), b"in".to_vec()));
+        let ended = run("cat; echo e >&2; sleep 5 & exit 3", 60_000).unwrap();
+        assert_eq!(ended.status.code(), Some(3));
+        assert_eq!((ended.stdout, ended.stderr), (b"in".to_vec(), b"e\n".to_vec()));
         assert_eq!(run("yes", 60_000).unwrap_err(), "sh printed over 10 bytes");
         assert_eq!(run("sleep 600", 1).unwrap_err(), "sh timed out after 1ms");
     }

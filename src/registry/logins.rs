@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Output;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -74,12 +75,7 @@ impl Logins {
             return ask_helper(helper, host);
         }
         let Some(path) = &self.file else { return Ok(None) };
-        let failed = |cause: String| format!("failed to read {}: {cause}", path.display());
-        let text =
-            path_guard::run(path, |path| open::read_text(open::file(path)?, AUTH_FILE_BYTES));
-        // The JSON parser's message is left out, because it may quote a password.
-        let file: AuthFile = serde_json::from_str(&text.map_err(|e| failed(e.to_string()))?)
-            .map_err(|error| failed(format!("invalid JSON in line {}", error.line())))?;
+        let file = AuthFile::read(path)?;
         let helper = for_host(&file.cred_helpers, host).unwrap_or(&file.creds_store);
         if !helper.is_empty() {
             return ask_helper(helper, host);
@@ -89,9 +85,30 @@ impl Logins {
         let pair = STANDARD.decode(&entry.auth).ok().and_then(|pair| String::from_utf8(pair).ok());
         let (username, password) = (pair.as_deref().and_then(|pair| pair.split_once(':')))
             .ok_or_else(|| {
-                failed(format!("the entry for {host} is not USER:PASSWORD in base64"))
+                format!("the entry for {host} in {} is not USER:PASSWORD in base64", path.display())
             })?;
         Ok(Some(login(username, password)))
+    }
+
+    /// Returns a message if the file is unreadable, and one for each helper that is not installed.
+    pub fn check(&self) -> Vec<String> {
+        let search_path = env::var_os("PATH").unwrap_or_default();
+        let programs = self.helpers.values().map(|helper| program_of(helper));
+        let missing = programs
+            .filter(|program| !env::split_paths(&search_path).any(|it| it.join(program).is_file()))
+            .map(|program| format!("the credential helper {program} is not installed"));
+        self.file.iter().filter_map(|path| AuthFile::read(path).err()).chain(missing).collect()
+    }
+}
+
+impl AuthFile {
+    fn read(path: &Path) -> Result<Self, String> {
+        let failed = |cause: String| format!("failed to read {}: {cause}", path.display());
+        let text =
+            path_guard::run(path, |path| open::read_text(open::file(path)?, AUTH_FILE_BYTES));
+        // The JSON parser's message is left out, because it may quote a password.
+        serde_json::from_str(&text.map_err(|error| failed(error.to_string()))?)
+            .map_err(|error| failed(format!("invalid JSON in line {}", error.line())))
     }
 }
 
@@ -106,20 +123,23 @@ fn for_host<'a, T>(entries: &'a BTreeMap<String, T>, host: &str) -> Option<&'a T
     entries.iter().find(|(key, _)| is_for_host(key)).map(|(_, value)| value)
 }
 
+fn program_of(helper: &str) -> String {
+    if helper.starts_with('/') { helper.to_owned() } else { format!("docker-credential-{helper}") }
+}
+
 fn ask_helper(helper: &str, host: &str) -> Result<Option<Login>, String> {
-    let prefix = if helper.starts_with('/') { "" } else { "docker-credential-" };
-    let program = format!("{prefix}{helper}");
+    let program = program_of(helper);
     let server = if host == DOCKER_HUB { DOCKER_HUB_SERVER } else { host };
-    let (status, output) =
+    let Output { status, stdout, stderr } =
         command::output(&program, &["get"], server, SECRET_BYTES, CREDENTIAL_HELPER_TIMEOUT_MS)?;
     if !status.success() {
-        let output = String::from_utf8_lossy(&output);
-        return match output.trim() {
-            HELPER_NOT_FOUND => Ok(None),
-            text => Err(format!("{program} ended with {status}: {:?}", truncate(text, 200))),
-        };
+        if stdout.trim_ascii() == HELPER_NOT_FOUND.as_bytes() {
+            return Ok(None);
+        }
+        let text = String::from_utf8_lossy(if stderr.is_empty() { &stdout } else { &stderr });
+        return Err(format!("{program} ended with {status}: {:?}", truncate(text.trim(), 200)));
     }
-    let found: HelperOutput = serde_json::from_slice(&output)
+    let found: HelperOutput = serde_json::from_slice(&stdout)
         .map_err(|_| format!("{program} did not print JSON with Username and Secret"))?;
     Ok((!found.secret.is_empty()).then(|| login(&found.username, &found.secret)))
 }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
+use crate::config::ImagesConfig;
 use crate::domain::ids::DnsLabel;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::host_of;
@@ -176,6 +177,14 @@ impl RegistryCredentials {
             return Ok(());
         }
         trust_files.ensure(&registry.host, &file).map_err(tls_error)
+    }
+}
+
+/// Returns the places in which the device's own credentials are looked up.
+pub fn logins(config: &ImagesConfig) -> Logins {
+    Logins {
+        file: config.auth_file.value.clone(),
+        helpers: config.credential_helpers.value.clone(),
     }
 }
 
