@@ -131,9 +131,17 @@ impl Attempt<'_> {
                 self.find(&self.image.name)?.is_some_and(may_be_same)
                     // Only an origin lets the agent recognize the image in another index.
                     || self.follows_tag() && engine.has_manifest_ids()?
-                    || download::may_have_deltas(context, engine, &self.image.name)?
+                    || self.agent_may_save_bytes()?
             }
         })
+    }
+
+    /// Returns true if the agent might download less than the engine, because of a delta or of a
+    /// layer that it has loaded.
+    fn agent_may_save_bytes(&self) -> EngineResult<bool> {
+        let Puller { context, engine, .. } = *self.puller;
+        let has_loaded = context.origins.table().iter().any(|origin| origin.is_loaded);
+        Ok(has_loaded || download::may_have_deltas(context, engine, &self.image.name)?)
     }
 
     /// Returns true if a poll or a cluster may later replace the image by its digest.
@@ -202,6 +210,7 @@ impl Attempt<'_> {
             image_id: pulled.id.clone(),
             created_ms: image.created_ms,
             signer,
+            is_loaded: staging.completed_digest(name).as_ref() == Some(&image.digest),
         };
         origins::record(context, engine, origin)?;
         Ok(pulled)
@@ -216,10 +225,8 @@ impl Attempt<'_> {
         job: &mut Job<'_>,
     ) -> EngineResult<Option<Pulled>> {
         let (Puller { context, engine, .. }, name) = (*self.puller, &*self.image.name);
-        let needs_delta = self.downloader == Downloader::PreferEngine;
-        if self.downloader == Downloader::Engine
-            || needs_delta && !download::may_have_deltas(context, engine, name)?
-        {
+        let must_save = self.downloader == Downloader::PreferEngine;
+        if self.downloader == Downloader::Engine || must_save && !self.agent_may_save_bytes()? {
             return Ok(None);
         }
         if !engine.may_load_images() {
@@ -230,7 +237,11 @@ impl Attempt<'_> {
         }
         let images = download::local_images(engine, suspect)?;
         let plan = download.plan(&images, true, job)?;
-        if needs_delta && !plan.has_deltas() {
+        let shares_loaded_layer = images.iter().any(|local| {
+            local.layers.first() == download.image.diff_ids.first()
+                && context.origins.of_image(&local.id).iter().any(|origin| origin.is_loaded)
+        });
+        if must_save && !plan.has_deltas() && !shares_loaded_layer {
             return Ok(None);
         }
         self.repair_others(download, &images, job)?;

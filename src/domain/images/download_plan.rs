@@ -12,7 +12,8 @@ use crate::limits;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Downloader {
     Engine,
-    /// The engine, unless the agent can use a delta or the engine's download is interrupted.
+    /// The engine, unless the agent can use a delta or a layer that it has loaded, or the engine's
+    /// download is interrupted.
     PreferEngine,
     /// The agent, unless it [cannot](Self::engine_may_take_over).
     PreferAgent,

@@ -27,6 +27,10 @@ pub struct Origin {
     pub created_ms: Option<i64>,
     /// The key whose signature was verified, if the trust policy required one.
     pub signer: Option<Signer>,
+    /// True if the agent loaded the image. The engine then does not know which blobs of a registry
+    /// its layers are, and would download them again for another image.
+    #[serde(default)]
+    pub is_loaded: bool,
 }
 
 /// The origins of all images, oldest first, and the images that a user vouched for.
@@ -43,7 +47,10 @@ impl OriginTable {
     pub fn add(&mut self, origin: Origin) {
         let mut known = self.origins.iter_mut().filter(|it| it.image_id == origin.image_id);
         match known.find(|it| it.repository == origin.repository && it.digest == origin.digest) {
-            Some(known) => known.signer = origin.signer.or(known.signer.take()),
+            Some(known) => {
+                known.signer = origin.signer.or(known.signer.take());
+                known.is_loaded |= origin.is_loaded;
+            }
             None => self.origins.push(origin),
         }
     }
@@ -111,12 +118,13 @@ mod tests {
             image_id: "signed".into(),
             created_ms: None,
             signer: Some(key.signer()),
+            is_loaded: true,
         };
         let mut table = OriginTable::default();
         table.add(origin.clone());
         table.vouch_for(vec!["loaded".into()]);
         let before = table.clone();
-        table.add(Origin { signer: None, ..origin.clone() });
+        table.add(Origin { signer: None, is_loaded: false, ..origin.clone() });
         assert_eq!(table, before);
         assert_eq!(table.ids_of(&format!("web:1@{}", origin.digest)), ["signed"]);
         assert!(table.ids_of(&format!("api@{}", origin.digest)).is_empty());

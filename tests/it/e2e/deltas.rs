@@ -419,3 +419,16 @@ fn load_first_repairs_the_interrupted_images_that_share_a_layer() {
     let journal = fs::read_to_string(site.journal()).unwrap();
     assert_eq!([related, sibling, unrelated].map(|it| journal.contains(&it)), [false, false, true]);
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn loaded_layers_are_not_downloaded_again_for_another_image() {
+    let mut site = Site::start(14, "agent");
+    let (base, _) = site.push(1);
+    site.update(1);
+    site.agent.set_env("BARGEE_IMAGES_DOWNLOAD", "auto");
+    site.agent.restart();
+    site.registry.push_image("other", "1", &base.layer(&[("more", b"more")]));
+    let bytes = site.deploy(api(&format!("{}/other:1", site.relay.host)), 1);
+    assert!(bytes < FEW_BYTES, "{bytes}");
+}
