@@ -5637,7 +5637,7 @@ components:
         - `auth`: The registry requires credentials, or rejected the ones it was given.
         - `notFound`: The registry does not have the image or tag.
         - `rateLimited`: The registry's rate limit was exceeded.
-        - `diskFull`: The engine's disk is full.
+        - `diskFull`: The disk of the engine or of the agent is full.
         - `stalled`: The image pull stopped making progress.
         - `notTrusted`: The device's `images.trust` refuses the image.
       type: string

@@ -390,7 +390,13 @@ impl<'a> Download<'a> {
             Compression::None | Compression::Gzip => self.staging.add_layer(&path, diff_id),
             Compression::Zstd => decode(compression),
         };
-        staged.map_err(|error| self.disk_error(error))
+        staged.map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => {
+                let text = format!("the registry's layer {} is invalid: {error}", blob.digest);
+                EngineError::new(Transient, "pull", self.name, text)
+            }
+            _ => self.disk_error(error),
+        })
     }
 
     /// Fails unless the staging directory, the engine's spool directory and the engine's images

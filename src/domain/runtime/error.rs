@@ -89,7 +89,7 @@ pub enum PullErrorReason {
     NotFound,
     /// The registry's rate limit was exceeded.
     RateLimited,
-    /// The engine's disk is full.
+    /// The disk of the engine or of the agent is full.
     DiskFull,
     /// The image pull stopped making progress.
     Stalled,
@@ -140,7 +140,7 @@ impl PullErrorReason {
                 "the image was not found in the registry; push it or correct the image reference"
             }
             Self::RateLimited => "the registry's rate limit was exceeded; wait or add credentials",
-            Self::DiskFull => "the engine's disk is full; free up some space",
+            Self::DiskFull => "the disk is full; free up some space",
             Self::Stalled => "the download stalled; check the network connection to the registry",
             Self::NotTrusted => {
                 "the image is not trusted; sign it with a key in this device's images.trust"
