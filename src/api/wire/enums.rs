@@ -232,12 +232,12 @@ api_enum! {
 }
 
 api_enum! {
-    /// Why a cluster workload's rollout is paused, rolled back or stuck, or why a replica is
-    /// missing.
+    /// Why a cluster workload's rollout is paused, rolled back or stuck, why a replica is
+    /// missing, or why the workload does not follow its tag.
     RolloutReason from rollout::Reason {
         PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
         WaitingForNodes, WaitingForStart,
-    } and { NotScheduled, }
+    } and { NotScheduled, PollingPaused, OlderImageRefused, }
 }
 
 api_enum! {

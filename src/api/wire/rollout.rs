@@ -29,7 +29,8 @@ pub struct ClusterRollout {
     /// rollback`.
     pub phase: ClusterRolloutPhase,
     /// Why the rollout was paused or rolled back, or cannot advance. Otherwise `NotScheduled`, in
-    /// any phase, if no node fits the workload or one of its replicas.
+    /// any phase, if no node fits the workload or one of its replicas, or else `PollingPaused` or
+    /// `OlderImageRefused` if the workload does not follow its tag.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<RolloutReason>,
     /// Human-readable description of the phase and the reason.

@@ -48,7 +48,7 @@ impl Coordinator {
                 Ok(done) if done.workloads.iter().any(|it| it.change == Change::Replaced) => {
                     log::info!("cluster: updating {workload}, because {} has moved", lookup.image);
                 }
-                Ok(_) => {}
+                Ok(done) => done.warnings.iter().for_each(|text| log::warn!("cluster: {text}")),
                 Err(error) => {
                     log::warn!("cluster: failed to store the poll of {workload}: {error}");
                 }

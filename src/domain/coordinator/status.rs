@@ -448,7 +448,7 @@ pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
         (!unconfirmed.is_empty()).then_some(ClusterCondition::NodesNeedConfirm(unconfirmed)),
         (!unreadable.is_empty()).then_some(ClusterCondition::UnreadableObjects(unreadable)),
     ];
-    conditions.into_iter().flatten().chain(tags::conditions(view)).collect()
+    conditions.into_iter().flatten().chain(tags::conditions(view.workloads().values())).collect()
 }
 
 fn unreadable_objects(view: &ClusterView) -> Vec<ObjectKey> {

@@ -96,11 +96,13 @@ pub(super) fn poll_interval(workload: &ParsedWorkload) -> Option<Millis> {
     workload.manifest.spec.update.poll.filter(|_| is_active)
 }
 
-/// Returns the conditions that say which workloads do not follow their tags.
-pub(super) fn conditions(view: &ClusterView) -> impl Iterator<Item = ClusterCondition> {
+/// Returns the conditions that say which of `workloads` do not follow their tags.
+pub fn conditions<'a>(
+    workloads: impl IntoIterator<Item = &'a ParsedWorkload>,
+) -> impl Iterator<Item = ClusterCondition> {
     let (mut failing, mut older, mut cause) = (Vec::<WorkloadKey>::new(), Vec::new(), None);
-    for (key, workload) in view.workloads().iter().filter(|it| poll_interval(it.1).is_some()) {
-        let state = &workload.stored.poll;
+    for workload in workloads.into_iter().filter(|it| poll_interval(it).is_some()) {
+        let (key, state) = (&workload.manifest.key, &workload.stored.poll);
         if let Some(error) = &state.error {
             failing.push(key.clone());
             cause.get_or_insert_with(|| error.clone());

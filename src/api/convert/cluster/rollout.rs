@@ -9,7 +9,8 @@ use crate::api::convert::workload::visible_manifest;
 use crate::api::wire;
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::coordinator::rollout::{self as staged, NodeProgress, Outcome, RolloutStatus};
-use crate::domain::coordinator::status::{self, InstanceReason, InstanceSummary};
+use crate::domain::coordinator::status::{self, ClusterCondition, InstanceReason, InstanceSummary};
+use crate::domain::coordinator::tags;
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{Source, WorkloadKey};
 use crate::domain::report::{InstanceStatus, UpdateState};
@@ -49,7 +50,14 @@ pub fn rollout_with_instances(
     });
     let unreachable = status.nodes.iter().filter(|one| one.progress == NodeProgress::Unreachable);
     let unreachable = unreachable.take(limits::ROLLOUT_FAILURES_LISTED);
-    let (reason, message) = explain(workload, &status, &ranked);
+    let (mut reason, mut message) = explain(workload, &status, &ranked);
+    for condition in tags::conditions([workload]) {
+        message += &format!("; {condition}");
+        reason.get_or_insert(match condition {
+            ClusterCondition::PollingPaused(..) => wire::RolloutReason::PollingPaused,
+            _ => wire::RolloutReason::OlderImageRefused,
+        });
+    }
     let RolloutStatus { generation, counts, .. } = status;
     Some(wire::ClusterRollout {
         key: key.to_string(),

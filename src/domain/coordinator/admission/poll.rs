@@ -2,10 +2,12 @@
 
 use super::{PolledTag, Proposal, actions, apply};
 use crate::domain::cluster::image::{PollState, SkipReason};
+use crate::domain::coordinator::status::ClusterCondition;
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::protocol::{Change, Rejection};
 
 /// Plans a new generation if the tag has moved. An outcome like the previous one writes nothing.
+/// The response has a warning if this poll is the first to fail, or to find an older image.
 pub(super) fn record(view: &ClusterView, polled: &PolledTag) -> Result<Proposal, Rejection> {
     let existing = actions::find_active(view, &polled.workload)?;
     let (stored, mut proposal) = (&existing.stored, Proposal::default());
@@ -18,9 +20,13 @@ pub(super) fn record(view: &ClusterView, polled: &PolledTag) -> Result<Proposal,
     let stable = view.rollout(&polled.workload).and_then(|rollout| rollout.stable.as_ref());
     let running = stable.into_iter().chain([existing]);
     let current_ms = running.filter_map(|it| it.stored.pinned.as_ref()?.created_ms).min();
+    let keys = vec![polled.workload.clone()];
+    let mut warn = |it: ClusterCondition| proposal.response.warnings.push(it.to_string());
     match &polled.image {
+        Err(_) if stored.poll.error.is_some() => {}
         Err(error) => {
-            workload.poll.error.get_or_insert_with(|| error.clone());
+            workload.poll.error = Some(error.clone());
+            warn(ClusterCondition::PollingPaused(keys, error.clone()));
         }
         Ok(image) if stored.digest() == Some(&image.digest) => workload.poll = PollState::default(),
         Ok(image) if stored.poll.skipped.as_ref().is_some_and(|it| it.0 == image.digest) => {
@@ -29,6 +35,7 @@ pub(super) fn record(view: &ClusterView, polled: &PolledTag) -> Result<Proposal,
         Ok(image) if image.created_ms.zip(current_ms).is_some_and(|(new, old)| new < old) => {
             let skipped = Some((image.digest.clone(), SkipReason::Older));
             workload.poll = PollState { skipped, error: None };
+            warn(ClusterCondition::OlderImageRefused(keys));
         }
         Ok(image) => {
             (workload, change) =

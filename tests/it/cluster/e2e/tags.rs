@@ -1,6 +1,6 @@
 //! A cluster that follows an image's tag in a real registry.
 
-use bargee::api::wire::{ClusterRollout, ClusterRolloutPhase};
+use bargee::api::wire::{ClusterRollout, ClusterRolloutPhase, RolloutReason};
 use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 use serde_json::json;
@@ -67,6 +67,7 @@ fn nodes_run_the_digest_that_the_coordinator_resolved_and_polled() {
     let before = fingerprint(&node);
     relay.refuse(true);
     until("polling to pause", || coordinator.cluster_condition("PollingPaused"));
+    assert_eq!(rollout(&coordinator).reason, Some(RolloutReason::PollingPaused));
     let deployed = coordinator.deploy_with(&["--cluster", "-o", "json"], &web);
     let applied: serde_json::Value = serde_json::from_str(&deployed.out).unwrap();
     assert_eq!(applied["warnings"].as_array().map(Vec::len), Some(1), "{applied}");
@@ -74,6 +75,7 @@ fn nodes_run_the_digest_that_the_coordinator_resolved_and_polled() {
     relay.refuse(false);
     until("the older image to be refused", || coordinator.cluster_condition("OlderImageRefused"));
     assert_eq!(coordinator.cluster_condition("PollingPaused"), None);
+    assert_eq!(rollout(&coordinator).reason, Some(RolloutReason::OlderImageRefused));
     assert_eq!(rollout(&coordinator).image_digest, second);
     coordinator.until_instance("web", RUNNING);
     assert_untouched(&node, &before);

@@ -138,7 +138,9 @@ fn poll_writes_only_a_new_outcome_and_rolls_out_only_a_newer_image() {
         // The stable image is older than the one that is being rolled out.
         ('b', None, "bbbb"),
     ] {
-        assert_eq!([cluster.poll(image), cluster.poll(image)], [true, false], "{image}");
+        let polls = [(); 2].map(|()| cluster.run_request(&cluster.polled(image)));
+        let outcomes = polls.map(|it| (!it.objects.is_empty(), !it.response.warnings.is_empty()));
+        assert_eq!(outcomes, [(true, condition.is_some()), (false, false)], "{image}");
         assert_eq!(status::conditions(&cluster.view), Vec::from_iter(condition));
         assert_eq!(cluster.images(), images);
     }
