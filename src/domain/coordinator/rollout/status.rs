@@ -202,6 +202,11 @@ pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
         NodeStatus { node: placed.node_name.clone(), progress, failure: failure.map(Into::into) }
     });
     let nodes: Vec<_> = nodes.collect();
+    let failed = nodes.iter().filter(|one| one.progress == NodeProgress::Failed);
+    let failed: Vec<_> = failed.map(|one| one.node.to_string()).collect();
+    if phase == Phase::Complete && !failed.is_empty() {
+        message += &format!(", but has failed on {}", format_names(&failed));
+    }
     let reported = nodes.iter().filter_map(|one| {
         Some(NodeFailure { node: one.node.clone(), message: one.failure.clone()? })
     });

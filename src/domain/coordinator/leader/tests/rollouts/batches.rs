@@ -75,6 +75,19 @@ fn generation_that_failed_on_every_reachable_node_cannot_be_resumed() {
 }
 
 #[test]
+fn complete_rollout_names_the_nodes_whose_failure_was_accepted() {
+    let mut cluster = rolling_out(IN_PAIRS);
+    cluster.report_update("a", crashed());
+    cluster.sync("b");
+    cluster.request_rollout(RolloutAction::Resume).unwrap();
+    cluster.sync("c");
+    cluster.sync("d");
+    cluster.assert_rollout("2222", Phase::Complete, None);
+    let message = "generation 2 is released to all nodes, but has failed on a";
+    assert_eq!(cluster.rollout().message, message);
+}
+
+#[test]
 fn crash_in_an_earlier_batch_stops_the_rollout() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.sync("a");
