@@ -56,8 +56,10 @@ pub fn prune_images(context: &AgentContext, dry_run: bool) -> BackendResult<Prun
     let candidates = context.status_cache.status().managed_images.candidates(now().instant);
     let mut pruned = PruneResult::default();
     for image in prunable(images, &candidates, &list_resource_users(context)?) {
+        // A removal forgets the origin.
+        let named = context.origins.named(image.clone());
         match if dry_run { Ok(true) } else { remove_unused(context, &image) } {
-            Ok(true) => pruned.removed.push(image),
+            Ok(true) => pruned.removed.push(named),
             Ok(false) => {}
             Err(error) => pruned.failed.push(error.to_string()),
         }
@@ -106,8 +108,9 @@ pub fn remove(
     let engine = context.engine.get()?;
     context.removal_reserve.make_room(requester);
     engine.remove_image(image)?;
+    let names = context.origins.named(image.clone()).tags;
     context.origins.forget(&image.id);
-    log::info!("removed image {} ({})", image.tags.join(", "), image.id);
+    log::info!("removed image {} ({})", names.join(", "), image.id);
     // Telling the reconciler that an image was removed fails only during shutdown. The removed
     // image then stays on the list of images that bargee pulled, which is harmless.
     context.send(Event::ImageRemoved(ImageId::new(&*image.id)));

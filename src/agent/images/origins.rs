@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::agent::AgentContext;
 pub use crate::domain::images::origins::Origin;
 use crate::domain::images::origins::OriginTable;
-use crate::domain::runtime::EngineResult;
+use crate::domain::runtime::{EngineResult, StoredImage};
 use crate::domain::spec::Digest;
 use crate::domain::spec::image_ref::repository_of;
 use crate::engine::Engine;
@@ -64,6 +64,15 @@ impl Origins {
     /// Returns the origins of the image `id`, newest first.
     pub fn of_image(&self, id: &str) -> Vec<Origin> {
         self.table().iter().filter(|origin| origin.image_id == id).cloned().collect()
+    }
+
+    /// Names `image` by its origins if the engine has no name for it. Use the result only for
+    /// display, because the engine does not know these names.
+    pub fn named(&self, mut image: StoredImage) -> StoredImage {
+        if image.tags.is_empty() {
+            image.tags = self.of_image(&image.id).iter().map(Origin::reference).collect();
+        }
+        image
     }
 
     /// Trusts these images whatever the policy says. Changes nothing if the write fails.
@@ -170,8 +179,7 @@ pub fn repo_digests(
     let origins = context.origins.of_image(id);
     let mut others = engine.repo_digests(id)?;
     others.retain(|name| origins.iter().all(|origin| origin.repository != repository_of(name)));
-    let recorded = origins.iter().map(|origin| format!("{}@{}", origin.repository, origin.digest));
-    Ok(recorded.chain(others).collect())
+    Ok(origins.iter().map(Origin::reference).chain(others).collect())
 }
 
 fn first_present(engine: &Engine, ids: &[String]) -> EngineResult<Option<String>> {
@@ -182,6 +190,25 @@ fn first_present(engine: &Engine, ids: &[String]) -> EngineResult<Option<String>
 mod tests {
     use super::*;
     use crate::domain::spec::trust::TrustRule;
+
+    #[test]
+    fn only_an_image_without_a_name_is_named_by_its_origin() {
+        let data = tempfile::tempdir().unwrap();
+        let (origins, digest) = (Origins::load(data.path()), Digest::of(b"manifest"));
+        origins.table().add(Origin {
+            repository: "r.example/web".into(),
+            digest: digest.clone(),
+            config: Digest::of(b"config"),
+            image_id: "old".into(),
+            created_ms: None,
+            signer: None,
+            is_loaded: true,
+        });
+        let names =
+            |tags| origins.named(StoredImage { id: "old".into(), tags, ..Default::default() }).tags;
+        assert_eq!(names(Vec::new()), [format!("r.example/web@{digest}")]);
+        assert_eq!(names(vec!["web:1".into()]), ["web:1"]);
+    }
 
     #[test]
     fn file_that_could_not_be_read_is_not_replaced() {

@@ -26,6 +26,7 @@ impl Inventory for AgentBackend {
         let images = self.context.engine.get()?.images()?;
         let resource_users = list_resource_users(&self.context)?;
         let items = images.into_iter().map(|item| {
+            let item = self.context.origins.named(item);
             let users = users_of_image(&item.id, &resource_users);
             WithUsers { size_bytes: Some(item.size_bytes), item, users }
         });

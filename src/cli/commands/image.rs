@@ -136,7 +136,7 @@ fn list(cx: &mut Context) -> Result {
             0 => String::new(),
             created_at => format!("{} ago", cx.age(created_at)),
         };
-        [tags(image), short_id(image), text::bytes(image.size), built, image.used_by.join(", ")]
+        [names(image), short_id(image), text::bytes(image.size), built, image.used_by.join(", ")]
     });
     cx.print_table(["IMAGE", "ID", "SIZE", "BUILT", "USED BY"], rows.collect())
 }
@@ -170,7 +170,7 @@ fn load(cx: &mut Context, file: &Path, trust: bool) -> Result {
         return cx.print_data_or(&loaded, "loaded the archive");
     }
     for image in &loaded.items {
-        cx.io.println(&format!("loaded {} ({})", tags(image), short_id(image)))?;
+        cx.io.println(&format!("loaded {} ({})", names(image), short_id(image)))?;
     }
     Ok(())
 }
@@ -206,15 +206,16 @@ fn prune(cx: &mut Context, dry_run: bool) -> Result {
     } else {
         let result = if dry_run { "would be removed" } else { "was removed" };
         for image in &pruned.items {
-            let (id, size) = (short_id(image), text::bytes(image.size));
-            cx.io.println(&format!("{} {result} ({id}, {size})", tags(image)))?;
+            let id = if image.tags.is_empty() { String::new() } else { short_id(image) };
+            let details = text::join_nonempty(&[&id, &text::bytes(image.size)], ", ");
+            cx.io.println(&format!("{} {result} ({details})", names(image)))?;
         }
     }
     errors.finish()
 }
 
-fn tags(image: &Image) -> String {
-    if image.tags.is_empty() { "-".to_owned() } else { image.tags.join(", ") }
+fn names(image: &Image) -> String {
+    if image.tags.is_empty() { short_id(image) } else { image.tags.join(", ") }
 }
 
 fn short_id(image: &Image) -> String {

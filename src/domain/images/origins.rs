@@ -33,6 +33,13 @@ pub struct Origin {
     pub is_loaded: bool,
 }
 
+impl Origin {
+    /// Returns the image's reference as `repository@digest`.
+    pub fn reference(&self) -> String {
+        format!("{}@{}", self.repository, self.digest)
+    }
+}
+
 /// The origins of all images, oldest first, and the images that a user vouched for.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
