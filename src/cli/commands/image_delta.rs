@@ -12,6 +12,7 @@ use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::Registry;
 use crate::domain::spec::image_ref::{host_of, repository_of, validation_error, version_of};
 use crate::os::cancel::Cancel;
+use crate::os::tls;
 use crate::registry::logins::Logins;
 use crate::registry::{self, ErrorKind, Repository};
 
@@ -84,6 +85,8 @@ impl Args {
             )),
             ErrorKind::Pull(PullErrorReason::DiskFull) => CliError::failed(message)
                 .with_hint("set TMPDIR to a directory with room for the uncompressed images"),
+            _ if tls::is_unknown_ca(&error.message) => CliError::failed(message)
+                .with_hint("set SSL_CERT_FILE to a file with the registry's CA certificate"),
             _ => CliError::failed(message),
         }
     }
