@@ -74,7 +74,10 @@ fn required_keys(context: &AgentContext, image: &str) -> EngineResult<Option<Vec
         TrustRule::SignedBy(_) => "has no readable key for",
         TrustRule::Reject => "rejects",
     };
-    Err(not_trusted(image, format!("the policy {problem} {}", repository_of(image))))
+    Err(not_trusted(
+        image,
+        format!("this device's images.trust {problem} {}", repository_of(image)),
+    ))
 }
 
 /// Returns true if a pull of `image` must be verified. Fails if no signature could help.
@@ -114,7 +117,8 @@ pub fn verify(
         Verdict::Unsigned => "has no signature",
         Verdict::NoMatch => "has only signatures of other keys or for other content",
     };
-    Err(not_trusted(image, format!("{} {problem}", resolved.digest)))
+    let advice = "sign it with a key in this device's images.trust";
+    Err(not_trusted(image, format!("{advice} ({} {problem})", resolved.digest)))
 }
 
 /// Returns true if a new revision that names `image` may run the image `id`.
@@ -154,12 +158,11 @@ fn require_trusted(context: &AgentContext, spec: &Spec, id: String) -> EngineRes
     if is_trusted(context, &spec.image, &id) {
         return Ok(id);
     }
-    let text = "the image on this device is not verified";
     if spec.pull != PullPolicy::Never {
-        return Err(not_found(spec, text));
+        return Err(not_found(spec, "the image on this device is not verified"));
     }
-    let hint = "allow a pull, or load it with `bargee image load --trust`";
-    Err(not_trusted(&spec.image, format!("{text}; {hint}")))
+    let advice = "load it with `bargee image load --trust`, or sign it and allow a pull";
+    Err(EngineError { call: "find image", ..not_trusted(&spec.image, advice.to_owned()) })
 }
 
 fn not_found(spec: &Spec, text: &str) -> EngineError {

@@ -142,9 +142,7 @@ impl PullErrorReason {
             Self::RateLimited => "the registry's rate limit was exceeded; wait or add credentials",
             Self::DiskFull => "the disk is full; free up some space",
             Self::Stalled => "the download stalled; check the network connection to the registry",
-            Self::NotTrusted => {
-                "the image is not trusted; sign it with a key in this device's images.trust"
-            }
+            Self::NotTrusted => "the image is not trusted",
         }
     }
 }
@@ -194,6 +192,10 @@ impl fmt::Display for EngineError {
             object => write!(f, "{} {}: ", self.call, shorten_id(object))?,
         }
         match self.kind {
+            // The remedy depends on why the image was refused, so the message has it.
+            EngineErrorKind::Pull(reason @ PullErrorReason::NotTrusted) => {
+                write!(f, "{}; {}", reason.advice(), self.message)
+            }
             EngineErrorKind::Pull(reason) => write!(f, "{} ({})", reason.advice(), self.message),
             _ => f.write_str(&self.message),
         }
