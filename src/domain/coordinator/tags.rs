@@ -31,7 +31,7 @@ pub struct ResolvedTags(pub BTreeMap<String, Result<PinnedImage, String>>);
 
 impl ResolvedTags {
     /// Returns the answer for the image of `manifest`, unless that has no tag to resolve.
-    pub(super) fn get(&self, manifest: &WorkloadManifest) -> Option<&Result<PinnedImage, String>> {
+    pub fn get(&self, manifest: &WorkloadManifest) -> Option<&Result<PinnedImage, String>> {
         self.0.get(&tag_of(manifest)?)
     }
 

@@ -35,8 +35,8 @@ pub fn apply(
     let documents = parse(files, placement.as_ref())?;
     let compared = if dry_run { documents.workloads.clone() } else { Vec::new() };
     let tags = coordinator.resolve_tags(&documents)?;
-    let request = ClusterRequest::Apply(ClusterApply { documents, tags, dry_run, prune, start });
-    let mut response = execute(coordinator, request)?;
+    let request = ClusterApply { documents, tags: tags.clone(), dry_run, prune, start };
+    let mut response = execute(coordinator, ClusterRequest::Apply(request))?;
     for item in &mut response.items {
         if matches!(item.change, wire::Change::Unchanged | wire::Change::Started) {
             item.failed_update = failed_update(coordinator, &item.key);
@@ -44,6 +44,18 @@ pub fn apply(
             && let Ok(Ok(old)) = coordinator.read(|view| find_workload(view, &item.key).cloned())
         {
             item.fields = changed_fields(&old.manifest, &new.manifest);
+            if item.change == wire::Change::Replaced
+                && old.manifest.spec.image == new.manifest.spec.image
+                && let Some(Ok(tagged)) = tags.get(&new.manifest)
+                && old.stored.digest() != Some(&tagged.digest)
+            {
+                item.fields.push(wire::FieldChange {
+                    path: "imageDigest".to_owned(),
+                    old: old.stored.digest().map(ToString::to_string).into(),
+                    new: tagged.digest.to_string().into(),
+                    new_container: true,
+                });
+            }
         }
     }
     Ok(Reply::ok(&response))

@@ -1,6 +1,6 @@
 //! A cluster that follows an image's tag in a real registry.
 
-use bargee::api::wire::{ClusterRollout, ClusterRolloutPhase, RolloutReason};
+use bargee::api::wire::{Applied, ClusterRollout, ClusterRolloutPhase, RolloutReason};
 use bargee::domain::time::Millis;
 use bargee::domain::timing::Timing;
 use serde_json::json;
@@ -55,6 +55,12 @@ fn nodes_run_the_digest_that_the_coordinator_resolved_and_polled() {
     let second = push("2");
     coordinator.ok(&["node", "label", node.node(), "site=a"]);
     assert_rolled_out(&coordinator, &node, &first, "1");
+
+    let options = ["--cluster", "--dry-run", "-o", "json"];
+    let dry_run = coordinator.deploy_with(&options, std::slice::from_ref(&web));
+    let dry_run: Applied = serde_json::from_str(&dry_run.out).unwrap();
+    let moved = json!({"path": "imageDigest", "old": first, "new": second, "newContainer": true});
+    assert_eq!(json!(dry_run.items[0].fields), json!([moved]));
 
     let web = [web.with("update.poll", "1s")];
     coordinator.deploy_to_cluster(&web);
