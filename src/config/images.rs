@@ -25,7 +25,7 @@ const DELTA_LOOKUPS: [(&str, DeltaLookup); 3] =
 /// The `images` section of the configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImagesConfig {
-    /// Who downloads images.
+    /// Whether the engine or the agent downloads images.
     pub download: Setting<DownloadMode>,
     /// The limit for all of the agent's downloads together, in bytes per second.
     pub max_download_rate: Setting<Option<u64>>,

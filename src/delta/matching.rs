@@ -17,7 +17,7 @@ pub(super) struct LayerFile {
     hash: Vec<u8>,
 }
 
-/// What two files have in common, from the weakest evidence that they are related to the strongest.
+/// The evidence that two files are related, from the weakest to the strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Likeness {
     /// The name up to the first `.` or `-`, and the extension without digits: `main.3f2a.js`.

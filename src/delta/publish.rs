@@ -40,7 +40,7 @@ pub struct LayerReport {
     pub result: Outcome,
 }
 
-/// What became of the delta for one layer.
+/// The result of publishing the delta for one layer.
 #[derive(Serialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum Outcome {

@@ -44,7 +44,7 @@ pub(super) struct Download<'a> {
     pub signer: Option<&'a Signer>,
 }
 
-/// What a download takes from the images on the device.
+/// The data that a download takes from the images on the device.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// The ID of the image whose leading layers the engine reuses.

@@ -1,4 +1,4 @@
-//! What the cluster store records about the tag of a workload's image.
+//! The cluster store's record of the tag of a workload's image.
 
 use serde::{Deserialize, Serialize};
 

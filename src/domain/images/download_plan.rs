@@ -8,7 +8,7 @@ use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::spec::{Digest, DownloadMode, DownloadSettings};
 use crate::limits;
 
-/// Who downloads the layers of an image.
+/// Whether the engine or the agent downloads the layers of an image.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Downloader {
     Engine,

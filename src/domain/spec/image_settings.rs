@@ -6,7 +6,7 @@ use crate::limits;
 /// The download settings in the `images` section of the agent's configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DownloadSettings {
-    /// Who downloads images.
+    /// Whether the engine or the agent downloads images.
     pub mode: DownloadMode,
     /// The limit for all downloads together, in bytes per second.
     pub max_bytes_per_second: Option<u64>,

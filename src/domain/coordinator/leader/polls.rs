@@ -27,7 +27,7 @@ pub struct Polls {
     changed: BTreeSet<WorkloadKey>,
     /// The interval and the next poll of each workload that has a timer.
     timers: BTreeMap<WorkloadKey, (Millis, BootInstant)>,
-    /// The same timers, earliest first.
+    /// The entries of `timers`, earliest first.
     queue: BTreeSet<(BootInstant, WorkloadKey)>,
 }
 
