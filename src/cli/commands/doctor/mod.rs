@@ -7,7 +7,7 @@ mod host;
 use std::path::Path;
 
 use self::check::{Check, Severity};
-use crate::api::wire::{Engine, Image, List, Settings, Status};
+use crate::api::wire::{Engine, Image, List, PollProblem, Settings, Status, Workload};
 use crate::cli::client::Request;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -19,8 +19,9 @@ use crate::os::{cgroup, disk, ffi};
 
 const HELP: &str = "\
 Checks the configuration, the agent, the container engine, cgroups, disk space, the clock, file \
-permissions and the trust policy. Changes nothing. Exits with 1 if a check fails; warnings do not \
-affect the exit code. With --host, only the agent and its engine are checked.";
+permissions, the trust policy and polled tags. Changes nothing. Exits with 1 if a check fails; \
+warnings do not affect the exit code. With --host, only the agent, its engine and polled tags are \
+checked.";
 
 /// Check the device for common problems, and show how to fix them
 #[derive(clap::Args)]
@@ -35,6 +36,9 @@ impl Args {
         let status = cx.client.call::<Status>(Request::Get("/v1/system/status"));
         let status = status.map_err(CliError::from);
         let mut checks = agent(&status);
+        if status.as_ref().is_ok_and(Status::runs_workloads) {
+            checks.extend(polls(&cx));
+        }
         if cx.client.is_local() {
             checks.extend(device(global, &cx, status.is_ok()));
         }
@@ -74,6 +78,30 @@ fn engine(engine: &Engine) -> Check {
     }
     let message = format!("the agent cannot reach the container engine: {}", engine.error);
     Check::error("engine", message, host::ENGINE_REMEDY)
+}
+
+/// Lists the workloads with `update.poll` that do not follow their tag.
+fn polls(cx: &Context) -> Vec<Check> {
+    let workloads = match cx.client.call::<List<Workload>>(Request::Get("/v1/ms")) {
+        Ok(workloads) => workloads.items,
+        Err(error) => {
+            let message = format!("failed to list workloads: {}", CliError::from(error).message);
+            return vec![Check::warning("poll", message, "run `bargee ps`")];
+        }
+    };
+    let warnings = workloads.iter().filter_map(|workload| {
+        let key = workload.key();
+        let (cause, remedy) = match workload.poll_problem? {
+            PollProblem::OlderImage => (
+                "the tag has moved to an older image",
+                format!("push a newer image, or run `bargee rebuild {key}` to accept this one"),
+            ),
+            _ => ("the last poll failed", format!("run `bargee describe {key}` to see why")),
+        };
+        let message = format!("{key} does not follow {}: {cause}", workload.image);
+        Some(Check::warning("poll", message, remedy))
+    });
+    warnings.collect()
 }
 
 /// Checks the device on which the command runs.
