@@ -16,6 +16,7 @@ use super::{Store, StoredManifestParser};
 use crate::domain::ids::Uid;
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{ContainerRecord, WorkloadRecord};
+use crate::domain::spec::Digest;
 use crate::limits::MANIFESTS_KEPT;
 
 /// The stored form of a manifest in the `history` table. The JSON keys must not change.
@@ -28,6 +29,8 @@ struct Body<'a> {
     secret_digests: SecretDigests,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     image_id: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    digest: Option<Digest>,
 }
 
 impl Store {
@@ -61,13 +64,15 @@ fn read(
         if text(row, 4).ok()? != sum(uid, generation, &body) {
             return None;
         }
-        let Body { manifest, secret_digests, image_id } = serde_json::from_str(&body).ok()?;
+        let Body { manifest, secret_digests, image_id, digest } =
+            serde_json::from_str(&body).ok()?;
         Some(HistoryEntry {
             generation,
             applied_at_ms: number(1).unwrap_or(0),
             failed: number(2) == Some(1),
             manifest: common::parse_manifest(manifest, secret_digests, parse).ok()?,
             image_id,
+            digest,
         })
     };
     let sql = "SELECT generation, at_ms, failed, body, sum FROM history
@@ -91,6 +96,7 @@ pub(super) fn put(
         manifest: common::as_raw_json(&manifest.json).map_err(invalid)?,
         secret_digests: common::secret_digests(manifest),
         image_id: record.revision.image_id.clone(),
+        digest: record.revision.digest.clone(),
     };
     let body = serde_json::to_string(&body).map_err(|error| invalid(error.to_string()))?;
     let sum = sum(uid, *generation, &body);

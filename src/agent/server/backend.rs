@@ -256,10 +256,12 @@ impl Commands for AgentBackend {
             start,
             overcommit,
             host_listeners,
-            image_choice,
+            image_choice: image_choice.clone(),
             found: found.clone(),
         };
-        Ok(Changes { manifests, found, ..self.send_apply(Request::Apply(apply))? })
+        let changes = self.send_apply(Request::Apply(apply))?;
+        outdated::restore_tags(&self.context, &image_choice, &found);
+        Ok(Changes { manifests, found, ..changes })
     }
 
     fn set_resources(

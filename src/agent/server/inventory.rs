@@ -55,6 +55,10 @@ impl Inventory for AgentBackend {
         Ok(items.collect())
     }
 
+    fn repo_digests(&self, id: &str) -> BackendResult<Vec<String>> {
+        Ok(origins::repo_digests(&self.context, self.context.engine.get()?, id)?)
+    }
+
     fn remove_image(&self, name: &str) -> BackendResult<()> {
         let _lock = lock_for_removal(&self.context)?;
         let engine = self.context.engine.get()?;

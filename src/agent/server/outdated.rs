@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::agent::AgentContext;
 use crate::agent::images::trust;
 use crate::api::backend::Commands;
-use crate::domain::protocol::Found;
+use crate::domain::protocol::{Found, ImageChoice};
 use crate::domain::spec::{StringMap, WorkloadManifest};
 use crate::domain::status::WorkloadStatus;
 use crate::limits;
@@ -64,6 +64,18 @@ fn image_ids(
                 return ids;
             }
             Err(RecvTimeoutError::Disconnected) => return ids,
+        }
+    }
+}
+
+/// Moves the tag back after a rollback, or the next deploy would undo that. A rollback that keeps a
+/// container pulls nothing. An image that is gone gets the tag when it is pulled again.
+pub fn restore_tags(context: &AgentContext, choice: &ImageChoice, found: &Found) {
+    let ImageChoice::Earlier(earlier) = choice else { return };
+    let Some(id) = &earlier.id else { return };
+    for (image, _) in found.image_ids.iter().filter(|(_, tagged)| *tagged != id) {
+        if let Err(error) = context.engine.get().and_then(|engine| engine.restore_tag(id, image)) {
+            log::info!("failed to move the tag {image} back to {id}: {error}");
         }
     }
 }

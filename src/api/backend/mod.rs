@@ -152,6 +152,8 @@ pub trait Inventory {
     ///
     /// With `engine_name`, returns only that volume of the engine, even if bargee never used it.
     fn volumes(&self, engine_name: Option<&str>) -> BackendResult<Vec<WithUsers<StoredVolume>>>;
+    /// Returns the references by digest under which the image with this ID was pulled.
+    fn repo_digests(&self, id: &str) -> BackendResult<Vec<String>>;
     /// Removes an image. Fails if the image does not exist or is in use.
     fn remove_image(&self, name: &str) -> BackendResult<()>;
     /// Removes unused images that the agent itself pulled. A dry run only reports them. Fails only
@@ -330,7 +332,7 @@ pub struct Usage {
 }
 
 /// Options for applying manifests.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ApplyOptions {
     /// Only report what applying the manifests would change.
     pub dry_run: bool,

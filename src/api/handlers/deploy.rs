@@ -16,7 +16,7 @@ pub fn apply(
     files: &[ManifestFile],
     options: ApplyOptions,
 ) -> ApiResult<Reply> {
-    let changes = backend.apply(files, options)?;
+    let changes = backend.apply(files, options.clone())?;
     let mut response = applied(backend, &changes);
     if options.dry_run {
         for (item, workload) in response.items.iter_mut().zip(&changes.workloads) {

@@ -11,11 +11,12 @@ use crate::api::http::response::Reply;
 use crate::api::select::find;
 use crate::api::wire;
 use crate::domain::ids::Source;
-use crate::domain::protocol::ImageChoice;
+use crate::domain::protocol::{EarlierImage, ImageChoice};
 use crate::domain::record::Desired;
 use crate::domain::record::history::{HistoryEntry, default_rollback_target};
 use crate::domain::runtime::anonymous_volume::VolumeOwner;
-use crate::domain::spec::hash::needs_new_container;
+use crate::domain::spec::Digest;
+use crate::domain::spec::image_ref::{repository_of, version_of};
 use crate::domain::status::{RolloutPhase, WorkloadStatus};
 
 /// Lists the stored generations of a workload, oldest first. Only administrators see the manifests
@@ -39,6 +40,7 @@ pub fn entries(
             generation: *generation,
             applied_at: entry.applied_at_ms,
             image: manifest.spec.image.clone(),
+            image_digest: entry.digest.as_ref().map(ToString::to_string).unwrap_or_default(),
             current: *generation == status.generation,
             running: *generation == status.observed_generation && status.container.pid != 0,
             failed: entry.failed || failed_now == Some(*generation),
@@ -59,7 +61,10 @@ fn changes(old: &HistoryEntry, new: &HistoryEntry) -> Vec<wire::FieldChange> {
         new_container: true,
     };
     let mut fields = changed_fields(&old.manifest, &new.manifest);
-    if old.tag_has_moved(new) {
+    let [from, to] = [old, new].map(|entry| entry.digest.as_ref().map(ToString::to_string));
+    if old.tag_has_moved(new) && from != to {
+        fields.push(change("imageDigest", from.into(), to.into()));
+    } else if old.tag_has_moved(new) {
         fields.push(change("imageId", old.image_id.clone().into(), new.image_id.clone().into()));
     } else if old.manifest == new.manifest {
         fields.push(change("rebuild", Value::Null, Value::Bool(true)));
@@ -81,9 +86,11 @@ pub fn roll_back(
         return Err(ApiError::conflict(format!("failed to roll back {key}: {reason}")));
     }
     let history = backend.history(&status.uid)?;
-    // After a failed rebuild, the running generation has the same manifest as the current one.
+    // After a failed rebuild, and while a new image waits for its turn, the running generation has
+    // the same manifest as the current one.
     let restored = history.iter().find(|entry| {
-        status.rollout.failed_update.is_some()
+        (status.rollout.failed_update.is_some()
+            || history.last().is_some_and(|newest| newest.tag_has_moved(entry)))
             && entry.generation == status.observed_generation
             && entry.generation != status.generation
             && entry.manifest.json == status.manifest.json
@@ -100,10 +107,9 @@ pub fn roll_back(
                 ))
             })?,
     };
-    check_tag(&status, &history, target)?;
     let name = format!("generation {} of {key}", target.generation);
     let file = ManifestFile { name, text: target.manifest.json.to_string() };
-    let options = ApplyOptions { image_choice: ImageChoice::Running, ..options };
+    let options = ApplyOptions { image_choice: image_choice(backend, &history, target), ..options };
     let warnings = unrestored_snapshot_warnings(backend, &status, target.generation);
     let mut response = applied(backend, &backend.apply(&[file], options)?);
     response.warnings.extend(warnings);
@@ -113,29 +119,30 @@ pub fn roll_back(
     Ok(Reply::ok(&response))
 }
 
-/// Fails if the manifest of `target` would not bring back its image, because the workload has since
-/// been updated to another image with the same tag.
-fn check_tag(
-    status: &WorkloadStatus,
+/// Returns the image for a rollback to `target`, which its tag may no longer name.
+fn image_choice(
+    backend: &dyn Backend,
     history: &[HistoryEntry],
     target: &HistoryEntry,
-) -> ApiResult<()> {
-    let has_failed = status.rollout.failed_update.is_some();
-    let generation = if has_failed { status.observed_generation } else { status.generation };
-    let has_moved =
-        history.iter().any(|it| it.generation == generation && it.tag_has_moved(target));
-    // Until an update is complete, the old manifest brings back the old container.
-    let reuses_container = (status.rollout.is_verifying || status.is_updating())
-        && needs_new_container(&status.manifest, &target.manifest);
-    let Some(id) = target.image_id.as_ref().filter(|_| has_moved && !reuses_container) else {
-        return Ok(());
+) -> ImageChoice {
+    let others = history.iter().filter(|entry| entry.tag_has_moved(target));
+    if others.clone().all(|entry| entry.generation < target.generation) {
+        return ImageChoice::Running;
+    }
+    let repository = repository_of(&target.manifest.spec.image);
+    let digests = |entry: &HistoryEntry| match (&entry.digest, &entry.image_id) {
+        (None, Some(id)) => {
+            let names = backend.repo_digests(id).unwrap_or_default().into_iter();
+            let names = names.filter(|name| repository_of(name) == repository);
+            names.filter_map(|name| Digest::parse(version_of(&name))).collect()
+        }
+        (digest, _) => Vec::from_iter(digest.clone()),
     };
-    let (key, image, old) = (&status.manifest.key, &target.manifest.spec.image, target.generation);
-    Err(ApiError::conflict(format!(
-        "failed to roll back {key}: the tag {image} has moved since generation {old}, which had \
-         the image {id}; give that image the tag again, or name it by another tag or its digest, \
-         and deploy the manifest of generation {old}"
-    )))
+    ImageChoice::Earlier(Box::new(EarlierImage {
+        id: target.image_id.clone(),
+        digest: digests(target).into_iter().next(),
+        abandoned: others.flat_map(digests).collect(),
+    }))
 }
 
 /// Returns a warning for each copy that a failed update which was kept has left, and that a

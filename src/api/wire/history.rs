@@ -19,6 +19,9 @@ pub struct HistoryEntry {
     pub applied_at: u64,
     /// The image reference in the manifest.
     pub image: String,
+    /// The digest that the image's tag was resolved to by a poll, a rollback or a coordinator.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub image_digest: String,
     /// Whether this is the workload's desired generation.
     pub current: bool,
     /// Whether the workload's container is running with this generation's manifest.
@@ -27,8 +30,9 @@ pub struct HistoryEntry {
     /// limits.
     pub failed: bool,
     /// The manifest fields that differ from the previous entry in the history. The path
-    /// `imageId` stands for a new image under the same tag, `imageDigest` for the same in a cluster, and
-    /// `rebuild` for a generation that changes nothing else. Omitted for read-only tokens.
+    /// `imageDigest` stands for a new image under the same tag, `imageId` for one without a known
+    /// digest, and `rebuild` for a generation that changes nothing else. Omitted for read-only
+    /// tokens.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<FieldChange>,
     /// The manifest, with defaults filled in. Omitted for read-only tokens. If the source is

@@ -4,8 +4,10 @@ use std::io::{self, BufRead, BufReader};
 
 use serde_json::Value;
 
-use crate::api::wire::{Dependency, Health, PullProgress, Transition, Workload, plain_state};
-use crate::cli::client::{Request, stream_error};
+use crate::api::wire::{
+    Dependency, Health, HistoryEntry, List, PullProgress, Transition, Workload, plain_state,
+};
+use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{ErrorCollector, Result};
 use crate::cli::output::table::severity_color;
@@ -62,12 +64,23 @@ impl Args {
         events.collect::<io::Result<_>>().map_err(|error| stream_error("the event stream", &error))
     }
 
+    /// Returns the digest of the image that the workload's container has, if its history knows it.
+    fn digest(&self, cx: &Context, workload: &Workload) -> Option<String> {
+        let path = format!("{}/history", workload_path(&workload.key()));
+        let path = Scope::without_node(self.scope.is_cluster()).path(&path);
+        let history: List<HistoryEntry> = cx.client.call(Request::Get(&path)).ok()?;
+        let mut entries = history.items.into_iter();
+        Some(entries.find(|entry| entry.generation == workload.observed_generation)?.image_digest)
+    }
+
     fn render(&self, cx: &Context, workload: &Workload, events: &[Transition]) -> String {
         // A client with a read-only token gets no manifest.
         let manifest = workload.manifest.as_ref().map(|json| serde_json::from_str(json.get()));
         let manifest: Value = manifest.and_then(|parsed| parsed.ok()).unwrap_or_default();
         let mut fields = status_fields(cx, workload, self.scope.flag());
-        fields.extend(rollout_fields(workload, &manifest["spec"]));
+        let digest = self.digest(cx, workload).unwrap_or_default();
+        fields.extend(rollout_fields(workload, &manifest["spec"], digest));
+        fields.extend(update_fields(&manifest["spec"]["update"]));
         fields.extend(container_fields(workload, &manifest["spec"]));
         fields.push(("Dependencies", workload.dependencies.iter().map(dependency).collect()));
         fields.push(("Events", recent_events(cx, workload, events)));
@@ -117,7 +130,7 @@ fn status_fields(cx: &Context, workload: &Workload, scope_flag: &str) -> Vec<Fie
     ]
 }
 
-fn rollout_fields(workload: &Workload, spec: &Value) -> Vec<Field> {
+fn rollout_fields(workload: &Workload, spec: &Value, digest: String) -> Vec<Field> {
     let Workload { generation, observed_generation, rollout, image, .. } = workload;
     let mut summary = format!("{}, generation {generation}", rollout.phase);
     if ![0, *generation].contains(observed_generation) {
@@ -130,8 +143,19 @@ fn rollout_fields(workload: &Workload, spec: &Value) -> Vec<Field> {
         fields.push(("Last output", update.output.clone()));
     }
     fields.push(line("Image", image));
+    fields.push(line("Digest", digest));
     fields.push(line("Desired image", desired_image.unwrap_or_default()));
     fields
+}
+
+fn update_fields(update: &Value) -> [Field; 2] {
+    let poll = update["poll"].as_str().map(|period| format!("every {period}"));
+    let window = update.get("window").map(|window| {
+        let days: Vec<_> = window["days"].as_array().into_iter().flatten().map(plain).collect();
+        let [start, end, zone] = ["start", "end", "timeZone"].map(|key| plain(&window[key]));
+        join_nonempty(&[&days.join(", "), &format!("{start}-{end}"), &zone], " ")
+    });
+    [line("Poll", poll.unwrap_or_default()), line("Update window", window.unwrap_or_default())]
 }
 
 fn container_fields(workload: &Workload, spec: &Value) -> Vec<Field> {

@@ -27,9 +27,10 @@ generation, 'running' for the one that the container runs, and 'failed' for an u
 rolled back. With '-o yaml', the old and new values of the changed fields are shown too.";
 
 const ROLLBACK_HELP: &str = "\
-The earlier manifest becomes a new generation, and is rolled out like any other update. Volumes \
-are not restored, and image tags and secret files have their present content. Without --cluster, \
-only workloads from 'bargee deploy' on this device can be rolled back.";
+The earlier manifest becomes a new generation, and is rolled out like any other update. If its \
+tag has moved since, the earlier image returns, and polls ignore the tag until it moves again. \
+Volumes are not restored, and secret files have their present content. Without --cluster, only \
+workloads from 'bargee deploy' on this device can be rolled back.";
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -110,7 +111,11 @@ fn print_history(cx: &mut Context, history: &List<HistoryEntry>) -> Result {
         [
             entry.generation.to_string(),
             if entry.applied_at == 0 { "-".to_owned() } else { rfc3339::utc(entry.applied_at) },
-            entry.image.clone(),
+            // The first 12 digits, as the engines' tools show them.
+            match entry.image_digest.get(..19) {
+                Some(short) => format!("{} ({short})", entry.image),
+                None => entry.image.clone(),
+            },
             join_nonempty(&states.map(|(is_set, name)| if is_set { name } else { "" }), ", "),
             join_limited(&paths.collect::<Vec<_>>(), MAX_FIELDS_LISTED),
         ]

@@ -152,6 +152,7 @@ fn fields(rollout: &ClusterRollout) -> Vec<(&'static str, String)> {
     let mut fields = vec![
         ("workload", rollout.key.clone()),
         ("generation", rollout.generation.to_string()),
+        ("digest", rollout.image_digest.clone()),
         ("stable", unless_zero(rollout.stable_generation)),
         ("phase", rollout.phase.to_string()),
         ("reason", rollout.reason.map(|reason| reason.to_string()).unwrap_or_default()),

@@ -12,7 +12,7 @@ use crate::domain::record::{
     NextStart, OneOffRun, Retry, WorkloadRecord,
 };
 use crate::domain::spec::hash::needs_new_container;
-use crate::domain::spec::{ItemKey, Registries, RestartPolicy, WorkloadManifest};
+use crate::domain::spec::{Digest, ItemKey, Registries, RestartPolicy, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
@@ -32,6 +32,8 @@ pub(crate) enum PendingChange {
     Action(Uid, WorkloadAction),
     /// Retries the workload's failed update now, even if no retry was scheduled.
     RetryUpdate(Uid),
+    /// Sets the digests that polls ignore after a rollback.
+    Abandon(Uid, Box<[Digest]>),
     /// Cancels the workload's removal, which is still waiting for its dependents.
     CancelRemoval(Uid),
     /// The user has confirmed that the container engine was replaced, so the workload stops waiting
@@ -86,6 +88,7 @@ impl PendingChange {
             | Self::SetOrigin(uid, _)
             | Self::Action(uid, _)
             | Self::RetryUpdate(uid)
+            | Self::Abandon(uid, _)
             | Self::CancelRemoval(uid)
             | Self::Assign(uid, ..)
             | Self::MakeLocal(uid)
@@ -176,6 +179,7 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             PendingChange::Assign(uid, ..) => ("assigned", key(uid)),
             PendingChange::MakeLocal(uid) => ("made local", key(uid)),
             PendingChange::RetryUpdate(uid) => ("retried", key(uid)),
+            PendingChange::Abandon(uid, _) => ("rolled back", key(uid)),
             PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
             PendingChange::Registries(_) => ("registries changed", None),
@@ -238,6 +242,7 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::RetryUpdate(_) => retry_update(record),
+        PendingChange::Abandon(_, digests) => record.errors.abandoned_digests.clone_from(digests),
         PendingChange::CancelRemoval(_) => set_desired_running(record),
         PendingChange::UpdateSpec(_, manifest, revision)
             if keeps_generation(record, manifest, revision) =>

@@ -1,7 +1,7 @@
 //! Decides whether a deploy changes an existing workload, and whether it needs a new container.
 
 use super::change::classify_change;
-use crate::domain::protocol::{Change, Found, ImageChoice};
+use crate::domain::protocol::{Change, EarlierImage, Found, ImageChoice, Rejection};
 use crate::domain::record::{ContainerRecord, DesiredRevision};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::workload::Workload;
@@ -9,18 +9,18 @@ use crate::domain::workload::Workload;
 /// Returns the revision of a workload that a deploy creates.
 pub(super) fn first_revision(
     manifest: &WorkloadManifest,
-    choice: ImageChoice,
+    choice: &ImageChoice,
     found: &Found,
 ) -> DesiredRevision {
     let image_id = found.image_ids.get(&manifest.spec.image).cloned();
-    DesiredRevision { image_id, pull: choice == ImageChoice::Pull, ..DesiredRevision::default() }
+    DesiredRevision { image_id, pull: *choice == ImageChoice::Pull, ..DesiredRevision::default() }
 }
 
 /// Returns the revision that deploying `manifest` gives `workload`, and the kind of change.
 pub(super) fn plan(
     workload: &Workload,
     manifest: &WorkloadManifest,
-    choice: ImageChoice,
+    choice: &ImageChoice,
     found: &Found,
 ) -> (DesiredRevision, Change) {
     let record = workload.record();
@@ -41,7 +41,7 @@ pub(super) fn plan(
     // The container that was restored after a failed rebuild, or a failed image under the same tag.
     let restored = record.current.as_ref().filter(|old| has_failed && old.can_run(manifest));
     let keep = |old| (DesiredRevision::of(old, manifest), Change::UpdatedInPlace);
-    if choice == ImageChoice::Running {
+    if *choice == ImageChoice::Running {
         return restored.map_or((revision, change), keep);
     }
     let tagged = found.image_ids.get(&manifest.spec.image).map(String::as_str);
@@ -61,6 +61,44 @@ pub(super) fn plan(
         }
         None => (revision, change),
     }
+}
+
+/// Like [`plan`], for a rollback to `manifest` with an `image` that its tag has moved away from.
+pub(super) fn plan_rollback(
+    workload: &Workload,
+    manifest: &WorkloadManifest,
+    image: &EarlierImage,
+    found: &Found,
+) -> Result<(DesiredRevision, Change), Rejection> {
+    let (record, id) = (workload.record(), image.id.as_deref());
+    let fits = |old: &&ContainerRecord| {
+        id.is_some() && old.known_image_id() == id && old.can_run(manifest)
+    };
+    let kept = record.revision_for(manifest);
+    let is_desired = kept.hash_for(manifest) == *workload.desired_hash()
+        && (id.is_some() && kept.image_id == image.id
+            || kept.digest.is_some() && kept.digest == image.digest);
+    let (revision, change) = match record.revisions().find(fits) {
+        _ if is_desired => return Ok((kept, classify_change(workload, manifest).1)),
+        Some(old) if record.current.as_ref() == Some(old) => {
+            (DesiredRevision::of(old, manifest), Change::UpdatedInPlace)
+        }
+        Some(old) => (DesiredRevision::of(old, manifest), Change::Replaced),
+        None if image.digest.is_some() => (record.new_revision(manifest), Change::Replaced),
+        None if id == found.image_ids.get(&manifest.spec.image).map(String::as_str) => {
+            return Ok(plan(workload, manifest, &ImageChoice::Local, found));
+        }
+        None => {
+            return Err(Rejection::Conflict(format!(
+                "failed to roll back {}: the tag {} has moved, and the digest of the earlier image \
+                 {} is not known; give that image the tag again, and repeat the rollback",
+                manifest.key,
+                manifest.spec.image,
+                id.unwrap_or_default()
+            )));
+        }
+    };
+    Ok((DesiredRevision { digest: image.digest.clone(), ..revision }, change))
 }
 
 /// Compares two image IDs. containerd reports a reference by digest instead of an ID for a

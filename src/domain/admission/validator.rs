@@ -15,7 +15,7 @@ use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey, format_name
 use crate::domain::mode::NodeMode;
 use crate::domain::ports::check_host_processes;
 use crate::domain::protocol::{
-    Applied, AppliedRegistry, Apply, Change, Rejection, Response, WorkloadAction,
+    Applied, AppliedRegistry, Apply, Change, ImageChoice, Rejection, Response, WorkloadAction,
 };
 use crate::domain::record::{Desired, OneOffRun, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
@@ -58,7 +58,7 @@ impl Validator<'_> {
             let source = if is_control_plane { Source::ControlPlane } else { apply.source };
             let blocked_removal = || find_blocked_removal(self.cx, &key, source);
             let Some(workload) = self.cx.workloads.by_key(&key).or_else(blocked_removal) else {
-                let revision = deploy::first_revision(&manifest, apply.image_choice, &apply.found);
+                let revision = deploy::first_revision(&manifest, &apply.image_choice, &apply.found);
                 let record =
                     WorkloadRecord::new(new_uid, source, manifest, self.cx.env.now.wall_ms);
                 let record = WorkloadRecord { revision, ..record };
@@ -80,8 +80,13 @@ impl Validator<'_> {
                 )));
             }
             let uid = record.uid.clone();
-            let (revision, mut change) =
-                deploy::plan(workload, &manifest, apply.image_choice, &apply.found);
+            let (revision, mut change) = match &apply.image_choice {
+                ImageChoice::Earlier(image) => {
+                    changes.push(PendingChange::Abandon(uid.clone(), image.abandoned.clone()));
+                    deploy::plan_rollback(workload, &manifest, image, &apply.found)?
+                }
+                choice => deploy::plan(workload, &manifest, choice, &apply.found),
+            };
             // Applying a manifest to a job created by `bargee run` turns it into a regular
             // workload, even if the spec is unchanged.
             if change == Change::Unchanged && record.one_off.is_some() {

@@ -24,7 +24,7 @@ pub use operation::{
     OperationResult, Signal, UpdateLeftovers,
 };
 pub use poll::{PollRequest, PolledImage};
-pub use request::{Apply, Found, HostListener, ImageChoice, Request, WorkloadAction};
+pub use request::{Apply, EarlierImage, Found, HostListener, ImageChoice, Request, WorkloadAction};
 pub(crate) use response::Outcome;
 pub use response::{Applied, AppliedItem, AppliedRegistry, Change, Rejection, Response};
 pub(crate) use scan::UniqueName;

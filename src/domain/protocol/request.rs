@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::record::{OneOffRun, Seq};
-use crate::domain::spec::{CatalogItem, Image, Port, Registry, StringMap, WorkloadManifest};
+use crate::domain::spec::{
+    CatalogItem, Digest, Image, Port, Registry, StringMap, WorkloadManifest,
+};
 use crate::domain::status::{ConditionType, TaskAction};
 use crate::domain::time::Millis;
 
@@ -96,7 +98,7 @@ pub struct Apply {
 }
 
 /// Which image an apply deploys under a tag that a workload already runs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum ImageChoice {
     /// The image that has the tag on the device.
     #[default]
@@ -105,6 +107,19 @@ pub enum ImageChoice {
     Pull,
     /// The image that the workload runs. `bargee rollback` uses this to give up a failed update.
     Running,
+    /// The image of an earlier generation, for `bargee rollback` after the tag has moved.
+    Earlier(Box<EarlierImage>),
+}
+
+/// The image that a rollback returns to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct EarlierImage {
+    /// The image's ID, if it was ever pulled.
+    pub id: Option<String>,
+    /// The image's digest in its registry, if known.
+    pub digest: Option<Digest>,
+    /// The digests of the other images that the workload has had under the same tag.
+    pub abandoned: Box<[Digest]>,
 }
 
 /// The facts that can make a container outdated although its manifest is unchanged. Those that

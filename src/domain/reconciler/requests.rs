@@ -214,8 +214,9 @@ impl Reconciler {
             && let Some(digest) = &revision.digest
         {
             let manifest = workload.record().manifest.clone();
-            let summary =
-                format!("{}: {} has moved to {digest}", manifest.key, manifest.spec.image);
+            let moved = format!("{} has moved to {digest}", manifest.spec.image);
+            self.cx.emit_event(&uid, &moved, None);
+            let summary = format!("{}: {moved}", manifest.key);
             let changes = vec![PendingChange::UpdateSpec(uid, manifest, revision)];
             self.admission.commit_internal(&mut self.cx, changes, summary);
         }
@@ -348,7 +349,7 @@ impl Reconciler {
                     change_record(workload.committed_record_mut(), change);
                 });
             }
-            PendingChange::SetOrigin(uid, _) => {
+            PendingChange::SetOrigin(uid, _) | PendingChange::Abandon(uid, _) => {
                 return cx
                     .update(uid, |moved, _| change_record(moved.committed_record_mut(), change));
             }

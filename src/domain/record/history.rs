@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::domain::spec::{WorkloadManifest, image_ref};
+use crate::domain::spec::{Digest, WorkloadManifest, image_ref};
 
 /// One generation of a workload's manifest, as kept in the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,6 +19,8 @@ pub struct HistoryEntry {
     pub manifest: Arc<WorkloadManifest>,
     /// The ID of the image that this generation was last deployed, pulled or run with, if known.
     pub image_id: Option<String>,
+    /// The digest that this generation's tag was resolved to, if it was.
+    pub digest: Option<Digest>,
 }
 
 impl HistoryEntry {
@@ -26,7 +28,10 @@ impl HistoryEntry {
     /// named different images.
     pub fn tag_has_moved(&self, other: &Self) -> bool {
         let ids = self.image_id.as_ref().zip(other.image_id.as_ref());
-        ids.is_some_and(|(own, other)| own != other)
+        // A generation whose digest has not been pulled has no image ID.
+        let is_unpulled = |entry: &Self| entry.image_id.is_none() && entry.digest.is_some();
+        let by_digest = self.digest != other.digest && (is_unpulled(self) || is_unpulled(other));
+        ids.map_or(by_digest, |(own, other)| own != other)
             && image_ref::is_same(&self.manifest.spec.image, &other.manifest.spec.image)
     }
 }

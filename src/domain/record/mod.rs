@@ -284,6 +284,8 @@ pub struct Errors {
     /// The last digest whose container ran and failed its update. A poll does not deploy it again,
     /// even after the user has given up that update.
     pub failed_digest: Option<Digest>,
+    /// The digests that `bargee rollback` has left. Polls ignore them until the tag has another.
+    pub abandoned_digests: Box<[Digest]>,
 }
 
 /// A boot-clock time together with its boot ID. Such times are only comparable within the same

@@ -133,9 +133,13 @@ impl WorkloadRecord {
         DesiredRevision::new(hash, manifest)
     }
 
-    /// Returns the revision for `bargee rebuild`. A node keeps the digest that was assigned to it.
+    /// Returns the revision for `bargee rebuild`. A node keeps the digest that was assigned to it,
+    /// and so does a pending rollback, which the user may only want to hurry past its window.
     pub fn rebuilt_revision(&self) -> DesiredRevision {
-        let digest = self.revision.digest.clone().filter(|_| self.source == Source::Cluster);
+        let is_rolling_back =
+            !self.errors.abandoned_digests.is_empty() && self.observed_generation < self.generation;
+        let keeps_digest = self.source == Source::Cluster || is_rolling_back;
+        let digest = self.revision.digest.clone().filter(|_| keeps_digest);
         let image_id = self.revision.image_id.clone().filter(|_| digest.is_some());
         DesiredRevision { pull: true, digest, image_id, ..self.new_revision(&self.manifest) }
     }

@@ -1,5 +1,5 @@
 //! Decides when a workload with `update.poll` checks its tag, and whether the image that the tag
-//! names is an update. This state is not persisted, so a poll that finds nothing writes nothing.
+//! names is an update. This state is not persisted, so a poll that learns nothing writes nothing.
 
 use crate::domain::protocol::{PollRequest, PolledImage};
 use crate::domain::record::{ContainerRecord, Desired, DesiredRevision};
@@ -23,6 +23,8 @@ pub(super) struct PollState {
     dismissed: Option<Digest>,
     /// True if the dismissed image is older than the running one.
     is_older: bool,
+    /// True if the digest was dismissed before the desired revision had run.
+    is_early: bool,
     /// Why the last poll failed, if it did.
     error: Option<String>,
 }
@@ -50,6 +52,7 @@ impl Workload {
                 failures: 0,
                 dismissed: None,
                 is_older: false,
+                is_early: false,
                 error: None,
             }));
         }
@@ -81,9 +84,12 @@ impl Workload {
         let running = current
             .and_then(ContainerRecord::known_image_id)
             .filter(|_| image_ref::is_same(&self.current_spec().image, &image.name));
+        // Look at the image once more, so that `remember` can store its digest.
+        let is_stale = poll.is_early && self.started_image_id().is_some();
+        let dismissed = poll.dismissed.clone().filter(|_| !is_stale);
         Some(PollRequest {
             generation: poll.generation,
-            known: poll.dismissed.clone().or_else(|| self.record.revision.digest.clone()),
+            known: dismissed.or_else(|| self.record.revision.digest.clone()),
             running_id: running.map(str::to_owned),
             image,
         })
@@ -105,31 +111,58 @@ impl Workload {
         let error = result.as_ref().err().cloned();
         let found = result.ok().flatten().filter(|_| self.accepts_new_image());
         let is_known = found.as_ref().is_some_and(|found| self.is_known_image(found));
+        let is_early = self.record.revision.digest.is_none() && self.started_image_id().is_none();
         let poll = self.poll.as_mut()?;
         (poll.due_at, poll.failures, poll.error) = (due_at, failures, error);
         let found = found?;
+        poll.is_early = is_early;
         let times = found.created_ms.zip(found.running_created_ms);
         poll.is_older = !is_known && times.is_some_and(|(new, running)| new < running);
         poll.dismissed = (is_known || poll.is_older).then(|| found.digest.clone());
-        if poll.dismissed.is_some() {
+        let is_dismissed = poll.dismissed.is_some();
+        self.remember(&found);
+        if is_dismissed {
             return None;
         }
         let revision = self.record.new_revision(&self.record.manifest);
         Some(DesiredRevision { digest: Some(found.digest), ..revision })
     }
 
-    /// Returns true if `found` is the desired image, or one that has run and failed. A digest alone
-    /// cannot tell, because that of an index also changes with the images of other platforms.
+    /// Returns the ID of the image that the desired revision's container has, once that is known.
+    fn started_image_id(&self) -> Option<&str> {
+        self.record.current.as_ref().filter(|_| self.current_has_desired_spec())?.known_image_id()
+    }
+
+    /// Stores the digest of an image that was deployed by its tag, for a later rollback, and forgets
+    /// the abandoned digests once the tag has left them.
+    fn remember(&mut self, found: &PolledImage) {
+        let running = self.started_image_id();
+        let is_running = running.is_some() && running == found.image_id.as_deref();
+        if is_running && self.record.revision.digest.is_none() {
+            let revision = &mut self.record.edit().revision;
+            revision.digest = Some(found.digest.clone());
+            revision.image_id.clone_from(&found.image_id);
+            self.persist.flush_now = true;
+        }
+        let abandoned = &self.record.errors.abandoned_digests;
+        if !abandoned.is_empty() && !abandoned.contains(&found.digest) {
+            self.record.edit().errors.abandoned_digests = Box::default();
+        }
+    }
+
+    /// Returns true if `found` is the desired image, or one that has failed or was abandoned. A
+    /// digest alone cannot tell, because that of an index also changes with other platforms' images.
     fn is_known_image(&self, found: &PolledImage) -> bool {
         let revision = &self.record.revision;
-        let current = self.record.current.as_ref().filter(|_| self.current_has_desired_spec());
-        let desired_id = current
-            .and_then(ContainerRecord::known_image_id)
+        let desired_id = self
+            .started_image_id()
             .or(revision.image_id.as_deref())
             .or(found.tagged_id.as_deref().filter(|_| revision.digest.is_none()));
-        let digests = [&revision.digest, &self.record.errors.failed_digest];
+        let errors = &self.record.errors;
+        let mut digests =
+            revision.digest.iter().chain(&errors.failed_digest).chain(&errors.abandoned_digests);
         desired_id.is_some() && desired_id == found.image_id.as_deref()
-            || digests.into_iter().flatten().any(|digest| *digest == found.digest)
+            || digests.any(|digest| *digest == found.digest)
     }
 
     /// Returns why the workload does not follow its tag at the moment, if it does not.

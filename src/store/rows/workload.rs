@@ -178,6 +178,8 @@ struct FailuresRow {
     last_error_at_ms: u64,
     #[serde(skip_serializing_if = "is_default")]
     failed_digest: Option<Digest>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    abandoned_digests: Box<[Digest]>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -379,6 +381,7 @@ impl<'a> RecordRow<'a> {
                 last_error: errors.last.full().into(),
                 last_error_at_ms: errors.last_at_ms,
                 failed_digest: errors.failed_digest.clone(),
+                abandoned_digests: errors.abandoned_digests.clone(),
             },
             boot: runs.boot.as_ref().map(ToString::to_string),
             engine_lost_since: record.engine_lost_since.as_ref().map(InstantRow::from_domain),
@@ -452,6 +455,7 @@ impl<'a> RecordRow<'a> {
                 last: Message::from_stored(failures.last_error),
                 last_at_ms: failures.last_error_at_ms,
                 failed_digest: failures.failed_digest,
+                abandoned_digests: failures.abandoned_digests,
                 failed_update: self.failed_update.map(|row| Box::new(row.into_domain())),
             },
             engine_lost_since: self.engine_lost_since.map(InstantRow::into_domain),

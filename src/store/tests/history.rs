@@ -71,13 +71,15 @@ fn damaged_manifest_is_skipped_and_a_repaired_workload_keeps_the_others() {
 }
 
 #[test]
-fn image_id_is_added_to_a_stored_generation() {
+fn image_id_and_digest_are_added_to_a_stored_generation() {
     let test_dir = store_with(&[minimal_record(1)]);
     let (mut store, mut record) = (test_dir.open().store, at_generation(2, "app:2"));
     commit_ok(&mut store, true, vec![update(&record)]);
     let mut expected = store.history(&record.uid, &parse).unwrap();
     record.revision.image_id = Some("sha256:new".to_owned());
+    record.revision.digest = Some(crate::domain::spec::Digest::of(b"new"));
     expected[1].image_id.clone_from(&record.revision.image_id);
+    expected[1].digest.clone_from(&record.revision.digest);
     commit_ok(&mut store, true, vec![update(&record)]);
     assert_eq!(store.history(&record.uid, &parse).unwrap(), expected);
 }

@@ -281,6 +281,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             last: "läst".into(),
             last_at_ms: 13,
             failed_digest: Some(crate::domain::spec::Digest::of(b"failed")),
+            abandoned_digests: [crate::domain::spec::Digest::of(b"abandoned")].into(),
             failed_update: Some(Box::new(FailedUpdate {
                 output: FailureOutput::Captured("one\ntwo".into()),
                 generation: 3,

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bargee::api::backend::WithUsers;
 use bargee::domain::ids::{Source, Uid};
-use bargee::domain::protocol::{Applied, Change};
+use bargee::domain::protocol::{Applied, Change, EarlierImage, ImageChoice};
 use bargee::domain::record::history::HistoryEntry;
 use bargee::domain::runtime::StoredVolume;
-use bargee::domain::spec::WorkloadManifest;
-use bargee::domain::status::{RolloutPhase, WorkloadStatus};
+use bargee::domain::spec::{Digest, WorkloadManifest};
+use bargee::domain::status::{PollProblem, RolloutPhase, WorkloadStatus};
 use bargee::manifest;
 use insta::assert_snapshot;
 
@@ -45,6 +45,7 @@ fn agent(generation: u64, source: Source, change: Change) -> TestServer {
         failed: generation == 3,
         manifest: web_manifest(spec),
         image_id: None,
+        digest: None,
     };
     let history: Vec<_> = (1..=generation).zip(SPECS).map(entry).collect();
     let manifest = history.last().unwrap().manifest.clone();
@@ -125,24 +126,49 @@ fn rollback_leaves_a_kept_update_and_names_its_snapshot() {
 }
 
 #[test]
-fn new_image_under_the_same_tag_is_listed_and_not_rolled_back() {
+fn new_image_under_the_same_tag_is_listed_and_rolled_back_by_its_digest() {
     let server = agent(4, Source::Local, Change::Replaced);
     server.fake.set(|state| {
         for (entry, id) in state.history[1..].iter_mut().zip(["old", "new", "new"]) {
             (entry.manifest, entry.failed) = (web_manifest(SPECS[3]), false);
             entry.image_id = Some(format!("sha256:{id}"));
         }
+        state.history[3].digest = Some(Digest::of(b"new"));
     });
     let terminal = Terminal::of(&server);
     let history = terminal.run("history web -o json").json();
     assert_eq!(history["items"][2]["fields"][0]["path"], "imageId");
     assert_eq!(history["items"][3]["fields"][0]["path"], "rebuild");
-    for command in ["rollback web", "rollback web --to 2"] {
-        let output = terminal.run(command);
-        assert!(output.exit == 5 && output.err.contains("sha256:old"), "{output:?}");
-    }
-    assert!(server.fake.set(|state| state.applied.is_empty()));
-    assert_eq!(terminal.run("rollback web --to 1").exit, 0);
+    assert_eq!(terminal.run("rollback web").exit, 0);
+    let earlier = EarlierImage {
+        id: Some("sha256:old".to_owned()),
+        digest: Some(Digest::of(b"old")),
+        abandoned: [Digest::of(b"new")].into(),
+    };
+    let choice = server.fake.set(|state| state.applied[0].1.image_choice.clone());
+    assert_eq!(choice, ImageChoice::Earlier(Box::new(earlier)));
+}
+
+#[test]
+fn followed_tag_shows_its_digests_and_rolls_back_to_the_running_one() {
+    let server = agent(3, Source::Local, Change::UpdatedInPlace);
+    let manifest = web_manifest(
+        "image: 'app:stable', update: {poll: 1h, window: {days: [sat], start: 02:00, end: 04:00}}",
+    );
+    server.fake.set(|state| {
+        for entry in &mut state.history {
+            (entry.manifest, entry.failed) = (manifest.clone(), false);
+            entry.digest = Some(Digest::of(&entry.generation.to_be_bytes()));
+        }
+        let web = Arc::make_mut(&mut state.views[0]);
+        (web.manifest, web.observed_generation) = (manifest.clone(), 1);
+        web.pull.poll_problem = Some(Box::new(PollProblem::Failed("offline".to_owned())));
+    });
+    let terminal = Terminal::of(&server);
+    assert_snapshot!(terminal.transcript(&["history web", "describe web", "rollback web"]));
+    let doctor = terminal.run("doctor -o json").json();
+    let poll = doctor["items"].as_array().unwrap().iter().find(|check| check["name"] == "poll");
+    assert_eq!(poll.unwrap()["result"], "warning");
 }
 
 #[test]

@@ -94,3 +94,42 @@ fn pinned_image_that_is_gone_is_pulled_by_its_digest_although_the_tag_names_anot
     });
     assert_eq!(recreated.image_id, pinned.image_id);
 }
+
+#[test]
+#[ignore = "test.sh docker podman containerd"]
+fn rollback_pulls_the_earlier_image_again_and_a_deploy_keeps_it() {
+    let (registry, agent) = (DockerRegistry::start(), Agent::on(shared()));
+    let built = |year: u32| TestImage::busybox().created(&format!("{year}-03-01T00:00:00Z"));
+    let digest = registry.push_image("undo", "stable", &built(2021));
+    let manifest = Manifest::new("web", &["/busybox", "sleep", "100000"])
+        .with("image", format!("{}/undo:stable", registry.host))
+        .with("pull", "missing")
+        .with("stop.signal", "SIGKILL")
+        .with("update.poll", "1s")
+        .with("update.verifyFor", "1s");
+    let complete = |generation: u64| {
+        agent.until("web", "the update", |web| {
+            (web.observed_generation, web.rollout.phase) == (generation, RolloutPhase::Complete)
+        })
+    };
+    agent.deploy(std::slice::from_ref(&manifest));
+    let first = complete(1);
+    agent.until("web", "the digest", |_| agent.ok(&["describe", "web"]).contains(&digest));
+    registry.push_image("undo", "stable", &built(2022));
+    complete(2);
+    agent.until("web", "the removal", |_| agent.run(&["image", "rm", &first.image_id]).code == 0);
+    agent.ok(&["rollback", "web"]);
+    assert_eq!(complete(3).image_id, first.image_id);
+
+    let hour = (clock::wall_ms() / 3_600_000 + 12) % 24;
+    let closed = serde_json::json!({"start": format!("{hour}:00"), "end": format!("{hour}:30")});
+    let manifest = manifest.with("update.window", closed);
+    agent.deploy(std::slice::from_ref(&manifest));
+    let running = complete(4);
+    registry.push_image("undo", "stable", &built(2023));
+    agent.until("web", "the wait", |web| web.reason == Reason::WaitingForUpdateWindow);
+    agent.ok(&["rollback", "web"]);
+    agent.deploy(&[manifest]);
+    let kept = complete(6);
+    assert_eq!((kept.generation, kept.container_id), (6, running.container_id));
+}

@@ -514,6 +514,12 @@ impl Inventory for FakeBackend {
         Ok(state.inventory.pruned.clone())
     }
 
+    /// Only the image `sha256:old` has a digest.
+    fn repo_digests(&self, id: &str) -> BackendResult<Vec<String>> {
+        let name = format!("app@{}", bargee::domain::spec::Digest::of(b"old"));
+        Ok(Vec::from_iter((id == "sha256:old").then_some(name)))
+    }
+
     fn untrusted_workloads(&self) -> Vec<(WorkloadKey, String)> {
         Vec::new()
     }

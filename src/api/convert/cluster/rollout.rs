@@ -183,6 +183,7 @@ pub fn history(view: &ClusterView, key: &WorkloadKey, role: Role) -> Vec<wire::H
             generation,
             applied_at: entry.created_at_ms.unwrap_or_default(),
             image: manifest.spec.image.clone(),
+            image_digest: own.stored.digest().map(ToString::to_string).unwrap_or_default(),
             current: generation == workload.stored.generation,
             running: running.contains(&generation),
             failed: entry.outcome == Outcome::Failed || failed_now == Some(generation),

@@ -1,7 +1,7 @@
 //! Tests how `update.poll` follows a tag.
 
 use super::*;
-use crate::domain::protocol::{ImageChoice, PolledImage};
+use crate::domain::protocol::{EarlierImage, ImageChoice, PolledImage};
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::Digest;
 use crate::domain::status::PollProblem;
@@ -43,6 +43,19 @@ impl World {
         self.status_of("web").pull.poll_problem.as_deref()
     }
 
+    /// Rolls back from the digest `second` to the image `one`, whose digest is `first`.
+    fn roll_back_to_first(&mut self, manifest: &Arc<WorkloadManifest>) {
+        let image_choice = ImageChoice::Earlier(Box::new(EarlierImage {
+            id: Some("one".to_owned()),
+            digest: Some(Digest::of(b"first")),
+            abandoned: [Digest::of(b"second")].into(),
+        }));
+        // The fake engine resolves a pull by its tag, whatever the digest.
+        self.engine.published.insert("image:1".to_owned(), "one".to_owned());
+        let Request::Apply(apply) = self.build_apply(&[manifest]) else { unreachable!() };
+        self.send_request(Request::Apply(Apply { image_choice, ..apply }));
+    }
+
     /// Advances the clock to the second in which the next poll is made.
     fn advance_to_poll(&mut self) {
         let (count, end) = (self.polls.len(), self.now + HOUR);
@@ -60,6 +73,7 @@ fn deployed(mut world: World, manifest: &Arc<WorkloadManifest>) -> World {
     world.apply(&[manifest]);
     world.advance(2 * MINUTE);
     assert_eq!(world.polls.len(), 1);
+    assert_eq!(world.stored_record("web").revision.digest, Some(Digest::of(b"first")));
     world
 }
 
@@ -89,6 +103,8 @@ fn moved_tag_is_a_verified_update_to_its_digest() {
         assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Verifying);
         assert_eq!(world.pulled_digests, std::slice::from_ref(&digest));
         assert_eq!(world.stored_record("web").revision.digest, digest);
+        let digest_text = digest.as_ref().unwrap().as_str();
+        assert!(world.transitions.iter().any(|it| it.message.full().contains(digest_text)));
 
         let mut world = world.restart_agent(BOOT);
         world.advance(2 * HOUR);
@@ -191,4 +207,79 @@ fn tag_is_not_polled_while_verifying_paused_or_stopped() {
     world.request_action("web", WorkloadAction::Stop);
     world.advance(3 * HOUR);
     assert_eq!(world.polls.len(), 3);
+}
+
+#[test]
+fn rollback_returns_to_the_earlier_digest_until_the_tag_moves_again() {
+    for is_verified in [true, false] {
+        for world in [World::new(), World::with_recreate_on_restart()] {
+            let manifest = polling(|_| {});
+            let mut world = deployed(world, &manifest);
+            world.move_tag("second", "two");
+            world.advance_to_poll();
+            world.advance(if is_verified { MINUTE } else { 0 });
+            world.roll_back_to_first(&manifest);
+            world.advance(MINUTE);
+            let pulled = is_verified.then(|| Some(Digest::of(b"first")));
+            assert_eq!(world.pulled_digests.get(1), pulled.as_ref());
+
+            let mut world = world.restart_agent(BOOT);
+            world.move_tag("second", "two");
+            world.advance(3 * HOUR);
+            world.roll_back_to_first(&manifest);
+            assert_eq!((world.web_version(), world.poll_problem()), ((3, "one"), None));
+
+            world.move_tag("first", "one");
+            world.advance_to_poll();
+            world.move_tag("second", "two");
+            world.advance_to_poll();
+            assert_eq!(world.web_version(), (4, "two"));
+        }
+    }
+}
+
+#[test]
+fn rollback_cancels_an_update_that_waits_for_its_window_without_a_restart() {
+    let manifest = polling(super::window::at_night);
+    let mut world = deployed(World::new(), &manifest);
+    let container = world.container_id("web");
+    world.move_tag("second", "two");
+    world.advance_to_poll();
+    world.roll_back_to_first(&manifest);
+    world.feed(Event::ClockSet);
+    world.advance(3 * HOUR);
+    assert_eq!((world.web_version(), world.container_id("web")), ((3, "one"), container));
+    assert_eq!(world.status_of("web").rollout.phase, RolloutPhase::Complete);
+}
+
+#[test]
+fn rebuild_hurries_a_rollback_past_its_window() {
+    let manifest = polling(super::window::at_night);
+    let mut world = deployed(World::new(), &manifest);
+    world.move_tag("second", "two");
+    world.advance_to_poll();
+    world.request_action("web", WorkloadAction::Rebuild);
+    world.advance(MINUTE);
+    world.roll_back_to_first(&manifest);
+    assert_eq!(world.status_of("web").observed_generation, 3);
+    world.request_action("web", WorkloadAction::Rebuild);
+    assert_eq!(world.web_version(), (5, "one"));
+    assert_eq!(world.stored_record("web").revision.digest, Some(Digest::of(b"first")));
+}
+
+#[test]
+fn rollback_to_an_image_without_a_digest_needs_its_tag_on_the_device() {
+    let manifest = polling(|_| {});
+    let mut world = deployed(World::new(), &manifest);
+    world.move_tag("second", "two");
+    world.advance_to_poll();
+    for (tagged, expected) in [("two", (2, "two")), ("one", (3, "one"))] {
+        world.advance(MINUTE);
+        world.engine.tags.insert("image:1".to_owned(), tagged.to_owned());
+        let image = EarlierImage { id: Some("one".to_owned()), digest: None, abandoned: [].into() };
+        let image_choice = ImageChoice::Earlier(Box::new(image));
+        let Request::Apply(apply) = world.build_apply(&[&manifest]) else { unreachable!() };
+        world.send_request(Request::Apply(Apply { image_choice, ..apply }));
+        assert_eq!(world.web_version(), expected);
+    }
 }
