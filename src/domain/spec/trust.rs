@@ -1,6 +1,7 @@
 //! The device's trust policy, `images.trust`: which images may run, and who must have signed them.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -85,17 +86,26 @@ pub fn parse_prefix(text: &str) -> Option<String> {
     let path = &example[host.len()..example.len() - "/x".len()];
     let prefix = format!("{}{path}", canonical_host(host));
     // A mistake such as `Default` must not count as a host just for its uppercase letter.
-    let has_host = image_ref::explicit_host(&format!("{prefix}/x")).is_some();
+    let has_host = image_ref::explicit_host(&example.to_lowercase()).is_some();
     (has_host && image_ref::validation_error(&example).is_none()).then_some(prefix)
 }
 
 /// Returns one spelling for all names of a registry, so that another spelling avoids no rule.
 fn canonical_host(host: &str) -> String {
     let host = host.to_ascii_lowercase();
-    let short = host.strip_suffix(":443").filter(|name| name.contains('.'));
-    match short.unwrap_or(&host) {
-        "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.to_owned(),
-        other => other.to_owned(),
+    let with_port = host.rsplit_once(':').and_then(|(name, port)| Some((name, port.parse().ok()?)));
+    let (name, port): (&str, u16) = with_port.unwrap_or((&host, 443));
+    let name = match name.trim_matches(['[', ']']).parse().map(|it: Ipv6Addr| it.to_canonical()) {
+        Ok(IpAddr::V4(address)) => address.to_string(),
+        Ok(IpAddr::V6(address)) => format!("[{address}]"),
+        Err(_) => name.trim_end_matches('.').to_owned(),
+    };
+    match (name.as_str(), port) {
+        ("index.docker.io" | "registry-1.docker.io", 80 | 443) => DOCKER_HUB.to_owned(),
+        (_, 80 | 443) if name.contains('.') => name,
+        // Without a port, a name that has no dot would read like a user on Docker Hub.
+        (_, 80) => format!("{name}:443"),
+        _ => format!("{name}:{port}"),
     }
 }
 
@@ -129,11 +139,27 @@ mod tests {
             ("example.com/shop/tools-2", &signed),
             ("example.com/shopping", &Reject),
             ("example.com:5000/shop", &Reject),
+            ("Registry/shop", &Reject),
             ("sha256:0123abcd", &Reject),
             ("0123abcd", &Reject),
         ] {
             assert_eq!(policy.rule_for(image), expected, "{image}");
             assert_eq!(TrustPolicy::default().rule_for(image), &Allow);
+        }
+    }
+
+    #[test]
+    fn other_spelling_of_a_host_avoids_no_rule() {
+        for (prefix, host) in [
+            ("127.0.0.1:5000", "127.0.0.1:05000"),
+            ("127.0.0.1:5000", "[::FFFF:7f00:1]:5000"),
+            ("[::1]", "[0:0::0001]:443"),
+            ("example.com", "example.com.:0443"),
+            ("example.com", "example.com:80"),
+            ("localhost", "localhost.:80"),
+        ] {
+            let policy = TrustPolicy([(parse_prefix(prefix).unwrap(), Reject)].into());
+            assert_eq!(policy.rule_for(&format!("{host}/web:1")), &Reject, "{host}");
         }
     }
 
