@@ -14,7 +14,8 @@ use super::wire::{MountPoint, PullLine};
 use super::{Docker, url};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Transient};
 use crate::domain::runtime::{
-    EngineResult, OwnerLabels, ResourceUser, StoredImage, StoredVolume, UserName, inventory,
+    EngineError, EngineResult, OwnerLabels, ResourceUser, StoredImage, StoredVolume, UserName,
+    inventory,
 };
 
 /// One entry in the response of `GET /images/json`.
@@ -103,7 +104,7 @@ impl Docker {
         }
         let archive = &mut header.as_slice().chain(archive);
         let reply = self.transport.upload(&request, archive, &self.cancel_set)?;
-        let reply = reply.check(&request, &[200], &[])?;
+        let reply = reply.check(&request, &[200], &[]).map_err(keep_load_cause)?;
         // Docker sends status 200 before it reads the uploaded image archive, so errors appear in
         // the response body.
         let lines = reply.body.split(|byte| *byte == b'\n');
@@ -216,6 +217,14 @@ fn may_be_archive(header: &[u8]) -> bool {
         || compression_magics.iter().any(|magic| header.starts_with(magic))
 }
 
+/// Reduces Podman's error for a load, which lists a failure for each archive format that it tried,
+/// to a failure that has nothing to do with the format.
+fn keep_load_cause(error: EngineError) -> EngineError {
+    let causes = ["no space left on device", "uses a different top layer"];
+    let cause = error.message.split(" * ").find(|it| causes.iter().any(|cause| it.contains(cause)));
+    EngineError { message: cause.unwrap_or(&error.message).trim().into(), ..error }
+}
+
 /// Extracts the image names or IDs from a `Loaded image` line of Docker's image load response,
 /// which has no structured field for them. Podman lists all names on one line.
 fn loaded_images(line: &str) -> impl Iterator<Item = String> {
@@ -272,6 +281,15 @@ mod tests {
         );
         assert_eq!(parse("Loaded image ID: sha256:0a\n"), ["sha256:0a"]);
         assert!(parse("The image a:1 already exists, renaming the old one\n").is_empty());
+    }
+
+    #[test]
+    fn failed_podman_load_reports_only_its_cause() {
+        let kept = |text: &str| keep_load_cause(EngineError::new(Transient, "load", "", text));
+        let formats = "payload does not match any of the supported image formats:\n * oci: no";
+        let cause = "docker-archive: writing blob: no space left on device";
+        assert_eq!(kept(&format!("{formats}\n * {cause}\n * dir: no")).message, cause);
+        assert_eq!(kept(formats).message, formats);
     }
 
     #[test]
