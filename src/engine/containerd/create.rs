@@ -170,8 +170,8 @@ fn create_sandbox_and_container(
         config: Some(container),
         sandbox_config: sandbox.config,
     };
-    // Use a long timeout. Creating the first container from a loaded image unpacks the image, and
-    // an interrupted unpack starts over.
+    // Use a long timeout. Creating the first container from an image that another tool has loaded
+    // may unpack it, and an interrupted unpack starts over.
     let timeout = Duration::from_millis(SILENT_PULL_TIMEOUT_MS);
     let error = match client.call_with_timeout::<Id>(&create, &request, timeout) {
         Ok(Ok(created)) => return Ok(ContainerId::new(created.id)),

@@ -19,7 +19,7 @@ use crate::limits::{ENGINE_REPLY_BYTES, ENGINE_UNPACK_MS};
 use crate::os::cancel::Cancel;
 use crate::os::clock;
 
-const READ: &str = "/containerd.services.content.v1.Content/Read";
+pub(super) const READ: &str = "/containerd.services.content.v1.Content/Read";
 const STAT: &str = "/containerd.services.snapshots.v1.Snapshots/Stat";
 const PREPARE: &str = "/containerd.services.snapshots.v1.Snapshots/Prepare";
 const COMMIT: &str = "/containerd.services.snapshots.v1.Snapshots/Commit";
@@ -147,7 +147,7 @@ impl Client {
 }
 
 /// Streams a blob from containerd's content store.
-struct BlobReader<'a> {
+pub(super) struct BlobReader<'a> {
     client: &'a Client,
     rpc: Rpc<'a>,
     stream: Stream,
@@ -156,7 +156,7 @@ struct BlobReader<'a> {
 
 impl<'a> BlobReader<'a> {
     /// Returns `None` if containerd does not have the blob.
-    fn open(client: &'a Client, rpc: Rpc<'a>, digest: &str) -> EngineResult<Option<Self>> {
+    pub fn open(client: &'a Client, rpc: Rpc<'a>, digest: &str) -> EngineResult<Option<Self>> {
         let request = containerd::ReadContentRequest { digest: digest.to_owned() };
         let stream = client.stream(client.connect(&rpc)?, &rpc, &request)?;
         let mut reader = Self { client, rpc, stream, chunk: Bytes::new() };

@@ -2,7 +2,7 @@
 //!
 //! containerd has no RPC for this, so this module does what containerd's own client does. It
 //! streams each file into the content store, writes a manifest for each image, and gives the
-//! manifest a name. The layers of an archive are unpacked when the first container is created.
+//! manifest a name once its layers are unpacked.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -16,6 +16,7 @@ use super::Containerd;
 use super::client::{Client, Rpc, decode};
 use super::convert::RootFs;
 use super::grpc::Code;
+use super::layers::{BlobReader, READ};
 use super::wire::containerd::{self, WriteContentRequest};
 use crate::domain::runtime::EngineErrorKind::{Conflict, InvalidSpec, Timeout, Transient};
 use crate::domain::runtime::{EngineError, EngineResult};
@@ -170,7 +171,7 @@ impl Loader<'_> {
         // Unpack now and not at the first create, so that a full disk fails an update before it
         // stops anything, and the sync after the load covers the unpacked files.
         let snapshot_label = client.unpack(self.rpc, &layers, &diff_ids, cancel)?;
-        let manifest = self.write_manifest(&config, &layers, Some(snapshot_label))?;
+        let manifest = self.write_manifest(&config, &layers, snapshot_label)?;
         name_image(client, image.name, manifest, &config.digest)?;
         Ok(config.digest)
     }
@@ -232,25 +233,36 @@ impl Loader<'_> {
         };
         let config = blob(&image.config)?;
         let layers = image.layers.iter().map(blob).collect::<Result<Vec<_>, _>>()?;
-        let manifest = self.write_manifest(&config, &layers, None)?;
         let repo_tags = image.repo_tags.iter().flatten();
         let names: Vec<String> = repo_tags.map(|tag| image_ref::fully_qualified(tag)).collect();
         if names.is_empty() {
             let text = "an image has no tag, and containerd cannot store untagged images";
             return Err(self.invalid_archive(text));
         }
+        // Unpacking checks the layers. Otherwise an archive could take the ID of another image, and
+        // make every create from that ID fail.
+        let content =
+            BlobReader::open(self.client, Rpc { method: READ, ..self.rpc }, &config.digest)?;
+        let diff_ids = content
+            .and_then(|it| serde_json::from_reader(it.take(MAX_ARCHIVE_METADATA_BYTES)).ok())
+            .map(|config: Config| config.rootfs.diff_ids())
+            .filter(|diff_ids| diff_ids.len() == layers.len())
+            .ok_or_else(|| self.invalid_archive("a configuration does not match its layers"))?;
+        let snapshot_label =
+            self.client.unpack(self.rpc, &layers, &diff_ids, &Cancel::default())?;
+        let manifest = self.write_manifest(&config, &layers, snapshot_label)?;
         for name in &names {
             name_image(self.client, name, manifest.clone(), &config.digest)?;
         }
         Ok(names)
     }
 
-    /// Writes an image's manifest, with an additional label if one is given.
+    /// Writes an image's manifest, with the label that keeps its snapshots.
     fn write_manifest(
         &mut self,
         config: &Blob,
         layers: &[Blob],
-        label: Option<(String, String)>,
+        label: (String, String),
     ) -> EngineResult<containerd::Descriptor> {
         let manifest = layers::manifest(config, layers);
         // containerd's `gc.ref` labels on the image manifest keep the config and layers from being
@@ -260,7 +272,7 @@ impl Loader<'_> {
             .map(|(n, blob)| (format!("containerd.io/gc.ref.content.{n}"), blob.digest.clone()));
         let size = manifest.len() as u64;
         let blob =
-            self.write_blob(size, &mut manifest.as_bytes(), gc_labels.chain(label).collect())?;
+            self.write_blob(size, &mut manifest.as_bytes(), gc_labels.chain([label]).collect())?;
         Ok(containerd::Descriptor::new(MANIFEST_MEDIA_TYPE, &blob))
     }
 
