@@ -53,6 +53,15 @@ impl Engine {
         dispatch!(self, client => client.image_layers(id))
     }
 
+    /// Returns true if the image `id` has other layers than its configuration lists, so that its ID
+    /// says nothing about its files. Only Podman unpacks such an image.
+    pub fn is_forged(&self, id: &str) -> EngineResult<bool> {
+        match self {
+            Self::Docker(docker) => docker.is_forged(id),
+            Self::Containerd(_) => Ok(false),
+        }
+    }
+
     /// Returns how many leading layers of `diff_ids` a load may leave out because the image `id`
     /// has them. No engine promises this, so retry a failed load with all layers.
     pub fn reusable_layers(&self, id: &str, diff_ids: &[Digest]) -> EngineResult<usize> {

@@ -3,7 +3,7 @@
 //! 1. If nothing requires more, the engine pulls the reference and the agent makes no request.
 //! 2. Otherwise the agent resolves the reference once, and uses only digests from then on.
 //! 3. It verifies the signature, if one is required.
-//! 4. If the device already has the image, that image only gets the tag.
+//! 4. If the device already has the image, that image only gets the tag. A forgery is removed.
 //! 5. Else the engine pulls the digest, or the agent stages the layers and the engine loads them.
 //! 6. The agent records the image's origin, and deletes what it has staged.
 //!
@@ -182,7 +182,11 @@ impl Attempt<'_> {
         let staged = staging.signer(&image.manifest.descriptor.digest);
         let signer = trust::verify(context, repository, name, image, staged.as_ref())?;
         let config = &image.config_digest;
-        let pulled = match origins::with_config(context, engine, config)? {
+        let present = match origins::with_config(context, engine, config)? {
+            Some(id) if trust::remove_forgery(context, engine, name, &id)? => None,
+            present => present,
+        };
+        let pulled = match present {
             Some(id) if self.puller.is_intact(name, &id)? => self.tag(id)?,
             suspect => {
                 let signer = signer.as_ref();

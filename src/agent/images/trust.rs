@@ -1,6 +1,10 @@
 //! Enforces the trust policy. A pull verifies the signature and records the signer with the image's
 //! ID. Every container is then created from an ID with such a record, so that neither a boot nor a
 //! restart needs the registry, and no tag on the device decides what runs.
+//!
+//! On Podman, an ID proves only the configuration, so each create also checks that the image is not
+//! [forged](Engine::is_forged). That result is never recorded, because a forgery can take the ID
+//! whenever the real image is absent.
 
 use std::fs::File;
 use std::io::Read;
@@ -8,10 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::origins;
-use crate::agent::AgentContext;
+use crate::agent::{AgentContext, inventory};
 use crate::config::Config;
 use crate::domain::ids::{ImageId, WorkloadKey};
 use crate::domain::protocol::{CreateRequest, NewContainer};
+use crate::domain::runtime::inventory::users_of_image;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::{repository_of, with_digest};
 use crate::domain::spec::trust::{PublicKey, Signer, TrustPolicy, TrustRule};
@@ -20,6 +25,7 @@ use crate::engine::Engine;
 use crate::limits;
 use crate::registry::signature::{self, Verdict};
 use crate::registry::{Repository, ResolvedImage};
+use crate::store::Requester;
 
 /// Reads the keys of `images.trust`. Returns the policy, and an error for each key that it lacks.
 /// Such a key verifies nothing, but does not keep the deployed workloads from starting.
@@ -127,13 +133,44 @@ fn is_trusted(context: &AgentContext, image: &str, id: &str) -> bool {
     context.origins.table().is_trusted(id, &rule)
 }
 
+/// Returns true if the policy restricts `image`, and the image `id` is forged.
+fn is_forged(context: &AgentContext, engine: &Engine, image: &str, id: &str) -> EngineResult<bool> {
+    Ok(rule_for(context, image) != TrustRule::Allow && engine.is_forged(id)?)
+}
+
+/// Removes the image `id` if it is a forgery of `image`, which could not be stored next to it.
+/// Returns true if it did.
+///
+/// # Errors
+/// `NotTrusted` if a container uses the forgery.
+pub fn remove_forgery(
+    context: &AgentContext,
+    engine: &Engine,
+    image: &str,
+    id: &str,
+) -> EngineResult<bool> {
+    if !is_forged(context, engine, image, id)? {
+        return Ok(false);
+    }
+    if let Some(user) = users_of_image(id, &engine.resource_users()?).first() {
+        let advice = format!("remove {user}, which uses a forged image with the same ID ({id})");
+        return Err(not_trusted(image, advice));
+    }
+    log::warn!("removing a forgery of {image}: the layers of {id} do not match that ID");
+    for forgery in engine.images()?.iter().filter(|stored| stored.id == id) {
+        inventory::remove(context, forgery, Requester::Agent)?;
+    }
+    Ok(true)
+}
+
 /// Returns the ID of `image` if it is on the device and a new revision may run it.
 pub fn trusted_id(
     context: &AgentContext,
     engine: &Engine,
     image: &str,
 ) -> EngineResult<Option<String>> {
-    Ok(origins::image_id(context, engine, image)?.filter(|id| is_trusted(context, image, id)))
+    let Some(id) = origins::image_id(context, engine, image)? else { return Ok(None) };
+    Ok((is_trusted(context, image, &id) && !is_forged(context, engine, image, &id)?).then_some(id))
 }
 
 /// Returns the ID of the image `reference`, from which a new revision of `spec` is created.
@@ -147,22 +184,30 @@ pub fn find_image(
     reference: &str,
 ) -> EngineResult<String> {
     let missing = || not_found(spec, "the image is not present on this device");
-    require_trusted(
-        context,
-        spec,
-        origins::image_id(context, engine, reference)?.ok_or_else(missing)?,
-    )
+    let id = origins::image_id(context, engine, reference)?.ok_or_else(missing)?;
+    if is_forged(context, engine, &spec.image, &id)? {
+        let advice = format!(
+            "allow a pull, or load it again after removing the forgery with `podman rmi {id}`"
+        );
+        return Err(refuse(spec, "the image on this device is forged", &advice));
+    }
+    require_trusted(context, spec, id)
 }
 
 fn require_trusted(context: &AgentContext, spec: &Spec, id: String) -> EngineResult<String> {
     if is_trusted(context, &spec.image, &id) {
         return Ok(id);
     }
-    if spec.pull != PullPolicy::Never {
-        return Err(not_found(spec, "the image on this device is not verified"));
-    }
     let advice = "load it with `bargee image load --trust`, or sign it and allow a pull";
-    Err(EngineError { call: "find image", ..not_trusted(&spec.image, advice.to_owned()) })
+    Err(refuse(spec, "the image on this device is not verified", advice))
+}
+
+/// Returns the error for an image that may not run. It causes a pull, if `spec` allows one.
+fn refuse(spec: &Spec, problem: &str, advice: &str) -> EngineError {
+    if spec.pull != PullPolicy::Never {
+        return not_found(spec, problem);
+    }
+    EngineError { call: "find image", ..not_trusted(&spec.image, advice.to_owned()) }
 }
 
 fn not_found(spec: &Spec, text: &str) -> EngineError {
@@ -183,8 +228,11 @@ pub fn choose_image(
     if is_plain && request.digest.is_none() {
         return Ok(());
     }
+    let is_present = |id: &str| -> EngineResult<bool> {
+        Ok(engine.has_image(id)? && !is_forged(context, engine, &spec.image, id)?)
+    };
     let id = match &new.image_id {
-        Some(id) if engine.has_image(id.as_str())? => match request.is_deployed {
+        Some(id) if is_present(id.as_str())? => match request.is_deployed {
             true => id.to_string(),
             false => require_trusted(context, spec, id.to_string())?,
         },

@@ -1,7 +1,8 @@
 //! The record of where the images on the device came from, and of why they are trusted.
 //!
 //! Engines keep no registry digest for a loaded image, or a wrong one. An image ID is a digest of
-//! the image's content, so a record is true on every engine that has an image with that ID.
+//! the image's configuration or manifest, so a record is true on every engine that has an image
+//! with that ID, provided that its layers match. Podman does not check that, so the agent does.
 
 use std::collections::BTreeSet;
 

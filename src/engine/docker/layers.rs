@@ -31,6 +31,8 @@ const BLOBS: &str = "blobs/sha256/";
 struct Image {
     #[serde(rename = "RootFS", default)]
     root_fs: RootFs,
+    #[serde(rename = "GraphDriver", default)]
+    graph_driver: Value,
 }
 
 #[derive(Deserialize, Default)]
@@ -40,11 +42,36 @@ struct RootFs {
 }
 
 impl Docker {
-    pub(in crate::engine) fn image_layers(&self, id: &str) -> EngineResult<Option<Vec<Digest>>> {
+    fn inspect_layers(&self, id: &str) -> EngineResult<Option<Image>> {
         let target = format!("/images/{}/json", url::escape(id));
         let request = ApiRequest::get("inspect image", id, target);
-        let image: Option<Image> = self.transport.call(&request)?.json_if_found(&request)?;
-        Ok(image.map(|image| image.root_fs.layers.unwrap_or_default()))
+        self.transport.call(&request)?.json_if_found(&request)
+    }
+
+    pub(in crate::engine) fn image_layers(&self, id: &str) -> EngineResult<Option<Vec<Digest>>> {
+        Ok(self.inspect_layers(id)?.map(|image| image.root_fs.layers.unwrap_or_default()))
+    }
+
+    /// Compares the diff IDs in a Podman image's configuration with those of its real layers.
+    pub(in crate::engine) fn is_forged(&self, id: &str) -> EngineResult<bool> {
+        if !self.is_podman() {
+            return Ok(false);
+        }
+        let Some(image) = self.inspect_layers(id)? else { return Ok(false) };
+        let diff_ids = image.root_fs.layers.unwrap_or_default();
+        let claimed = || diff_ids.iter().map(|diff_id| diff_id.hex().to_owned());
+        // Podman derives a layer's ID from its parent's ID and its content, and the overlay driver
+        // names a directory after it.
+        let top_layer = claimed()
+            .reduce(|parent, hex| Digest::of(format!("{parent}+{hex}").as_bytes()).hex().into());
+        let directory = image.graph_driver["Data"]["UpperDir"].as_str().unwrap_or_default();
+        if top_layer.is_some_and(|layer| directory.ends_with(&format!("/{layer}/diff"))) {
+            return Ok(false);
+        }
+        // Other drivers do not report the ID, and a partial pull derives it differently. An export
+        // names each layer after its content.
+        let exported = self.exported_layers(id, &Cancel::default())?;
+        Ok(!exported.into_iter().map(|(path, _)| path).eq(claimed().map(|hex| hex + ".tar")))
     }
 
     /// Returns true if Docker keeps its images in containerd's image store.
@@ -143,6 +170,18 @@ impl Docker {
     /// Returns the blob of each layer of an image in the containerd image store, if it is there.
     /// Only an export names the blobs. That reads the whole image, but writes nothing.
     fn stored_blobs(&self, id: &str, cancel: &Cancel) -> EngineResult<Vec<Option<Blob>>> {
+        let blob = |(path, size): (String, Option<u64>)| {
+            Some(Blob { digest: format!("sha256:{}", path.strip_prefix(BLOBS)?), size: size? })
+        };
+        Ok(self.exported_layers(id, cancel)?.into_iter().map(blob).collect())
+    }
+
+    /// Returns the path of each layer in an export of an image, and its size if the export has it.
+    fn exported_layers(
+        &self,
+        id: &str,
+        cancel: &Cancel,
+    ) -> EngineResult<Vec<(String, Option<u64>)>> {
         let (mut sizes, mut manifests) = (BTreeMap::new(), Vec::<ArchiveManifest>::new());
         self.save(id, cancel, |path, size, content| {
             if path == "manifest.json" {
@@ -155,11 +194,8 @@ impl Docker {
             sizes.insert(path, size);
             Ok(true)
         })?;
-        let blob = |path: &String| {
-            let digest = format!("sha256:{}", path.strip_prefix(BLOBS)?);
-            Some(Blob { digest, size: *sizes.get(path)? })
-        };
-        Ok(manifests.iter().take(1).flat_map(|image| &image.layers).map(blob).collect())
+        let paths = manifests.iter().take(1).flat_map(|image| &image.layers);
+        Ok(paths.map(|path| (path.clone(), sizes.get(path).copied())).collect())
     }
 
     /// Exports an image, and calls `visit` with the path, size and content of each file in the

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bargee::api::wire::{Reason, Workload};
 use bargee::domain::spec::trust::PublicKey;
 use bargee::domain::spec::{Digest, Registry};
+use bargee::engine::{Engine, Timeouts};
 use bargee::os::cancel::Cancel;
 use bargee::registry::Repository;
 use bargee::registry::signature::{Verdict, verify};
@@ -18,8 +19,8 @@ use tempfile::TempDir;
 
 use crate::support::agent::{Agent, write_file};
 use crate::support::docker_registry::{DockerRegistry, OCI_INDEX};
-use crate::support::engine::{IMAGE, shared};
-use crate::support::images::{TestImage, architecture, descriptor};
+use crate::support::engine::{IMAGE, Kind, shared};
+use crate::support::images::{TestImage, TestLayer, architecture, descriptor};
 use crate::support::manifest::Manifest;
 use crate::support::model_registry::{OCI_MANIFEST, sha256};
 use crate::support::proxy::Proxy;
@@ -119,6 +120,15 @@ impl Shop {
         image.label("test", &self.directory.path().display().to_string())
     }
 
+    /// Returns an image with the configuration of `build("signed")`, but another `/version`.
+    fn forge(&self) -> TestImage {
+        let mut image = self.build("forged");
+        let layer = Arc::into_inner(image.layers.pop().unwrap()).unwrap();
+        let diff_id = self.build("signed").diff_ids().pop().unwrap();
+        image.layers.push(Arc::new(TestLayer { diff_id, ..layer }));
+        image
+    }
+
     fn push(&self, tag: &str, version: &str) -> String {
         self.registry.push_image("shop/web", tag, &self.build(version))
     }
@@ -166,6 +176,26 @@ impl Shop {
         }
         agent.ok(&[&["image", "load", file.to_str().unwrap()], options].concat());
     }
+}
+
+/// Returns an archive that is both an OCI image layout and in the format of `docker save`.
+fn archive_of(image: &TestImage, name: &str) -> Vec<u8> {
+    let path = |blob: &[u8]| format!("blobs/sha256/{}", Digest::of(blob).hex());
+    let mut entry = descriptor(OCI_MANIFEST, &image.manifest());
+    entry["annotations"]["org.opencontainers.image.ref.name"] = name.into();
+    let layers: Vec<_> = image.layers.iter().map(|layer| path(&layer.blob)).collect();
+    let saved = json!([{"Config": path(&image.config()), "RepoTags": [name], "Layers": layers}]);
+    let metadata = [
+        ("oci-layout", json!({"imageLayoutVersion": "1.0.0"})),
+        ("index.json", json!({"schemaVersion": 2, "manifests": [entry]})),
+        ("manifest.json", saved),
+    ];
+    let metadata = metadata.map(|(name, json)| (name.to_owned(), json.to_string().into_bytes()));
+    let blobs = image.layers.iter().map(|layer| layer.blob.clone());
+    let blobs = blobs.chain([image.config(), image.manifest()]).map(|blob| (path(&blob), blob));
+    let files: Vec<_> = blobs.chain(metadata).collect();
+    let files: Vec<_> = files.iter().map(|(name, bytes)| (&**name, &**bytes)).collect();
+    TestImage::default().layer(&files).layers[0].tar.clone()
 }
 
 fn deploy(agent: &Agent, manifest: Manifest) -> Workload {
@@ -296,6 +326,60 @@ fn image_is_not_trusted_for_being_on_the_device() {
     agent.restart();
     assert_eq!(deploy(&agent, offline).image_id, loaded);
     agent.ok(&["run", "--rm", &shop.image(":1"), "/busybox", "true"]);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn loaded_forgery_does_not_stand_in_for_the_signed_image() {
+    for downloader in ["engine", "agent"] {
+        // An engine would use the real layer if another test had left it.
+        let mut shop = Shop::start();
+        shop.base = shop.base.layer(&[("unique", shop.relay.host.as_bytes())]);
+        let mut agent = shop.agent(downloader);
+        let kind = serde_json::from_value(shared().kind().name().into()).unwrap();
+        let engine =
+            Engine::new(kind, &shared().socket(), shop.directory.path(), Timeouts::default());
+        let engine = engine.unwrap();
+        let forgery = archive_of(&shop.forge(), &shop.image(":1"));
+        let load = || {
+            let loaded = engine.load_images(&mut forgery.as_slice());
+            assert!(loaded.is_ok() || shared().kind() != Kind::Podman, "{loaded:?}");
+        };
+        load();
+        shop.sign(&shop.push("1", "signed"));
+        let old = deploy(&agent, shop.web(":1"));
+        assert_eq!(running_version(&agent), "signed");
+
+        // The record of the verification outlives an image that another tool removes.
+        agent.kill9();
+        agent.remove(&old.container_id);
+        let image = engine.images().unwrap().into_iter().find(|image| image.id == old.image_id);
+        engine.remove_image(&image.unwrap()).unwrap();
+        load();
+        agent.start();
+        agent.until("web", "recreated", |web| web.pid != 0 && web.container_id != old.container_id);
+        assert_eq!(running_version(&agent), "signed");
+    }
+}
+
+#[test]
+#[ignore = "test.sh --full podman"]
+fn pulled_forgery_blocks_the_signed_image_while_a_container_uses_it() {
+    let shop = Shop::start();
+    let mut agent = Agent::new(shared(), &shared().url());
+    agent.set_env("BARGEE_IMAGES_TRUST", shop.policy().replace("reject", "allow"));
+    agent.start();
+    shop.registry.push_image("tool", "1", &shop.forge());
+    let old = deploy(&agent, shop.web(":1").with("image", format!("{}/tool:1", shop.relay.host)));
+    assert_eq!(running_version(&agent), "forged");
+
+    shop.sign(&shop.push("1", "signed"));
+    agent.deploy(&[shop.web(":1")]);
+    expect_refused(&agent, &old);
+
+    agent.ok(&["rm", "web"]);
+    assert_eq!(deploy(&agent, shop.web(":1")).image_id, old.image_id);
+    assert_eq!(running_version(&agent), "signed");
 }
 
 #[test]
