@@ -4190,7 +4190,8 @@ components:
         reason:
           description: >-
             Why the rollout was paused or rolled back, or cannot advance. Otherwise
-            `NotScheduled`, in any phase, if no node fits the workload or one of its replicas.
+            `NotScheduled`, in any phase, if no node fits the workload or one of its replicas, or
+            else `PollingPaused` or `OlderImageRefused` if the workload does not follow its tag.
           allOf:
             - $ref: "#/components/schemas/RolloutReason"
         stableGeneration:
@@ -4885,9 +4886,9 @@ components:
         fields:
           description: >-
             The manifest fields that differ from the previous entry in the history. The
-            path `imageId` stands for a new image under the same tag, `imageDigest` for the same
-            in a cluster, and `rebuild` for a generation that changes nothing else. Omitted
-            for read-only tokens.
+            path `imageDigest` stands for a new image under the same tag, `imageId` for one
+            without a known digest, and `rebuild` for a generation that changes nothing else.
+            Omitted for read-only tokens.
           type: array
           items:
             $ref: "#/components/schemas/FieldChange"
@@ -4898,6 +4899,11 @@ components:
           minimum: 0
         image:
           description: The image reference in the manifest.
+          type: string
+        imageDigest:
+          description: >-
+            The digest that the image's tag was resolved to by a poll, a rollback or a
+            coordinator.
           type: string
         manifest:
           description: >-
@@ -5730,6 +5736,7 @@ components:
         - `EngineReplaced`: The engine was replaced and does not have the workload's container.
         - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
         - `WaitingForUpdateWindow`: An update is postponed until `update.window` opens, or until the clock is set.
+        - `WaitingForOtherUpdate`: The update of a dependency, or of the holder of a host port, waits for its window.
         - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be downloaded or mounted.
         - `WaitingForCluster`: The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still assigned.
         - `ImagePullQueued`: The pull waits for other pulls to finish.
@@ -5783,6 +5790,7 @@ components:
         - EngineReplaced
         - WaitingForCatalogItem
         - WaitingForUpdateWindow
+        - WaitingForOtherUpdate
         - CatalogItemFailed
         - WaitingForCluster
         - ImagePullQueued
@@ -5996,8 +6004,8 @@ components:
         - Failed
     RolloutReason:
       description: >-
-        Why a cluster workload's rollout is paused, rolled back or stuck, or why a
-        replica is missing.
+        Why a cluster workload's rollout is paused, rolled back or stuck, why a replica
+        is missing, or why the workload does not follow its tag.
       type: string
       enum:
         - PausedByOperator
@@ -6008,6 +6016,8 @@ components:
         - WaitingForNodes
         - WaitingForStart
         - NotScheduled
+        - PollingPaused
+        - OlderImageRefused
     RuntimeState:
       description: The state of a workload's container, reported as `runtimeState`.
       type: string
