@@ -24,9 +24,12 @@ fn assert_rolled_out(coordinator: &Agent, node: &Agent, digest: &str, version: &
         let is_complete = rollout.phase == ClusterRolloutPhase::Complete && rollout.ready == 1;
         (is_complete && rollout.image_digest == digest).then_some(())
     });
-    let running = node.containers().into_iter().filter(|container| container.is_running());
-    let labels = running.map(|container| container.inspect["Config"]["Labels"]["version"].clone());
-    assert_eq!(labels.collect::<Vec<_>>(), [version]);
+    // The node removes the previous container only after it has reported the update as verified.
+    let [container] = until("the previous container to be removed", || {
+        <[_; 1]>::try_from(node.containers()).ok()
+    });
+    assert!(container.is_running());
+    assert_eq!(container.inspect["Config"]["Labels"]["version"], version);
 }
 
 #[test]
