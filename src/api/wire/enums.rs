@@ -241,6 +241,14 @@ api_enum! {
 }
 
 api_enum! {
+    /// Why a node that a workload's placement asks for does not get the latest generation.
+    MissingReason {
+        Down, NeedsConfirm, PendingApproval, Cordoned, DoesNotFit, Pinned, Unhealthy,
+        MissingSecret, MissingNodeValue,
+    }
+}
+
+api_enum! {
     /// The state of the latest download of a model or a knowledge base.
     ItemState { Pending, Pulling, Ready, Failed, }
 }

@@ -47,8 +47,8 @@ pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,
     ControllerState, DependencyCondition, DeployReason, DeployStatus, DesiredState, DrainPhase,
-    Health, ItemState, JoinTokenState, NodeState, PollProblem, ProblemType, Reason, RolloutPhase,
-    RolloutReason, State, Substate, TaskState, TransitionReason,
+    Health, ItemState, JoinTokenState, MissingReason, NodeState, PollProblem, ProblemType, Reason,
+    RolloutPhase, RolloutReason, State, Substate, TaskState, TransitionReason,
 };
 pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
@@ -59,7 +59,7 @@ pub use journal::JournalEntry;
 pub use membership::{ClusterCa, ClusterPatch, CreatedJoinToken, JoinTokenBody, JoinTokenInfo};
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
-pub use rollout::{ClusterRollout, RolloutFailure};
+pub use rollout::{ClusterRelease, ClusterRollout, MissingNode, RolloutFailure};
 pub use setup::{InitBody, JoinBody, JoinErrorReason, JoinFailure, SetupResult};
 pub use summary::{Severity, StatusSummary, plain_state};
 pub use system::{

@@ -3,11 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
-use super::enums::{ClusterRolloutPhase, RolloutReason};
+use super::enums::{ClusterRolloutPhase, MissingReason, RolloutReason};
 use super::workload::Workload;
 
 /// The progress of a cluster workload's latest generation across its nodes. Each node counts in
-/// exactly one of `updated`, `updating`, `failed`, `waiting` and `unreachable`.
+/// exactly one of `updated`, `updating`, `failed`, `waiting`, `unreachable`, `skipped` and
+/// `unscheduled`.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -16,6 +17,9 @@ pub struct ClusterRollout {
     pub key: String,
     /// The workload's unique ID.
     pub uid: String,
+    /// The workloads that share this rollout, including this one. Omitted if there are no others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub release: Vec<String>,
     /// The workload's latest generation.
     pub generation: u64,
     /// The last generation whose rollout completed. Omitted if there is none.
@@ -29,8 +33,8 @@ pub struct ClusterRollout {
     /// rollback`.
     pub phase: ClusterRolloutPhase,
     /// Why the rollout was paused or rolled back, or cannot advance. Otherwise `NotScheduled`, in
-    /// any phase, if no node fits the workload or one of its replicas, or else `PollingPaused` or
-    /// `OlderImageRefused` if the workload does not follow its tag.
+    /// any phase, if an instance that the placement asks for cannot be placed, or else
+    /// `PollingPaused` or `OlderImageRefused` if the workload does not follow its tag.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<RolloutReason>,
     /// Human-readable description of the phase and the reason.
@@ -45,9 +49,9 @@ pub struct ClusterRollout {
     /// nodes resolve the image themselves.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_digest: String,
-    /// How long a batch may take before the rollout fails, in milliseconds.
+    /// How long a batch may take before the rollout fails, in milliseconds. Includes the soak.
     pub progress_deadline_ms: u64,
-    /// Number of nodes that have an instance of the workload.
+    /// Number of nodes that the placement asks for: all that it matches, or `replicas`.
     pub total: usize,
     /// Number of nodes that have completed the update to `generation`.
     pub updated: usize,
@@ -59,6 +63,10 @@ pub struct ClusterRollout {
     pub waiting: usize,
     /// Number of nodes that cannot be updated now, for example because they are down.
     pub unreachable: usize,
+    /// Number of nodes that are up but left out, for example because they are pinned.
+    pub skipped: usize,
+    /// Number of nodes that cannot take an instance, plus replicas that have no node.
+    pub unscheduled: usize,
     /// Number of nodes whose instance has `generation` and is running and healthy, has succeeded or
     /// is stopped. A node is ready before it has completed the update.
     pub ready: usize,
@@ -68,6 +76,9 @@ pub struct ClusterRollout {
     /// The names of the first few unreachable nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreachable_nodes: Vec<String>,
+    /// The first few of the `unreachable`, `skipped` and `unscheduled` nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingNode>,
     /// The instances that are furthest from being ready, without their manifests. Only set if the
     /// request has `instances=N`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -90,4 +101,29 @@ pub struct RolloutFailure {
     pub node: String,
     /// Why the update failed on the node.
     pub message: String,
+}
+
+/// A node that a workload's placement asks for, and that does not get the latest generation now.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct MissingNode {
+    /// The node's name.
+    pub node: String,
+    /// Why the node does not get the generation.
+    pub reason: MissingReason,
+    /// Human-readable description, such as `n2 lacks memory`.
+    pub message: String,
+}
+
+/// The rollouts of several workloads of one application.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ClusterRelease {
+    /// The sum of `workloads`, in which each node counts once: as updated if all of its workloads
+    /// are. Its `key` is the application, and it has no UID, generations or digest.
+    pub summary: ClusterRollout,
+    /// The rollout of each workload, sorted by name.
+    pub workloads: Vec<ClusterRollout>,
 }

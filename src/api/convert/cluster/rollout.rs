@@ -82,6 +82,7 @@ pub fn rollout_with_instances(
         failures: failures.collect(),
         unreachable_nodes: unreachable.map(|one| one.node.to_string()).collect(),
         instances: instances.collect(),
+        ..Default::default()
     })
 }
 
