@@ -12,8 +12,9 @@ use crate::domain::cluster::desired::{
     ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, WorkloadDocument, check_heartbeat,
     check_label,
 };
+use crate::domain::cluster::node_env;
 use crate::domain::ids::NodeName;
-use crate::domain::spec::{CaCertificate, Login, Password, Registry};
+use crate::domain::spec::{CaCertificate, Login, Password, Registry, WorkloadManifest};
 use crate::domain::time::Millis;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
@@ -45,8 +46,35 @@ fn node_spec(field: &Field) -> Option<NodeSettings> {
         bypass: members.or("bypass", false, enums::flag),
         test: members.or("test", false, enums::flag),
         heartbeat: members.optional("heartbeat", heartbeat),
+        env: members.or_default("env", node_values),
         ..NodeSettings::default()
     })
+}
+
+fn node_values(field: &Field) -> Option<BTreeMap<String, String>> {
+    let entries = field.mapping("a mapping such as {STORE_ID: 17}")?.all().map(|(key, value)| {
+        value.parse("a string, number or boolean", |text| {
+            node_env::check(key, text)?;
+            Ok((key.to_owned(), text.to_owned()))
+        })
+    });
+    entries.collect::<Vec<_>>().into_iter().collect()
+}
+
+/// Replaces each `{nodeEnv: KEY}` in a manifest with the node's value. Fails if `values` lacks one.
+pub fn with_node_env(
+    mut manifest: WorkloadManifest,
+    values: &BTreeMap<String, String>,
+) -> Result<WorkloadManifest, String> {
+    if manifest.spec.node_env.is_empty() {
+        return Ok(manifest);
+    }
+    for (name, key) in std::mem::take(&mut manifest.spec.node_env) {
+        let value = values.get(&key).ok_or_else(|| format!("the node has no value for {key}"))?;
+        manifest.spec.env.insert(name, value.clone());
+    }
+    manifest.json = render::manifest(&manifest.key, &manifest.labels, &manifest.spec).into();
+    Ok(manifest)
 }
 
 fn heartbeat(field: &Field) -> Option<Millis> {
@@ -92,10 +120,11 @@ pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> C
 /// [`parse_for_cluster`]: super::parse_for_cluster
 pub fn export(documents: &ClusterDocuments) -> String {
     let nodes = documents.nodes.iter().map(|(name, settings)| {
-        let NodeSettings { labels, pool, bypass, test, heartbeat, .. } = settings;
+        let NodeSettings { labels, pool, bypass, test, heartbeat, env, .. } = settings;
         let metadata = Object::default().with("name", name).with("labels", labels);
         let spec = Object::default().with("pool", pool).with("bypass", bypass).with("test", test);
         let spec = spec.with("heartbeat", heartbeat.map(Millis::to_compact_string));
+        let spec = spec.with("env", env);
         render::document("Node", metadata, spec)
     });
     let registries = documents.registries.iter().map(|registry| {

@@ -31,7 +31,7 @@ mod translate;
 mod validate_set;
 mod workload;
 
-pub use cluster::export;
+pub use cluster::{export, with_node_env};
 use validate_set::ParseContext;
 use workload::decode::{self, Document};
 

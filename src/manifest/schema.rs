@@ -75,6 +75,9 @@ pub const CLUSTER_SPEC: Schema = Schema {
     ],
 };
 
+/// The keys of a `spec.env` value that differs per cluster node.
+pub const NODE_ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["nodeEnv"] };
+
 /// The keys of a `spec.env` value that is given as a mapping.
 pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"] };
 
@@ -218,7 +221,8 @@ pub const ROLLOUT: Schema =
 pub const NODE_METADATA: Schema = Schema { path: "metadata", keys: &["name", "labels"] };
 
 /// The keys allowed under `spec` in a `Node` manifest.
-pub const NODE: Schema = Schema { path: "spec", keys: &["pool", "bypass", "test", "heartbeat"] };
+pub const NODE: Schema =
+    Schema { path: "spec", keys: &["pool", "bypass", "test", "heartbeat", "env"] };
 
 /// The keys allowed under `metadata` in a `Registry` manifest.
 pub const REGISTRY_METADATA: Schema = Schema { path: "metadata", keys: &["name"] };

@@ -105,7 +105,9 @@ impl AssignmentCopy {
                 self.decoded.tombstones.remove(&id);
                 match decode(key, value) {
                     Some(Instance::Assignment(assignment)) => {
-                        let manifest = manifest::parse_stored(&assignment.manifest).map(Arc::new);
+                        let manifest = manifest::parse_stored(&assignment.manifest)
+                            .and_then(|it| manifest::with_node_env(it, &assignment.node_env))
+                            .map(Arc::new);
                         let stored = Arc::unwrap_or_clone(assignment);
                         let parsed = ParsedAssignment { stored, manifest };
                         self.decoded.assignments.insert(id, parsed);

@@ -128,6 +128,9 @@ pub struct Assignment {
     /// The [`placement_digest`] of the workload's placement when the leader last found that it
     /// includes the node. Nodes ignore this field.
     pub placement: Option<String>,
+    /// The node's values that the manifest refers to as `{nodeEnv: KEY}`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_env: BTreeMap<String, String>,
     /// The registry of the manifest's image, if the cluster defines one.
     pub registry: Option<ClusterRegistry>,
     /// The operator's start, stop, restart and rebuild requests for the instance.

@@ -20,7 +20,7 @@ pub struct ClusterDocuments {
     pub workloads: Vec<WorkloadDocument>,
     /// The image registries.
     pub registries: Vec<ClusterRegistry>,
-    /// The nodes. A manifest sets only their `labels`, `pool`, `bypass`, `test` and `heartbeat`.
+    /// The nodes. A manifest sets only the settings that `kind: Node` has.
     pub nodes: Vec<(NodeName, NodeSettings)>,
 }
 
@@ -353,6 +353,9 @@ pub struct FileLogin {
 pub struct NodeSettings {
     /// The labels that selectors match.
     pub labels: BTreeMap<String, String>,
+    /// The values that manifests refer to as `{nodeEnv: KEY}`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, String>,
     /// The pool that the node is in, if any.
     pub pool: Option<DnsLabel>,
     /// If true, the node is cordoned: it gets no new instances and keeps those it has.

@@ -12,6 +12,7 @@ pub mod image;
 pub mod keys;
 pub mod membership;
 pub(super) mod met_conditions;
+pub mod node_env;
 pub mod revision;
 pub mod timing;
 pub mod transaction;

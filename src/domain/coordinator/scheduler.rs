@@ -19,6 +19,8 @@ pub enum Mismatch {
     Selector,
     /// The node waits for `bargee node approve`.
     PendingApproval,
+    /// The node lacks a value that the manifest refers to as `{nodeEnv: KEY}`.
+    NodeEnv,
     /// The node's architecture is not that of `spec.platform`.
     Architecture,
     /// The node's engine does not support a field of the manifest.
@@ -44,6 +46,7 @@ impl Mismatch {
         let (singular, plural, object) = match self {
             Self::Selector => ("does not match", "do not match", "the selector"),
             Self::PendingApproval => ("is", "are", "waiting for `bargee node approve`"),
+            Self::NodeEnv => ("lacks", "lack", "a value; set it with `bargee node env`"),
             Self::Architecture => ("has", "have", "another architecture"),
             Self::Engine => ("has", "have", "an engine that does not support the manifest"),
             Self::HostPort => ("has", "have", "a host port in use"),
@@ -170,6 +173,7 @@ impl<'a> NodeLoad<'a> {
         let (node, manifest) = (self.node, &*workload.manifest);
         require(selects(workload, self.name, node), Mismatch::Selector)?;
         require(!node.is_pending(), Mismatch::PendingApproval)?;
+        require(node.missing_env(manifest).is_empty(), Mismatch::NodeEnv)?;
         // After the store has lost data, a node may already run the workload without an assignment.
         // Assigning it there takes no new resources, so skip the filters.
         if node.has_confirmed_claim(&manifest.key) {

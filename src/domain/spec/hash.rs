@@ -31,7 +31,7 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     let Spec {
         image, platform, entrypoint, command, working_dir, user, tty, stdin, runtime, env,
         env_files, dotenv_files, ports, expose, mounts, configs, catalog, network, health_check,
-        security_context, log,
+        security_context, log, node_env,
         // These only affect what the agent does.
         registry: _, pull: _, restart: _, rerun: _, update: _, stop: _, depends_on: _,
         schedule: _,
@@ -94,6 +94,9 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     }
     for EnvFile { secret_digest, path: _ } in dotenv_files {
         hasher.field("dotenvFile", &[secret_digest.as_deref().unwrap_or_default()]);
+    }
+    for (name, key) in node_env {
+        hasher.field("nodeEnv", &[name, key]);
     }
     // The hash leaves out which models and knowledge bases are mounted, because they can change in
     // a running container.

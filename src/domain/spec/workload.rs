@@ -145,6 +145,9 @@ pub struct Spec {
     /// Host files with `NAME=value` lines, which are read when a container is created. A later file
     /// overrides an earlier one, and `env` and `env_files` override them all.
     pub dotenv_files: Vec<EnvFile>,
+    /// Environment variables whose values differ per cluster node, each with its key in the node's
+    /// settings. A node moves them to `env` when it receives the manifest.
+    pub node_env: BTreeMap<String, String>,
     /// The container ports to publish on the host.
     pub ports: Vec<Port>,
     /// The container ports that are declared to the engine without being published.
@@ -489,6 +492,7 @@ impl Spec {
             env: StringMap::new(),
             env_files: BTreeMap::new(),
             dotenv_files: Vec::new(),
+            node_env: BTreeMap::new(),
             ports: Vec::new(),
             expose: BTreeSet::new(),
             mounts: Vec::new(),

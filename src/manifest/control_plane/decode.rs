@@ -209,6 +209,7 @@ fn host_port(field: &Field) -> Option<HostPort> {
 /// `ControlPlane` field sets, so that the manifest can later be rebuilt from the variables.
 fn read_env(field: &Field, spec: &mut Spec) -> Option<()> {
     let (values, files) = env::env(field)?;
+    env::node_env(field, false)?;
     for (name, value) in field.mapping("a mapping")?.all() {
         if let Some(owner) = fields::field_of_variable(name) {
             value.report(format_args!("this variable is set by {owner}; remove it from spec.env"));

@@ -174,7 +174,7 @@ fn check_new_manifest(root: &Field, labels: &StringMap, spec: &Spec) -> Option<(
     // of an environment variable.
     let label = labels.keys().find(|name| name.contains('='));
     let label = label.map(|name| format!("the label name {} must not contain '='", quoted(name)));
-    let mut variables = spec.env.keys().chain(spec.env_files.keys());
+    let mut variables = spec.env.keys().chain(spec.env_files.keys()).chain(spec.node_env.keys());
     let variable = variables.find(|name| name.starts_with(' '));
     let variable = variable
         .map(|name| format!("the variable name {} must not begin with a space", quoted(name)));
@@ -232,6 +232,9 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         env_files,
         dotenv_files: members.or_default("envFile", env::dotenv_files),
         pull,
+        node_env: members.or_default("env", |field| {
+            env::node_env(field, context.is_cluster || context.is_stored)
+        }),
         platform: members.optional("platform", strings::platform),
         entrypoint: members.optional("entrypoint", strings::entrypoint),
         command: members.optional("command", strings::arguments),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::domain::cluster::node_env::check_key;
 use crate::domain::spec::EnvFile;
 use crate::limits::MAX_ENV_FILES;
 use crate::manifest::strings::name_error;
@@ -33,6 +34,9 @@ pub fn env(field: &Field) -> Option<Env> {
             value.report(error);
             all_valid = false;
         }
+        if is_node_value(&value) {
+            continue;
+        }
         if value.is_mapping()
             && let Some(file) = file(&value)
         {
@@ -54,6 +58,27 @@ pub fn file(value: &Field) -> Option<EnvFile> {
     let members = value.members(&schema::ENV_VALUE)?;
     let path = members.required("file", strings::absolute)?;
     Some(EnvFile { path, secret_digest: None })
+}
+
+fn is_node_value(value: &Field) -> bool {
+    value.is_mapping() && value.mapping("a mapping").is_some_and(|it| it.get("nodeEnv").is_some())
+}
+
+/// Parses the values in `spec.env` of the form `{nodeEnv: KEY}`, which [`env`] skips. They are
+/// errors unless `is_allowed`.
+pub fn node_env(field: &Field, is_allowed: bool) -> Option<BTreeMap<String, String>> {
+    let members = Some(field).filter(|it| it.is_mapping())?.mapping("a mapping")?;
+    let key = |value: &Field| {
+        if !is_allowed {
+            return value.reject("nodeEnv only applies to a cluster; deploy with --cluster");
+        }
+        value.members(&schema::NODE_ENV_VALUE)?.required("nodeEnv", |key| {
+            key.parse("a key such as STORE_ID", |text| check_key(text).map(|()| text.to_owned()))
+        })
+    };
+    let references = members.all().filter(|(_, value)| is_node_value(value));
+    let keys = references.map(|(name, value)| Some((name.to_owned(), key(&value)?)));
+    keys.collect::<Vec<_>>().into_iter().collect()
 }
 
 /// Parses `spec.envFile`: the path of a host file with `NAME=value` lines, or a list of such paths.

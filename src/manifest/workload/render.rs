@@ -95,7 +95,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
         runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
         restart, rerun, update, stop, health_check, resources, security_context,
-        depends_on, schedule, log, compose,
+        depends_on, schedule, log, compose, node_env,
     } = spec;
     let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy, recreate } =
         restart;
@@ -114,6 +114,8 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("maxSize", format_size(*max_size_bytes))
         .with("maxFiles", max_files)
         .with("options", options);
+    let mut variables = env_json(env, env_files);
+    variables.extend(node_env.iter().map(|(name, key)| (name, json!({"nodeEnv": key}))));
     let json = Object::default()
         .with("image", image)
         .with("registry", registry)
@@ -126,7 +128,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("tty", tty)
         .with("stdin", stdin)
         .with("runtime", runtime)
-        .with("env", env_json(env, env_files))
+        .with("env", variables)
         .with_list("envFile", dotenv_files, |file| file.path.clone())
         .with_list("ports", ports, ports::format_port)
         .with("expose", expose.iter().map(ports::format_exposed).collect::<Vec<_>>())

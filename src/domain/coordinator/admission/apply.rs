@@ -81,7 +81,11 @@ pub(super) fn apply(
     merge_registries(view, &request.documents.registries, &mut proposal)?;
     for (name, settings) in &request.documents.nodes {
         let NodeSettings { labels, pool, bypass, test, heartbeat, .. } = settings.clone();
-        let stored = nodes::settings(view, name);
+        let mut stored = nodes::settings(view, name);
+        // A document without `env` keeps the values that `bargee node env` has set.
+        if !settings.env.is_empty() {
+            stored.env.clone_from(&settings.env);
+        }
         let drain = stored.drain && bypass;
         let merged = NodeSettings { labels, pool, bypass, drain, test, heartbeat, ..stored };
         proposal.set_node(view, name, &merged)?;
@@ -392,8 +396,10 @@ pub fn export(view: &ClusterView) -> ClusterDocuments {
     let workloads =
         workloads.filter(|it| it.stored.deletion.is_none() && it.stored.one_off.is_none());
     let nodes = view.nodes().iter().filter_map(|(name, node)| {
-        let NodeSettings { labels, pool, bypass, test, heartbeat, .. } = node.settings.clone()?;
-        let settings = NodeSettings { labels, pool, bypass, test, heartbeat, ..Default::default() };
+        let NodeSettings { labels, pool, bypass, test, heartbeat, env, .. } =
+            node.settings.clone()?;
+        let settings =
+            NodeSettings { labels, pool, bypass, test, heartbeat, env, ..Default::default() };
         Some((name.clone(), settings))
     });
     ClusterDocuments {

@@ -124,9 +124,10 @@ impl InstancePlanner<'_> {
             instance,
         });
         let mut new = match placed.map(|placed| rollout::target(self.view, workload, placed)) {
-            Some(Target::Latest) => self.assign(workload),
-            Some(Target::Stable(stable)) => self.assign(stable),
-            Some(Target::Unchanged) | None => old.clone(),
+            Some(Target::Latest) => self.reassign(old, workload),
+            Some(Target::Stable(stable)) => self.reassign(old, stable),
+            Some(Target::Unchanged) => self.refresh(old),
+            None => old.clone(),
         };
         if deletion.is_none() {
             new.placement = workload.stored.placement.as_ref().map(placement_digest);
@@ -179,6 +180,29 @@ impl InstancePlanner<'_> {
         self.node.settings.as_ref().is_some_and(|node| node.remove_unassigned.contains(id))
     }
 
+    /// Returns the assignment of `workload` that replaces `old`. A node that lacks one of the
+    /// manifest's values keeps the generation that it has.
+    fn reassign(&self, old: &Assignment, workload: &ParsedWorkload) -> Assignment {
+        match self.node.missing_env(&workload.manifest).is_empty() {
+            true => self.assign(workload),
+            false => self.refresh(old),
+        }
+    }
+
+    /// Returns `old` with the node's current values and the current login of its registry, which
+    /// belong to no generation. A value or registry that was removed is kept.
+    fn refresh(&self, old: &Assignment) -> Assignment {
+        let mut new = old.clone();
+        new.node_env.extend(self.node.env_for(old.node_env.keys()));
+        if let Some(registry) = &mut new.registry
+            && let Some(current) =
+                self.view.registries().values().find(|it| it.host == registry.host)
+        {
+            registry.clone_from(current);
+        }
+        new
+    }
+
     fn assign(&self, workload: &ParsedWorkload) -> Assignment {
         let (stored, host) = (&workload.stored, host_of(&workload.manifest.spec.image));
         let mut registries = self.view.registries().values();
@@ -190,6 +214,7 @@ impl InstancePlanner<'_> {
             digest: stored.digest().cloned(),
             image_created_ms: stored.pinned.as_ref().and_then(|pinned| pinned.created_ms),
             placement: stored.placement.as_ref().map(placement_digest),
+            node_env: self.node.env_for(workload.manifest.spec.node_env.values()),
             registry: registries.find(|registry| registry.host == host).cloned(),
             controls: stored.controls_on(self.name),
             stop_after_disconnect: stored.policy.stop_after_disconnect,

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::domain::cluster::assignment::{Allocation, Assignment, Head, Instance};
 use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::cluster::membership::Member;
+use crate::domain::cluster::node_env;
 use crate::domain::ids::{InstanceId, NodeName, Token, WorkloadKey};
 use crate::domain::report::{Heartbeat, InstanceReport, InstanceStatus, NodeReport};
+use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::ConditionType;
 use crate::domain::time::BootInstant;
 use crate::limits;
@@ -101,6 +103,21 @@ impl NodeView {
     /// Returns true if the node is cordoned, and so gets no new instances.
     pub fn is_cordoned(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.bypass)
+    }
+
+    /// Returns the node's values for `keys`, as far as it has them.
+    pub fn env_for<'a>(
+        &self,
+        keys: impl IntoIterator<Item = &'a String>,
+    ) -> BTreeMap<String, String> {
+        self.settings.as_ref().map(|it| node_env::select(&it.env, keys)).unwrap_or_default()
+    }
+
+    /// Returns the keys that `manifest` refers to as `{nodeEnv: KEY}` and that the node has no value
+    /// for. Unless there are none, the node is not assigned that manifest.
+    pub fn missing_env<'a>(&self, manifest: &'a WorkloadManifest) -> BTreeSet<&'a String> {
+        let has = |key: &String| self.settings.as_ref().is_some_and(|it| it.env.contains_key(key));
+        manifest.spec.node_env.values().filter(|key| !has(key)).collect()
     }
 
     /// Returns true if the node's replicas must move to other nodes.

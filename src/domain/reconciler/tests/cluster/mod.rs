@@ -57,6 +57,7 @@ impl Cluster {
             generation: 0,
             manifest: manifest.json.to_string(),
             placement: None,
+            node_env: Default::default(),
             registry: None,
             controls: Controls::default(),
             stop_after_disconnect: None,
