@@ -48,9 +48,10 @@ pub(crate) struct InputArgs {
 impl InputArgs {
     /// Reads the input files, and translates all Compose files among them to manifests as one
     /// project. Prints any warnings from the translation.
-    pub(crate) fn read(&self, io: &mut Io) -> Result<Manifests> {
+    pub(crate) fn read(&self, io: &mut Io, scope: &Scope) -> Result<Manifests> {
         let (mut files, input) = self.read_files(io)?;
-        let Some(input) = input else { return Ok(Manifests { files, project: None }) };
+        let Some(mut input) = input else { return Ok(Manifests { files, project: None }) };
+        input.is_cluster = scope.is_cluster();
         let project = compose::read(&input).map_err(|errors| invalid(&errors, &input.files, io))?;
         reject_altered_text(&input, &project)?;
         for warning in &project.warnings {
@@ -63,7 +64,7 @@ impl InputArgs {
     /// Like [`Self::read`], but also warns if the Compose files use relative host paths and the
     /// containers may run on another machine (a remote agent or a cluster).
     pub(crate) fn read_for_agent(&self, cx: &mut Context, scope: &Scope) -> Result<Manifests> {
-        let manifests = self.read(cx.io)?;
+        let manifests = self.read(cx.io, scope)?;
         let has_local_paths = manifests.project.as_ref().is_some_and(|it| it.has_local_paths);
         if has_local_paths && (scope.is_cluster() || !cx.client.is_local()) {
             cx.io.warn(
@@ -115,6 +116,7 @@ impl InputArgs {
             profiles: self.profiles.clone(),
             environment: io.env.iter().cloned().collect(),
             files,
+            is_cluster: false,
         };
         Ok((native, Some(input)))
     }

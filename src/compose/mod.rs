@@ -45,6 +45,9 @@ pub struct Input {
     pub profiles: Vec<String>,
     /// Variables that take precedence over those in the env files.
     pub environment: BTreeMap<String, String>,
+    /// True if the project is deployed to a cluster. Its secrets and env files then become
+    /// documents of kind `Secret`, because the nodes do not have this machine's files.
+    pub is_cluster: bool,
 }
 
 /// A Compose project, translated to bargee manifests.
@@ -143,7 +146,8 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
     let errors = RefCell::new(errors);
     let workloads = loaded.as_ref().map(keys_of).unwrap_or_default();
     let converted = loaded.and_then(|loaded| {
-        convert::convert(&Field::root(&loaded.root, &errors), &loaded.name, &mut warnings)
+        let (root, secrets) = (Field::root(&loaded.root, &errors), loaded.secrets.as_ref());
+        convert::convert(&root, &loaded.name, secrets, &mut warnings)
     });
     let errors = errors.into_inner();
     let Some(converted) = converted.filter(|_| errors.is_empty()) else {

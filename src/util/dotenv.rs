@@ -82,6 +82,20 @@ pub fn parse_raw(text: &str, lookup: Lookup<'_>) -> Result<BTreeMap<String, Stri
     Ok(variables)
 }
 
+/// Returns an env file from which [`parse`] reads `variables`, or `None` if a name is not valid in
+/// that format.
+pub fn render(variables: &BTreeMap<String, String>) -> Option<String> {
+    let line = |(name, value): (&String, &String)| {
+        let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('$', "\\$");
+        is_name(name).then(|| format!("{name}=\"{value}\"\n"))
+    };
+    variables.iter().map(line).collect()
+}
+
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_.-[]".contains(c))
+}
+
 const INVALID_NAME: &str = "expected NAME=value, with a name of letters, digits, _, . and -";
 
 /// Describes an interpolation error without quoting any part of the value.
@@ -117,7 +131,7 @@ fn statement(text: &str) -> Result<(Statement<'_>, &str), &'static str> {
         text.strip_prefix("export").filter(|rest| rest.starts_with(is_space)).unwrap_or(text);
     let (name, rest) = text.split_at(text.find(['=', ':', '\n']).unwrap_or(text.len()));
     let name = name.trim();
-    if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_.-[]".contains(c)) {
+    if !is_name(name) {
         return Err(INVALID_NAME);
     }
     let Some(value) = rest.strip_prefix(['=', ':']) else {
@@ -171,6 +185,15 @@ fn unquote(text: &str, quote: char) -> Option<(String, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rendered_values_are_read_back_unchanged() {
+        let values = ["", "a\\", "\\n", "\"'", "$A ${B} $$ \\$", " a #b\r\nc=d\n"];
+        let variables = values.iter().enumerate().map(|(i, it)| (format!("V{i}"), it.to_string()));
+        let variables: BTreeMap<_, _> = variables.collect();
+        assert_eq!(parse(&render(&variables).unwrap(), &|_| None).unwrap(), variables);
+        assert_eq!(render(&[("a:b".to_owned(), String::new())].into()), None);
+    }
 
     fn lookup(name: &str) -> Option<String> {
         (name == "OUTER").then(|| "outer".to_owned())

@@ -51,8 +51,8 @@ impl Command {
     pub(crate) fn run(self, format: Format, io: &mut Io) -> Result {
         match self {
             Self::Validate { input, engine, cluster } => {
-                let contents =
-                    input.read(io)?.validate(io, &Scope::without_node(cluster), engine)?;
+                let scope = Scope::without_node(cluster);
+                let contents = input.read(io, &scope)?.validate(io, &scope, engine)?;
                 if format.is_structured() {
                     return output::print_data(io, format, &contents);
                 }
@@ -64,7 +64,7 @@ impl Command {
                 io.println(&format!("valid: {workloads}{others}"))
             }
             Self::Convert { input } => {
-                let manifests = input.read(io)?;
+                let manifests = input.read(io, &Scope::default())?;
                 manifests.validate_translation(io)?;
                 let end_line =
                     |text: &str| format!("{}\n", text.strip_suffix('\n').unwrap_or(text));

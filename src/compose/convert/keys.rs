@@ -209,6 +209,13 @@ pub const FILE: Keys = Keys {
     ],
 };
 
+/// The keys of a top-level secret that is external or becomes a secret of a cluster.
+pub const SECRET: Keys = Keys {
+    honored: "file content environment external name",
+    ignored: &[("labels", NO_LABELS)],
+    unsupported: &[("driver driver_opts template_driver", "", "it needs Docker Swarm; remove it")],
+};
+
 /// The keys of an entry in a service's `networks`.
 pub const ATTACHMENT: Keys = Keys {
     honored: "aliases ipv4_address ipv6_address mac_address priority",
@@ -265,6 +272,7 @@ pub const ALL: &[Keys] = &[
     VOLUME,
     EXTERNAL,
     FILE_REFERENCE,
+    SECRET,
     FILE,
     ATTACHMENT,
     NETWORK,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::iter::once;
 
+use super::load::ClusterSecrets;
 use crate::domain::ids::DnsLabel;
 use crate::limits::{BODY_BYTES, MAX_WORKLOADS};
 use crate::util::text::{number_in, quoted};
@@ -34,7 +35,7 @@ mod values;
 mod tests;
 
 pub use output::Origins;
-use output::Writer;
+use output::{ManifestValue, Writer};
 use values::{given, is_blank, read, text_at};
 
 /// The bargee manifests generated from a Compose project.
@@ -47,8 +48,13 @@ pub struct Converted {
 
 /// Converts the merged Compose YAML `root` to bargee manifests. `project_name` is the name that
 /// Docker Compose uses, which may contain underscores. On failure, adds the errors to the
-/// diagnostics of `root` and returns `None`.
-pub fn convert(root: &Field, project_name: &str, warnings: &mut Diagnostics) -> Option<Converted> {
+/// diagnostics of `root` and returns `None`. `cluster` is `None` for a single device.
+pub fn convert(
+    root: &Field,
+    project_name: &str,
+    cluster: Option<&ClusterSecrets>,
+    warnings: &mut Diagnostics,
+) -> Option<Converted> {
     let top = root.mapping("a mapping with the key services")?;
     let [services, volumes, networks, secrets, configs] =
         ["services", "volumes", "networks", "secrets", "configs"].map(|key| given(&top, key));
@@ -63,6 +69,8 @@ pub fn convert(root: &Field, project_name: &str, warnings: &mut Diagnostics) -> 
         networks: Definitions::new("networks", networks.as_ref()),
         secrets: Definitions::new("secrets", secrets.as_ref()),
         configs: Definitions::new("configs", configs.as_ref()),
+        cluster,
+        secret_documents: RefCell::default(),
         warnings: RefCell::new(warnings),
     };
     project.section(root, &keys::PROJECT);
@@ -70,7 +78,8 @@ pub fn convert(root: &Field, project_name: &str, warnings: &mut Diagnostics) -> 
     let services = Services::new(&project, &fields);
     let mut writer = Writer::default();
     for service in &services.all {
-        let mut manifests = service::manifests(&project, &services, service);
+        let workloads = service::manifests(&project, &services, service);
+        let mut manifests = project.secret_documents.take().into_iter().chain(workloads);
         if !manifests.all(|manifest| writer.document(&manifest).is_some()) {
             let message = format_args!(
                 "the converted project has more than {BODY_BYTES} bytes; split it into several \
@@ -79,7 +88,7 @@ pub fn convert(root: &Field, project_name: &str, warnings: &mut Diagnostics) -> 
             return service.field.reject(message);
         }
     }
-    if writer.text.is_empty() && !root.has_errors() {
+    if services.all.iter().all(|service| service.workloads.is_empty()) && !root.has_errors() {
         root.report("the Compose project has no service to run; check its services and profiles");
     }
     let (application, Writer { text, origins }) = (project.application.clone(), writer);
@@ -107,6 +116,9 @@ struct Project<'a> {
     networks: Definitions<'a, networks::Network>,
     secrets: Definitions<'a, files::File>,
     configs: Definitions<'a, files::File>,
+    cluster: Option<&'a ClusterSecrets>,
+    /// The documents of kind `Secret` that the services converted so far refer to.
+    secret_documents: RefCell<Vec<ManifestValue>>,
     warnings: RefCell<&'a mut Diagnostics>,
 }
 
@@ -115,7 +127,7 @@ impl Project<'_> {
         self.warnings.borrow_mut().add(field.line(), || field.path(), message);
     }
 
-    /// Returns whether a top-level Compose volume or network is `external`, and its explicit
+    /// Returns whether a top-level Compose volume, network or secret is `external`, and its explicit
     /// `name`, if it has one.
     fn external_and_name(&self, definition: &Members) -> (bool, Option<String>) {
         let name = text_at(definition, "name").map(str::to_owned);

@@ -123,7 +123,9 @@ impl ManifestValue {
     /// Expands a short form such as `restart: always` to its mapping, so that it can be merged.
     fn in_long_form(&self, path: &[&str]) -> Self {
         let key = match (path, &*self.content) {
-            (_, Content::List(_) | Content::Mapping(_)) => return self.clone(),
+            (_, Content::List(_)) => return self.clone(),
+            (["envFile"], _) => return self.with(Content::List(vec![self.clone()])),
+            (_, Content::Mapping(_)) => return self.clone(),
             (["restart"], _) => "policy",
             (["dependsOn", _], _) => "condition",
             _ => return self.clone(),

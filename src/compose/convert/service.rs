@@ -3,7 +3,7 @@
 use super::output::{ManifestValue, Pair};
 use super::values::{self, flag, given, is_null, read, string_map, strings, text};
 use super::{Project, Service, Services, keys, optional_section};
-use super::{extension, lifecycle, mounts, networks, ports, resources, security};
+use super::{extension, files, lifecycle, mounts, networks, ports, resources, security};
 use crate::util::text::must_be;
 use crate::yaml::field::{Field, Members};
 
@@ -85,6 +85,7 @@ fn process(project: &Project, service: &Service) -> Vec<Pair> {
         ("tty", read(members, "tty", flag)),
         ("stdin", read(members, "stdin_open", flag)),
         ("env", read(members, "environment", string_map)),
+        ("envFile", files::env_file(project, service)),
     ]
 }
 

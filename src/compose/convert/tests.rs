@@ -17,7 +17,7 @@ fn fields(diagnostics: Diagnostics) -> Vec<String> {
 fn try_convert(compose: &str) -> Result<(Converted, Vec<String>), Vec<String>> {
     let (mut errors, mut warnings) = (RefCell::new(Diagnostics::default()), Diagnostics::default());
     let documents = yaml::read(compose, Bounds::FILE, errors.get_mut());
-    match convert(&Field::root(&documents[0], &errors), "my_shop", &mut warnings) {
+    match convert(&Field::root(&documents[0], &errors), "my_shop", None, &mut warnings) {
         Some(converted) => Ok((converted, fields(warnings))),
         None => Err(fields(errors.take())),
     }

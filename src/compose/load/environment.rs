@@ -1,17 +1,17 @@
 //! Reads a Compose project's env files, and resolves the environment variables, labels, secrets and
 //! configs that take their values from those files or from the project's variables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::merge::merge;
-use super::{Loaded, Loader, Scope, Variables, tree};
+use super::{ClusterSecrets, Loaded, Loader, Scope, Variables, tree};
 use crate::compose::source_map::{FileKind, Source};
 use crate::util::dotenv;
 use crate::util::interpolate::Lookup;
-use crate::yaml::{Node, Value};
+use crate::yaml::{Entry, Node, Value};
 
 /// The syntax of an env file.
 #[derive(Clone, Copy)]
@@ -122,10 +122,19 @@ impl Loader<'_> {
     }
 
     /// Moves the contents of each service's `env_file` and `label_file` to its `environment` and
-    /// `labels`, and removes the environment variables that have no value.
+    /// `labels`, and removes the environment variables that have no value. For a cluster, env files
+    /// and the files of secrets go to [`Loaded::secrets`] instead.
     pub fn resolve_environment(&mut self, mut loaded: Loaded) -> Option<Loaded> {
-        for service in tree::children_mut(&mut loaded.root, "services") {
-            self.merge_files(service, "env_file", "environment", &loaded.variables);
+        let mut env_files = BTreeMap::new();
+        let services = tree::get_mut(&mut loaded.root, "services");
+        for entry in services.into_iter().flat_map(tree::entries_mut) {
+            let service = Rc::make_mut(&mut entry.value);
+            if self.is_cluster {
+                let text = self.take_env_files(service, &loaded.variables);
+                env_files.extend(text.map(|text| (entry.key.clone(), text)));
+            } else {
+                self.merge_files(service, "env_file", "environment", &loaded.variables);
+            }
             self.merge_files(service, "label_file", "labels", &Variables::new());
             if let Some(environment) = tree::get_mut(service, "environment") {
                 tree::retain(environment, |entry| !tree::is_null(&entry.value));
@@ -139,7 +148,41 @@ impl Loader<'_> {
         for section in ["secrets", "configs"] {
             self.remove_unset_resources(&mut loaded.root, section);
         }
+        if self.is_cluster {
+            let files = self.read_secret_files(&loaded.root);
+            loaded.secrets = Some(ClusterSecrets { files, env_files });
+        }
         self.errors.is_empty().then_some(loaded)
+    }
+
+    /// Removes a service's `env_file`, and returns the variables that its `environment` does not
+    /// override as one env file. Returns `None` if there are none.
+    fn take_env_files(&mut self, service: &mut Node, project: &Variables) -> Option<String> {
+        let files = tree::take(service, "env_file")?;
+        let own = tree::get(service, "environment").map_or(&[][..], |own| tree::entries(own));
+        let mut variables = self.read_env_files(&files, own, project)?;
+        for entry in own {
+            variables.remove(&entry.key);
+        }
+        let Some(text) = dotenv::render(&variables) else {
+            let message =
+                "in a cluster, a variable's name may only have letters, digits, _, . and -";
+            return self.reject(&files, message);
+        };
+        (!text.is_empty()).then_some(text)
+    }
+
+    /// Returns the contents of the `file` of each secret that a service uses.
+    fn read_secret_files(&mut self, root: &Node) -> BTreeMap<String, Vec<u8>> {
+        let read = |name: String| {
+            let file = tree::get(tree::get(tree::get(root, "secrets")?, &name)?, "file")?;
+            let path = Path::new(tree::text(file)?);
+            match (self.read_file)(path) {
+                Ok(bytes) => self.add_size(bytes.len(), file).map(|()| (name, bytes)),
+                Err(error) => self.unreadable(file, path, &error),
+            }
+        };
+        used_resources(root, "secrets").into_iter().filter_map(read).collect()
     }
 
     /// Merges a service's `env_file` into its `environment`, or its `label_file` into its `labels`,
@@ -154,13 +197,35 @@ impl Loader<'_> {
     ) -> Option<()> {
         let Some(files) = tree::take(service, files_key) else { return Some(()) };
         let own = tree::get(service, key).cloned();
-        let own_values = own.iter().flat_map(|own| tree::entries(own));
-        let own_values: Variables = own_values
+        let own_entries = own.as_deref().map_or(&[][..], tree::entries);
+        let variables = self.read_env_files(&files, own_entries, project_variables)?;
+        let entries = variables
+            .into_iter()
+            .map(|(name, value)| tree::entry(&name, tree::derived(&files, tree::string(value))));
+        let mut merged = tree::derived(&files, Value::Mapping(entries.collect()));
+        self.add_size(tree::total_bytes(&merged), &files)?;
+        if let Some(own) = own {
+            merged = merge(merged, Rc::unwrap_or_clone(own), &["services", "", key]);
+        }
+        tree::set(service, key, merged);
+        Some(())
+    }
+
+    /// Returns the variables in the list of env files `files`. They can refer to the project's
+    /// variables, and to the values in `own`, which the Compose file sets.
+    fn read_env_files(
+        &mut self,
+        files: &Rc<Node>,
+        own: &[Entry],
+        project_variables: &Variables,
+    ) -> Option<Variables> {
+        let own_values: Variables = own
+            .iter()
             .filter_map(|entry| Some((entry.key.clone(), tree::text(&entry.value)?.to_owned())))
             .collect();
         let lookup = |name: &str| project_variables.get(name).or(own_values.get(name)).cloned();
         let mut variables = Variables::new();
-        for item in tree::items(&files) {
+        for item in tree::items(files) {
             self.check_keys(item, &["path", "required", "format"]);
             let Some(path) = tree::text(item).or(tree::get_text(item, "path")).map(Path::new)
             else {
@@ -179,28 +244,13 @@ impl Loader<'_> {
                 Err(error) => return self.unreadable(item, path, &error),
             }
         }
-        let entries = variables
-            .into_iter()
-            .map(|(name, value)| tree::entry(&name, tree::derived(&files, tree::string(value))));
-        let mut merged = tree::derived(&files, Value::Mapping(entries.collect()));
-        self.add_size(tree::total_bytes(&merged), &files)?;
-        if let Some(own) = own {
-            merged = merge(merged, Rc::unwrap_or_clone(own), &["services", "", key]);
-        }
-        tree::set(service, key, merged);
-        Some(())
+        Some(variables)
     }
 
     /// Removes the secrets or configs whose `environment` variable is not set. Reports an error for
     /// each one that a service uses.
     fn remove_unset_resources(&mut self, root: &mut Node, section: &str) {
-        let services = tree::get(root, "services").into_iter().flat_map(|all| tree::entries(all));
-        let used: BTreeSet<String> = services
-            .filter_map(|service| tree::get(&service.value, section))
-            .flat_map(tree::items)
-            .filter_map(|item| tree::text(item).or(tree::get_text(item, "source")))
-            .map(str::to_owned)
-            .collect();
+        let used = used_resources(root, section);
         let Some(resources) = tree::get_mut(root, section) else { return };
         tree::retain(resources, |resource| {
             let Some(name) = tree::get(&resource.value, "environment") else { return true };
@@ -210,6 +260,17 @@ impl Loader<'_> {
             false
         });
     }
+}
+
+/// Returns the keys of the top-level secrets or configs that a service refers to.
+fn used_resources(root: &Node, section: &str) -> BTreeSet<String> {
+    let services = tree::get(root, "services").into_iter().flat_map(|all| tree::entries(all));
+    services
+        .filter_map(|service| tree::get(&service.value, section))
+        .flat_map(tree::items)
+        .filter_map(|item| tree::text(item).or(tree::get_text(item, "source")))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn bytes(variables: &Variables) -> usize {

@@ -42,7 +42,18 @@ pub struct Loaded {
     /// The project name, which matches `[a-z0-9][a-z0-9_-]*`.
     pub name: String,
     pub root: Node,
+    /// `Some` if the project is deployed to a cluster.
+    pub secrets: Option<ClusterSecrets>,
     variables: Variables,
+}
+
+/// The contents of the files that become secrets in a cluster.
+#[derive(Default)]
+pub struct ClusterSecrets {
+    /// The `file` of each top-level secret that a service uses, by the secret's key.
+    pub files: BTreeMap<String, Vec<u8>>,
+    /// The variables that each service gets from its `env_file`, as the text of one env file.
+    pub env_files: BTreeMap<String, String>,
 }
 
 /// Loads one Compose project and collects its errors and warnings. Their line numbers count across
@@ -53,6 +64,7 @@ pub struct Loader<'a> {
     pub warnings: Diagnostics,
     /// True if the project mounts a relative host path, which the loader has made absolute.
     pub has_local_paths: bool,
+    is_cluster: bool,
     read_file: ReadFile<'a>,
     /// A cache of the files that the project refers to. `None` marks a file that could not be read.
     files: BTreeMap<PathBuf, Option<Source>>,
@@ -92,6 +104,7 @@ impl<'a> Loader<'a> {
             errors: Diagnostics::default(),
             warnings: Diagnostics::default(),
             has_local_paths: false,
+            is_cluster: false,
             read_file,
             files: BTreeMap::new(),
             parsed: BTreeMap::new(),
@@ -105,6 +118,7 @@ impl<'a> Loader<'a> {
 
     /// Merges the project's Compose files and drops the services of inactive profiles.
     pub fn load(&mut self, input: &Input) -> Option<Loaded> {
+        self.is_cluster = input.is_cluster;
         let mut documents = Vec::new();
         for (name, text) in &input.files {
             let source = self.source_map.add(name, FileKind::Compose, text);
@@ -120,7 +134,7 @@ impl<'a> Loader<'a> {
         let mut root =
             self.merge_documents(&documents, Scope { directory, variables: &variables })?;
         self.apply_profiles(&mut root, &input.profiles, &variables);
-        self.errors.is_empty().then_some(Loaded { name, root, variables })
+        self.errors.is_empty().then_some(Loaded { name, root, secrets: None, variables })
     }
 
     /// Warns if the variable `COMPOSE_FILE` names a file that is not being read, because Docker

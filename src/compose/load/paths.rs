@@ -32,7 +32,12 @@ impl Loader<'_> {
     pub(super) fn resolve_resource_paths(&mut self, root: &mut Node, scope: Scope<'_>) {
         for section in ["secrets", "configs"] {
             for resource in tree::children_mut(root, section) {
+                let had_local_paths = self.has_local_paths;
                 self.resolve_mount_source(tree::get_mut(resource, "file"), scope);
+                // A cluster gets the contents of a secret's file, and not its path.
+                if self.is_cluster && section == "secrets" {
+                    self.has_local_paths = had_local_paths;
+                }
             }
         }
         for volume in tree::children_mut(root, "volumes") {

@@ -44,7 +44,7 @@ impl Args {
         let deletes_named_volumes = self.volumes && !self.cluster;
         let Contents { workloads: keys, services, project, other_objects, volumes: declared } =
             match deletes_named_volumes {
-                true => self.input.read(cx.io)?.validate(cx.io, &scope, None)?,
+                true => self.input.read(cx.io, &scope)?.validate(cx.io, &scope, None)?,
                 false => self.input.read_names(cx.io, &scope)?,
             };
         let mut existing = scope.list(cx).map_err(|error| scope.error(error))?;
