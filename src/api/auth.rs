@@ -3,6 +3,7 @@
 
 pub(super) mod dashboard;
 mod expiring;
+pub(super) mod permissions;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,9 +18,7 @@ use super::backend::role::Role;
 use super::error::{ApiError, ApiResult, Code};
 use super::http::connection::Connection;
 use super::http::head::{Initiator, RequestHead};
-use super::route::catalog::CatalogRoute;
-use super::route::coordinator::{ClusterRoute, ClusterStream};
-use super::route::ui::{ProxyId, UiRoute};
+use super::route::ui::ProxyId;
 use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
 
 /// The listening socket on which an API connection arrived.
@@ -225,39 +224,13 @@ impl AccessControl {
         Ok(Principal { token: Some(digest), ..Principal::new(listener, role) })
     }
 
-    /// Returns the lowest access level that a client needs for `route`. Routes that are not listed
-    /// require admin access, so a new route is protected by default.
+    /// Returns the lowest role that a client needs for `route`.
     fn required_role(&self, route: &Route) -> Role {
-        use {InventoryRoute::*, Route::*, StreamingRoute::*, UnaryRoute::*};
+        use {Route::Unary, UnaryRoute::*};
         match route {
             Unary(Live | Ready) if self.public.contains(&"health") => Role::Anonymous,
             Unary(Metrics) if self.public.contains(&"metrics") => Role::Anonymous,
-            Ui(UiRoute::Page(_) | UiRoute::LogOut) => Role::ReadOnly,
-            Unary(Live | Ready | Metrics | Status | Version | ShowControlPlane)
-            | Unary(ListWorkloads(_) | ShowWorkload(_) | ShowTask(_) | ShowNodeResources)
-            | Unary(ShowHistory(_) | ListJournal | ShowJournalEntry(_) | ListRegistries)
-            | Unary(Catalog(_, CatalogRoute::List | CatalogRoute::Show(_)))
-            | Streaming(Events(_) | Inventory(ListImages | ListVolumes(_))) => Role::ReadOnly,
-            Unary(Coordinator(
-                ClusterRoute::Info
-                | ClusterRoute::ListInstances(..)
-                | ClusterRoute::ShowInstance(_)
-                | ClusterRoute::ListRollouts
-                | ClusterRoute::ShowRollout { .. }
-                | ClusterRoute::ShowHistory(_)
-                | ClusterRoute::ListRegistries
-                | ClusterRoute::ListNodes
-                | ClusterRoute::ShowNode(_)
-                | ClusterRoute::ShowDrain(_)
-                | ClusterRoute::ListPools,
-            ))
-            | Streaming(CoordinatorStream(
-                ClusterStream::ListAllInstances(..)
-                | ClusterStream::Events(..)
-                | ClusterStream::CheckNode { fix: false, .. }
-                | ClusterStream::CheckPool { fix: false, .. },
-            )) => Role::ReadOnly,
-            _ => Role::Admin,
+            route => permissions::required_role(route),
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Limits the number of concurrent API requests for each access level (anonymous, read-only,
-//! admin), so that less privileged clients cannot starve more privileged ones.
+//! operator, admin), so that less privileged clients cannot starve more privileged ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,8 +11,8 @@ use super::route::coordinator::ClusterStream::ListAllInstances;
 use super::route::{Route, StreamingRoute};
 use crate::limits::{
     MAX_ADMIN_REQUESTS, MAX_ANONYMOUS_REQUESTS, MAX_COMBINED_LOGS, MAX_LOCAL_REQUESTS,
-    MAX_LOGIN_REQUESTS, MAX_READ_ONLY_REQUESTS, MAX_READ_ONLY_STREAMS, MAX_SESSION_STREAMS,
-    MAX_STREAMS, MAX_WAITING_CLIENTS,
+    MAX_LOGIN_REQUESTS, MAX_OPERATOR_STREAMS, MAX_READ_ONLY_REQUESTS, MAX_READ_ONLY_STREAMS,
+    MAX_SESSION_STREAMS, MAX_STREAMS, MAX_WAITING_CLIENTS,
 };
 
 /// A limit on the number of concurrent requests of one kind.
@@ -58,6 +58,7 @@ impl Drop for Permit {
 pub struct Quotas {
     unix_admin: Quota,
     tcp_admin: Quota,
+    operator: Quota,
     read_only: Quota,
     anonymous: Quota,
     /// Requests for the dashboard's files and login. Anonymous clients can send these slowly, so
@@ -66,6 +67,7 @@ pub struct Quotas {
     ui_proxy_logins: Quota,
     session_streams: Quota,
     streams: Quota,
+    operator_streams: Quota,
     read_only_streams: Quota,
     outputs: Quota,
     combined_logs: Quota,
@@ -80,12 +82,14 @@ impl Default for Quotas {
         Self {
             unix_admin: requests(MAX_LOCAL_REQUESTS),
             tcp_admin: requests(MAX_ADMIN_REQUESTS),
+            operator: requests(MAX_ADMIN_REQUESTS),
             read_only: requests(MAX_READ_ONLY_REQUESTS),
             anonymous: requests(MAX_ANONYMOUS_REQUESTS),
             logins: requests(MAX_LOGIN_REQUESTS),
             ui_proxy_logins: requests(MAX_LOGIN_REQUESTS),
             session_streams: streams(MAX_SESSION_STREAMS, "open log streams in dashboards"),
             streams: streams(MAX_STREAMS, "open log, event and exec streams"),
+            operator_streams: streams(MAX_OPERATOR_STREAMS, "open streams for operator tokens"),
             read_only_streams: streams(MAX_READ_ONLY_STREAMS, "open streams for read-only tokens"),
             outputs: streams(MAX_WAITING_CLIENTS, "clients waiting for a workload to finish"),
             combined_logs: quota(
@@ -120,9 +124,11 @@ impl Quotas {
                 Listener::Unix | Listener::Tcp | Listener::Coordinator { .. } => &[&self.logins],
             },
             (Some(Route::Streaming(_)), Role::Admin | Role::Proxy) => &[&self.streams],
+            (Some(Route::Streaming(_)), Role::Operator) => &[&self.operator_streams, &self.streams],
             (Some(Route::Streaming(_)), _) => &[&self.read_only_streams, &self.streams],
             (_, Role::Admin) if client.listener == Listener::Unix => &[&self.unix_admin],
             (_, Role::Admin) => &[&self.tcp_admin],
+            (_, Role::Operator) => &[&self.operator],
             (_, Role::ReadOnly | Role::Proxy) => &[&self.read_only],
             (_, Role::Anonymous) => &[&self.anonymous],
         };

@@ -102,6 +102,8 @@ pub const MAX_IDLE_UI_CONNECTIONS: usize = 24;
 pub const MAX_STREAMS: usize = 16;
 /// Maximum number of concurrent streaming requests from clients with a read-only token.
 pub const MAX_READ_ONLY_STREAMS: usize = 4;
+/// How many of the [`MAX_STREAMS`] operators may have open.
+pub const MAX_OPERATOR_STREAMS: usize = 10;
 /// Maximum number of API clients that wait for a workload to finish. They are counted separately
 /// from other streaming requests, with a higher limit, because each needs little more than a
 /// thread.

@@ -11,6 +11,17 @@ pub enum Role {
     Proxy,
     /// An API client that may read status, but not the manifests or the output of workloads.
     ReadOnly,
+    /// An API client that may manage the workloads, rollouts, secrets and registries of a cluster.
+    /// On the coordinator's own device, it may only read status.
+    Operator,
     /// An API client that may use every route, which is equivalent to root access on the device.
     Admin,
+}
+
+impl Role {
+    /// Returns the role that decides what a client sees of a cluster's workloads. An operator sees
+    /// as much of them as an admin.
+    pub fn for_cluster_workloads(self) -> Self {
+        if self == Self::Operator { Self::Admin } else { self }
+    }
 }
