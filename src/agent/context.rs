@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::attach::WaitingClients;
 use super::credentials::registry_auth::{self, RegistryCredentials};
 use super::credentials::secret_files::Secrets;
+use super::credentials::secret_store::SecretStore;
 use super::engine::detect::EngineHandle;
 use super::engine::volume_names::VolumeNames;
 use super::images::journaled_pull::PullJournals;
@@ -52,6 +53,7 @@ pub struct AgentContext {
     pub own_files: Arc<Mutex<OwnFiles>>,
     pub waiting_clients: Arc<WaitingClients>,
     pub secrets: Arc<Secrets>,
+    pub secret_store: Arc<SecretStore>,
     pub credentials: Arc<RegistryCredentials>,
     /// The downloaded models and knowledge bases, in the data directory.
     pub catalog: Arc<Catalog>,

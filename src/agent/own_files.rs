@@ -12,8 +12,17 @@ use crate::os::links::RemoteMounts;
 const SERVICE_ENVIRONMENT_FILE: &str = "/etc/default/bargee";
 
 /// The subdirectories of the data directory that hold the agent's state, not a container's data.
-const STATE_DIRECTORIES: [&str; 8] =
-    ["catalog", "cluster", "configs", "downloads", "iofog", "logs", "snapshots", "volume-names"];
+const STATE_DIRECTORIES: [&str; 9] = [
+    "catalog",
+    "cluster",
+    "configs",
+    "downloads",
+    "iofog",
+    "logs",
+    "secrets",
+    "snapshots",
+    "volume-names",
+];
 
 /// The directory in the data directory with an ioFog Controller's volume mounts, which the agent
 /// mounts into microservices, and writable if the Controller says so.

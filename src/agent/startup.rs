@@ -12,6 +12,7 @@ use super::cluster::{RoleThreads, Roles, Setup};
 use super::config_files::with_file_check;
 use super::credentials::registry_auth::RegistryCredentials;
 use super::credentials::secret_files::Secrets;
+use super::credentials::secret_store::SecretStore;
 use super::engine::detect::{EngineDetector, EngineHandle};
 use super::engine::events;
 use super::engine::migration::PendingMigration;
@@ -203,6 +204,7 @@ fn create_context(
     let meter = Arc::default();
     let catalog =
         Catalog::new(config.data_dir.value.join("catalog")).with_meter(Arc::clone(&meter));
+    let secret_store = Arc::new(SecretStore::new(&config.data_dir.value));
     let context = AgentContext {
         engine: Arc::new(engine),
         status_cache: Arc::new(status_cache),
@@ -212,9 +214,10 @@ fn create_context(
         own_files: Arc::new(OwnFiles::new(config).into()),
         waiting_clients: Arc::default(),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
-        credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value)),
+        credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value, &secret_store)),
         catalog: Arc::new(catalog),
-        inline_configs: Arc::new(InlineConfigs::new(&config.data_dir.value)),
+        inline_configs: Arc::new(InlineConfigs::new(&config.data_dir.value, &secret_store)),
+        secret_store,
         volume_names: Arc::new(VolumeNames::new(&config.data_dir.value)),
         snapshots: Arc::new(SnapshotJournal::new(&config.data_dir.value)),
         pull_journals: Arc::new(PullJournals::new(&config.data_dir.value, boot::boot_id()?)),

@@ -109,7 +109,7 @@ pub(super) fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
 pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> ClusterRegistry {
     let login = login.map(|Login { username, password }| match password {
         Password::File(password_file) => FileLogin { username, password_file },
-        Password::Text(_) => unreachable!("an inline password is rejected in a cluster"),
+        Password::Text(_) | Password::Secret(..) => unreachable!("rejected in a cluster"),
     });
     ClusterRegistry { name, host, login, ca: ca.map(CaCertificate::into_text), insecure }
 }

@@ -8,7 +8,9 @@ use std::cell::RefCell;
 use self::placement::ClusterFields;
 use crate::domain::cluster::desired::{ClusterDocuments, Placement, WorkloadDocument};
 use crate::domain::ids::EngineKind;
-use crate::domain::spec::{CatalogItem, Registry, ValidationError, WorkloadManifest};
+use crate::domain::spec::{
+    CatalogItem, Registry, SecretDocument, ValidationError, WorkloadManifest,
+};
 use crate::domain::status::RegistryStatus;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, STORED_MANIFEST_BYTES};
 use crate::yaml::field::Field;
@@ -26,12 +28,14 @@ mod placement;
 mod quantity;
 mod registry;
 mod schema;
+mod secret;
 mod strings;
 mod translate;
 mod validate_set;
 mod workload;
 
 pub use cluster::{export, with_node_env};
+pub use secret::{parse_secret_key, render_secret};
 use validate_set::ParseContext;
 use workload::decode::{self, Document};
 
@@ -57,6 +61,8 @@ pub struct Documents {
     pub registries: Vec<Registry>,
     /// The models and knowledge bases defined in the manifest files. No two have the same key.
     pub items: Vec<CatalogItem>,
+    /// The secrets defined in the manifest files. No two have the same application and name.
+    pub secrets: Vec<SecretDocument>,
     /// The workload that a manifest of kind `ControlPlane` defines. It is not in `workloads`.
     pub control_plane: Option<WorkloadManifest>,
     /// The line of `kind: ControlPlane` in its file, or 0 if there is no control plane.
@@ -94,6 +100,7 @@ pub fn parse_with_registries(
         match document {
             Document::Workload(workload, _) => all.workloads.push(*workload),
             Document::Registry(registry) => all.registries.push(registry),
+            Document::Secret(secret) => all.secrets.push(secret),
             Document::Item(item) => all.items.push(item),
             Document::ControlPlane(manifest, line) => {
                 (all.control_plane, all.control_plane_line) = (Some(*manifest), line);
@@ -122,6 +129,7 @@ pub fn parse_for_cluster(
                 all.workloads.push(WorkloadDocument { manifest: *manifest, placement, policy });
             }
             Document::Registry(registry) => all.registries.push(cluster::registry(registry)),
+            Document::Secret(secret) => all.secrets.push(secret),
             Document::Item(_) => unreachable!("a catalog item is rejected in a cluster"),
             Document::ControlPlane(..) => unreachable!("a control plane is rejected in a cluster"),
             Document::Node(name, settings) => all.nodes.push((name, settings)),

@@ -1,5 +1,6 @@
 //! Decodes manifest documents of kind `Registry`. Error messages never include the password.
 
+use super::secret::parse_secret_key;
 use super::validate_set::ParseContext;
 use super::workload::decode::label;
 use super::{catalog, enums, schema, strings};
@@ -163,11 +164,22 @@ fn username(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses a registry password: either inline text or `{file: /path}`.
+/// Parses a registry password: inline text, `{file: /path}` or `{secret: application/name}`.
 fn password(field: &Field, context: &ParseContext) -> Option<Password> {
     if field.is_mapping() {
         let members = field.members(&schema::PASSWORD)?;
-        return members.required("file", strings::absolute).map(Password::File);
+        let Some(secret) = members.get("secret") else {
+            return members.required("file", strings::absolute).map(Password::File);
+        };
+        if let Some(file) = members.get("file") {
+            return file.reject("cannot be combined with secret; remove one of them");
+        }
+        if context.is_cluster {
+            return secret.reject("is not supported in a cluster; use {file: /path}");
+        }
+        let expected = "the name of a secret, such as shop/registry-password";
+        let key = |text: &str| parse_secret_key(text).map_err(|_| format!("must be {expected}"));
+        return secret.parse(expected, key).map(|key| Password::Secret(key, None));
     }
     if context.is_cluster {
         let message = "an inline password would be plain text in the cluster store; put it in a \

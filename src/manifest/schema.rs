@@ -79,7 +79,11 @@ pub const CLUSTER_SPEC: Schema = Schema {
 pub const NODE_ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["nodeEnv"] };
 
 /// The keys of a `spec.env` value that is given as a mapping.
-pub const ENV_VALUE: Schema = Schema { path: "spec.env.NAME", keys: &["file"] };
+pub const ENV_VALUE: Schema =
+    Schema { path: "spec.env.NAME", keys: &["file", "secret", "version"] };
+
+/// The keys of a `spec.envFile` item that is given as a mapping.
+pub const ENV_FILE: Schema = Schema { path: "spec.envFile[]", keys: &["secret", "version"] };
 
 /// The keys of a `spec.volumes` item that is given as a mapping.
 pub const VOLUME: Schema = Schema {
@@ -101,8 +105,10 @@ pub const VOLUME: Schema = Schema {
 };
 
 /// The keys of a `spec.configs` item.
-pub const CONFIG: Schema =
-    Schema { path: "spec.configs[]", keys: &["target", "content", "mode", "uid", "gid"] };
+pub const CONFIG: Schema = Schema {
+    path: "spec.configs[]",
+    keys: &["target", "content", "secret", "version", "mode", "uid", "gid"],
+};
 
 /// The keys of a `spec.devices` item that is given as a mapping.
 pub const DEVICE: Schema =
@@ -232,7 +238,13 @@ pub const REGISTRY: Schema =
     Schema { path: "spec", keys: &["type", "url", "username", "password", "ca", "insecure"] };
 
 /// The keys of a registry's `spec.password` when it is given as a mapping.
-pub const PASSWORD: Schema = Schema { path: "spec.password", keys: &["file"] };
+pub const PASSWORD: Schema = Schema { path: "spec.password", keys: &["file", "secret"] };
+
+/// The keys allowed under `metadata` in a `Secret` manifest.
+pub const SECRET_METADATA: Schema = Schema { path: "metadata", keys: &["name", "application"] };
+
+/// The keys allowed under `spec` in a `Secret` manifest.
+pub const SECRET: Schema = Schema { path: "spec", keys: &["value", "valueBase64"] };
 
 /// The schemas of all mappings in a workload manifest.
 #[cfg(test)]
@@ -241,6 +253,7 @@ pub const ALL: &[&Schema] = &[
     &METADATA,
     &SPEC,
     &ENV_VALUE,
+    &ENV_FILE,
     &VOLUME,
     &CONFIG,
     &DEVICE,

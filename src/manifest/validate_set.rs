@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use super::edgelet;
 use crate::domain::ids::{DnsLabel, EngineKind, NodeName, WorkloadKey};
-use crate::domain::spec::{Attachment, ItemKey, NetworkOptions, Port, Protocol};
+use crate::domain::spec::{Attachment, ItemKey, NetworkOptions, Port, Protocol, SecretKey};
 use crate::limits::MAX_RANGE_PORTS_PER_APPLY;
 use crate::yaml::field::Field;
 
@@ -28,6 +28,7 @@ pub struct ParseContext<'a> {
     names: BTreeMap<WorkloadKey, Location<'a>>,
     registries: BTreeMap<DnsLabel, Location<'a>>,
     items: BTreeMap<ItemKey, Location<'a>>,
+    secrets: BTreeMap<SecretKey, Location<'a>>,
     nodes: BTreeMap<NodeName, Location<'a>>,
     control_plane: Option<Location<'a>>,
     /// The application and name of the workload being parsed, once they are known.
@@ -142,6 +143,16 @@ impl<'a> ParseContext<'a> {
         let location = Location { file: self.file, line: field.line() };
         let Some(first) = self.items.insert(key.clone(), location) else { return true };
         field.report_conflict(format_args!("{key} is already defined"), first.file, first.line);
+        false
+    }
+
+    /// Registers the name of a secret. Reports an error and returns false if another manifest being
+    /// applied already defines that secret.
+    pub fn claim_secret(&mut self, field: &Field, key: &SecretKey) -> bool {
+        let location = Location { file: self.file, line: field.line() };
+        let Some(first) = self.secrets.insert(key.clone(), location) else { return true };
+        let message = format!("secret {key} is already defined");
+        field.report_conflict(message, first.file, first.line);
         false
     }
 

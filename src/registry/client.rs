@@ -483,6 +483,10 @@ fn read_password(password: &Password) -> Result<String> {
     let path = match password {
         Password::Text(secret) => return Ok(secret.reveal().to_owned()),
         Password::File(path) => path,
+        Password::Secret(key, _) => {
+            let message = format!("the password is in secret {key}, which only the agent can read");
+            return Err(error::pull(PullErrorReason::Auth, message));
+        }
     };
     let text = open::file(Path::new(path))
         .and_then(|file| open::read_text(file, SECRET_BYTES as u64))

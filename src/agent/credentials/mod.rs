@@ -3,3 +3,4 @@
 pub(crate) mod registry_auth;
 pub(crate) mod registry_trust;
 pub(crate) mod secret_files;
+pub(crate) mod secret_store;

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
+use super::secret_store::SecretStore;
 use crate::config::ImagesConfig;
 use crate::domain::ids::DnsLabel;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
@@ -34,14 +35,20 @@ pub struct RegistryCredentials {
     /// Locked while the files that make the engine trust a registry are written or removed. Lock
     /// order: this mutex first, then `registries`.
     trust_files: Mutex<RegistryTrustFiles>,
+    secrets: Arc<SecretStore>,
 }
 
 impl RegistryCredentials {
     /// Creates an empty set of registry credentials. The list of files written to make engines
     /// trust a registry is kept in `data_dir`.
-    pub fn new(data_dir: &Path) -> Self {
+    pub fn new(data_dir: &Path, secrets: &Arc<SecretStore>) -> Self {
         let trust_files = Mutex::new(RegistryTrustFiles::new(data_dir));
-        Self { registries: Mutex::default(), logins: Mutex::default(), trust_files }
+        Self {
+            registries: Mutex::default(),
+            logins: Mutex::default(),
+            trust_files,
+            secrets: secrets.clone(),
+        }
     }
 
     pub fn set_logins(&self, logins: Logins) {
@@ -147,7 +154,8 @@ impl RegistryCredentials {
             }
         };
         let Some(Login { username, password }) = login else { return Ok(None) };
-        Ok(Some((username, read_password(&password, &registry.name, mounts).map_err(failed)?)))
+        let password = read_password(&password, &registry.name, mounts, &self.secrets);
+        Ok(Some((username, password.map_err(failed)?)))
     }
 
     fn apply_trust(
@@ -188,14 +196,26 @@ pub fn logins(config: &ImagesConfig) -> Logins {
     }
 }
 
-/// Returns the password of the registry `name`, or a message that says why its file is unusable.
+/// Returns the password of the registry `name`, or a message that says why it cannot be read.
 pub fn read_password(
     password: &Password,
     name: &DnsLabel,
     mounts: &WritableMounts,
+    secrets: &SecretStore,
 ) -> Result<Secret, String> {
     match password {
         Password::Text(text) => Ok(text.clone()),
+        Password::Secret(key, None) => Err(format!(
+            "secret {key}, the password of registry {name}, does not exist; create it with \
+             `bargee secret set {key}`"
+        )),
+        Password::Secret(key, Some(version)) => {
+            let value = secrets.get(version).map_err(|error| error.to_string());
+            let text = value.and_then(|value| {
+                value.reveal_text().map(Secret::new).ok_or_else(|| "it is not text".to_owned())
+            });
+            text.map_err(|error| format!("failed to read secret {key} of registry {name}: {error}"))
+        }
         Password::File(path) => {
             secret_files::read(path, mounts).map(Secret::new).map_err(|error| {
                 format!("failed to read password file {path} of registry {name}: {error}")

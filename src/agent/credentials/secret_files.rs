@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
+use super::secret_store::SecretStore;
 use crate::domain::ids::EngineKind;
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, redact};
 use crate::domain::spec::secret_digest::{KEY_BYTES, secret_digest};
-use crate::domain::spec::{Spec, ValidationError, WorkloadManifest};
+use crate::domain::spec::{SecretRef, Spec, ValidationError, WorkloadManifest};
 use crate::domain::status::RegistryStatus;
 use crate::engine::host::paths::not_responding;
 use crate::limits::SECRET_BYTES;
@@ -124,18 +125,18 @@ impl Secrets {
     }
 }
 
-/// The environment variables that a workload takes from host files.
+/// The environment variables that a workload takes from host files and secrets.
 pub struct FileValues {
     /// The variables from `envFile`.
     dotenv: BTreeMap<String, String>,
-    /// The variables from `env.NAME.file`.
+    /// The variables from `env.NAME.file` and `env.NAME.secret`.
     single: BTreeMap<String, String>,
 }
 
 impl FileValues {
     /// Reads the current values for `spec`. Fails with a `HostPath` error naming the first file
-    /// that cannot be used.
-    pub fn read(spec: &Spec, mounts: &WritableMounts) -> EngineResult<Self> {
+    /// that cannot be used, with `SecretMissing`, or with `InvalidSpec` for an unsuitable secret.
+    pub fn read(spec: &Spec, mounts: &WritableMounts, secrets: &SecretStore) -> EngineResult<Self> {
         for (_, file) in spec.secret_files() {
             let hang = path_guard::hang_of(&file.path);
             if let Some(error) = hang.and_then(|it| not_responding("env file", &file.path, &it)) {
@@ -152,7 +153,17 @@ impl FileValues {
                 EngineError::new(EngineErrorKind::HostPath, "env file", file.path.as_str(), text)
             })?);
         }
-        Ok(Self { dotenv, single: values(spec, mounts)? })
+        for secret in &spec.dotenv_secrets {
+            let variables = dotenv::parse(&secret_text(secrets, secret)?, &|_| None);
+            dotenv.extend(variables.map_err(|error| {
+                unsuitable(secret, format!("its value is not a valid env file: {error}"))
+            })?);
+        }
+        let mut single = values(spec, mounts)?;
+        for (name, secret) in &spec.env_secrets {
+            single.insert(name.clone(), secret_text(secrets, secret)?);
+        }
+        Ok(Self { dotenv, single })
     }
 
     /// Adds the variables to a new container's environment, and lists the names of the secret ones
@@ -166,6 +177,18 @@ impl FileValues {
         }
         new.env.extend(self.dotenv);
     }
+}
+
+/// Returns the value of a secret that is used in the environment.
+fn secret_text(secrets: &SecretStore, secret: &SecretRef) -> EngineResult<String> {
+    let text = secrets.resolve(secret)?.reveal_text().map(str::to_owned);
+    text.ok_or_else(|| {
+        unsuitable(secret, "its value is not text; mount it as a file with spec.configs".to_owned())
+    })
+}
+
+fn unsuitable(secret: &SecretRef, text: String) -> EngineError {
+    EngineError::new(EngineErrorKind::InvalidSpec, "secret", secret.name.as_str(), text)
 }
 
 /// Reads a file with `NAME=value` lines. The error message never contains a value.

@@ -104,11 +104,12 @@ fn download(context: &AgentContext, id: PullId, pull: &ItemPull, cancel: &Cancel
     CatalogEvent::Pulled(id, result)
 }
 
-/// Replaces the registry's password file with its contents, read as for an image pull.
+/// Replaces the registry's password file or secret with its contents, read as for an image pull.
 fn with_password_text(context: &AgentContext, mut pull: ItemPull) -> Result<ItemPull, ItemError> {
     if let Some(login) = &mut pull.registry.login {
         let reason = ItemErrorReason::Pull(PullErrorReason::Auth);
-        let text = read_password(&login.password, &pull.registry.name, &context.writable_mounts());
+        let (mounts, secrets) = (context.writable_mounts(), &context.secret_store);
+        let text = read_password(&login.password, &pull.registry.name, &mounts, secrets);
         login.password = Password::Text(text.map_err(|message| ItemError { reason, message })?);
     }
     Ok(pull)

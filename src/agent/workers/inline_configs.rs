@@ -15,22 +15,25 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
+use crate::agent::credentials::secret_store::SecretStore;
+use crate::domain::ids::Token;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::{InlineConfig, Mount, MountSource, WorkloadManifest};
+use crate::domain::spec::{ConfigContent, InlineConfig, Mount, MountSource, WorkloadManifest};
 use crate::os::atomic_file;
 use crate::util::text::hex;
 
 /// The directory with the inline config files of all workloads.
 pub struct InlineConfigs {
     dir: PathBuf,
+    secrets: Arc<SecretStore>,
     /// Prevents two workers from writing the same file, and cleanup from deleting a new file.
     lock: Mutex<()>,
 }
 
 impl InlineConfigs {
     /// Keeps the files in a subdirectory of `data_dir`, which is created when first needed.
-    pub fn new(data_dir: &Path) -> Self {
-        Self { dir: data_dir.join("configs"), lock: Mutex::new(()) }
+    pub fn new(data_dir: &Path, secrets: &Arc<SecretStore>) -> Self {
+        Self { dir: data_dir.join("configs"), secrets: secrets.clone(), lock: Mutex::new(()) }
     }
 
     /// Returns the read-only bind mount through which a container sees `config`.
@@ -43,10 +46,18 @@ impl InlineConfigs {
     /// Writes each config file that does not exist yet, and syncs it to disk.
     ///
     /// # Errors
-    /// `HostPath`, so that the workload waits until the file can be written.
+    /// `HostPath` or `SecretMissing`, so that the workload waits until the file can be written.
     pub fn write(&self, configs: &[InlineConfig]) -> EngineResult<()> {
         configs.iter().try_for_each(|config| {
-            self.write_one(config).map_err(|error| {
+            let value;
+            let content = match &config.content {
+                ConfigContent::Text(text) => text.as_bytes(),
+                ConfigContent::Secret(secret) => {
+                    value = self.secrets.resolve(secret)?;
+                    value.reveal()
+                }
+            };
+            self.write_one(config, content).map_err(|error| {
                 let dir = self.dir.display();
                 let text = format!("failed to write the config file to {dir}: {error}");
                 EngineError::new(EngineErrorKind::HostPath, "mount", &config.target, text)
@@ -54,7 +65,7 @@ impl InlineConfigs {
         })
     }
 
-    fn write_one(&self, config: &InlineConfig) -> io::Result<()> {
+    fn write_one(&self, config: &InlineConfig, content: &[u8]) -> io::Result<()> {
         let _lock = self.lock.lock();
         let path = self.path(config);
         if !path.is_file() {
@@ -62,7 +73,6 @@ impl InlineConfigs {
             // other users on the host from reading the file.
             DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
             self.dir.parent().map_or(Ok(()), atomic_file::sync_directory)?;
-            let content = config.content.as_bytes();
             atomic_file::replace(&path, config.mode, &mut |out| out.write_all(content))?;
         }
         // Check the owner every time, because the agent may have crashed between the write and the
@@ -100,7 +110,14 @@ impl InlineConfigs {
     /// Returns the host path of `config`. Existing containers refer to this path, so the way it is
     /// computed must never change.
     fn path(&self, InlineConfig { content, mode, uid, gid, .. }: &InlineConfig) -> PathBuf {
-        let header = format!("{mode:o} {uid} {gid}\n");
+        // The path is visible in the engine, so it must not depend on a secret's value.
+        let (kind, content) = match content {
+            ConfigContent::Text(text) => ("", text.as_str()),
+            ConfigContent::Secret(secret) => {
+                (" secret", secret.version.as_ref().map_or("", Token::as_str))
+            }
+        };
+        let header = format!("{mode:o} {uid} {gid}{kind}\n");
         self.dir.join(hex(&Sha256::new().chain_update(header).chain_update(content).finalize()))
     }
 }

@@ -228,7 +228,7 @@ fn check_preconditions(
     preflight::check_external_volumes(engine, spec)?;
     context.inline_configs.write(&spec.configs)?;
     ports::check(ports).map_err(|error| engine.explain_port_conflict(ports, error))?;
-    FileValues::read(spec, &mounts)
+    FileValues::read(spec, &mounts, &context.secret_store)
 }
 
 /// Checks the preconditions of a new container, adds the mounts and environment variables that the
@@ -313,7 +313,8 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             check_host_paths(context, manifest, &mounts)?;
             preflight::check_external_volumes(engine, &manifest.spec)?;
             context.inline_configs.write(&manifest.spec.configs)?;
-            FileValues::read(&manifest.spec, &mounts).map(|_| OperationResult::HostPathsOk)
+            FileValues::read(&manifest.spec, &mounts, &context.secret_store)
+                .map(|_| OperationResult::HostPathsOk)
         }
         OperationKind::Preflight(manifest, ports, image_id) => {
             check_preconditions(context, &manifest.spec, ports)?;

@@ -140,8 +140,8 @@ pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
         converted.collect()
     });
     let (items, registries) = (items.collect(), registries.collect());
-    let (nodes, warnings) = (Vec::new(), Vec::new());
-    wire::Applied { revision, items, registries, models, knowledge, nodes, warnings }
+    let (nodes, secrets, warnings) = (Vec::new(), Vec::new(), Vec::new());
+    wire::Applied { revision, items, registries, models, knowledge, nodes, secrets, warnings }
 }
 
 /// Returns a warning if an applied workload has network aliases but the engine is containerd, where

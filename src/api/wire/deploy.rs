@@ -47,17 +47,20 @@ pub struct Applied {
     /// The result of applying each node's manifest to a cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<AppliedRegistry>,
+    /// The result of applying each manifest of kind `Secret`, by `application/name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<AppliedRegistry>,
     /// Warnings about manifest settings that were accepted but may be unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// The change that applying manifests made, or would make, to one registry, model, knowledge base
-/// or node.
+/// The change that applying manifests made, or would make, to one registry, model, knowledge base,
+/// secret or node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AppliedRegistry {
-    /// The name of the registry, model, knowledge base or node.
+    /// The name of the registry, model, knowledge base, secret or node.
     pub name: String,
     /// The kind of change. `started` means that a failed download is retried.
     #[cfg_attr(test, schemars(with = "String", extend("enum" = [

@@ -25,6 +25,7 @@ mod node;
 mod openapi;
 mod output;
 mod rollout;
+mod secret;
 mod setup;
 mod summary;
 mod system;
@@ -60,6 +61,7 @@ pub use membership::{ClusterCa, ClusterPatch, CreatedJoinToken, JoinTokenBody, J
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;
 pub use rollout::{ClusterRelease, ClusterRollout, MissingNode, RolloutFailure};
+pub use secret::Secret;
 pub use setup::{InitBody, JoinBody, JoinErrorReason, JoinFailure, SetupResult};
 pub use summary::{Severity, StatusSummary, plain_state};
 pub use system::{

@@ -22,6 +22,8 @@ pub struct ClusterDocuments {
     pub registries: Vec<ClusterRegistry>,
     /// The nodes. A manifest sets only the settings that `kind: Node` has.
     pub nodes: Vec<(NodeName, NodeSettings)>,
+    /// The secrets.
+    pub secrets: Vec<crate::domain::spec::SecretDocument>,
 }
 
 /// A workload in a manifest file for a cluster.

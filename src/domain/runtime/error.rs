@@ -62,6 +62,8 @@ pub enum EngineErrorKind {
     HostPathSlow,
     /// An external volume that the manifest mounts does not exist.
     VolumeNotFound,
+    /// The device does not have the value of a secret that the manifest refers to.
+    SecretMissing,
     /// A container that bargee does not manage writes to the workload's data, or belongs to its
     /// Compose project.
     DataInUse,

@@ -40,14 +40,15 @@ impl fmt::Debug for Environment {
 const MIN_UNMARKED_SECRET_BYTES: usize = 6;
 
 /// Returns the value of the container label that lists the secret environment variables of `spec`,
-/// or `None` if there are none. These are the variables that are read from files, and for a
+/// or `None` if there are none. These are the variables from files and secrets, and for a
 /// `source` that does not mark secrets also every variable whose value has at least
 /// `MIN_UNMARKED_SECRET_BYTES` bytes.
 pub fn secret_names(spec: &Spec, source: Source) -> Option<String> {
     let unmarked = spec.env.iter().filter_map(|(name, value)| {
         (source.masks_env() && value.len() >= MIN_UNMARKED_SECRET_BYTES).then_some(name)
     });
-    let names = spec.env_files.keys().chain(unmarked).map(String::as_str);
+    let names =
+        spec.env_files.keys().chain(spec.env_secrets.keys()).chain(unmarked).map(String::as_str);
     label_value(names)
 }
 

@@ -160,7 +160,11 @@ pub const TABLE: &[FieldSupport] = &[
     }),
     native("spec.env"),
     emulated("spec.env.NAME.file"),
+    emulated("spec.env.NAME.secret"),
+    emulated("spec.env.NAME.version"),
     emulated("spec.envFile"),
+    emulated("spec.envFile[].secret"),
+    emulated("spec.envFile[].version"),
     native("spec.ports"),
     for_values(("spec.ports", "a port without a host port"), AGENT_ON_CONTAINERD, |s| {
         s.ports.iter().any(|port| port.host_port.is_none())
@@ -209,6 +213,8 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.configs"),
     emulated("spec.configs[].target"),
     emulated("spec.configs[].content"),
+    emulated("spec.configs[].secret"),
+    emulated("spec.configs[].version"),
     emulated("spec.configs[].mode"),
     emulated("spec.configs[].uid"),
     emulated("spec.configs[].gid"),

@@ -8,11 +8,12 @@ use sha2::{Digest, Sha256};
 
 use super::catalog::CatalogMount;
 use super::health_check::{Check, HealthCheck};
-use super::mount::{InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
+use super::mount::{ConfigContent, InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
 use super::network::{Attachment, Network, NetworkOptions, StaticAddresses, Subnet};
+use super::secret::SecretRef;
 use super::security::{Device, SecurityContext, SecurityOpt, Ulimit};
 use super::workload::{EnvFile, LogSpec, Mount, MountSource, Port, Spec, WorkloadManifest};
-use crate::domain::ids::SpecHash;
+use crate::domain::ids::{SpecHash, Token};
 
 /// Version of the rules for computing the spec hash. Change the version whenever the rules change.
 /// If a container's hash has another version, the agent keeps that container unchanged until the
@@ -31,7 +32,7 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     let Spec {
         image, platform, entrypoint, command, working_dir, user, tty, stdin, runtime, env,
         env_files, dotenv_files, ports, expose, mounts, configs, catalog, network, health_check,
-        security_context, log, node_env,
+        security_context, log, node_env, env_secrets, dotenv_secrets,
         // These only affect what the agent does.
         registry: _, pull: _, restart: _, rerun: _, update: _, stop: _, depends_on: _,
         schedule: _,
@@ -72,7 +73,13 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     }
     for InlineConfig { target, content, mode, uid, gid } in configs {
         let access = format!("{mode:o} {uid} {gid}");
-        hasher.field("config", &[target, content, &access]);
+        match content {
+            ConfigContent::Text(text) => hasher.field("config", &[target, text, &access]),
+            ConfigContent::Secret(secret) => {
+                hasher.field("secretFile", &[target, &access]);
+                hasher.secret(secret);
+            }
+        }
     }
     hasher.network(network);
     for (port, protocol) in expose {
@@ -97,6 +104,14 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
     }
     for (name, key) in node_env {
         hasher.field("nodeEnv", &[name, key]);
+    }
+    for (name, secret) in env_secrets {
+        hasher.field("envSecret", &[name]);
+        hasher.secret(secret);
+    }
+    for secret in dotenv_secrets {
+        hasher.field("dotenvSecret", &[]);
+        hasher.secret(secret);
     }
     // The hash leaves out which models and knowledge bases are mounted, because they can change in
     // a running container.
@@ -170,6 +185,10 @@ impl Hasher {
     /// Adds a list of strings to the spec hash, treating an empty list like an absent one.
     fn texts(&mut self, name: &str, values: &[String]) {
         self.list(name, Some(values).filter(|values| !values.is_empty()));
+    }
+
+    fn secret(&mut self, SecretRef { name, version }: &SecretRef) {
+        self.field("secret", &[name.as_str(), version.as_ref().map_or("", Token::as_str)]);
     }
 
     fn mount_options(&mut self, options: &MountOptions) {

@@ -13,6 +13,7 @@ mod image_settings;
 mod mount;
 pub mod network;
 mod registry;
+mod secret;
 pub mod secret_digest;
 pub mod security;
 pub mod trust;
@@ -27,10 +28,13 @@ pub use digest::Digest;
 pub use engine_support::{FieldSupport, Support};
 pub use health_check::{Check, HealthCheck, OnUnhealthy, Test};
 pub use image_settings::{DeltaLookup, DownloadMode, DownloadSettings};
-pub use mount::{InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
+pub use mount::{ConfigContent, InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
 pub use network::{Attachment, HostAddress, Network, NetworkOptions, StaticAddresses};
 pub use registry::{CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret};
 pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
+pub use secret::{
+    HeldVersion, SecretDocument, SecretKey, SecretRef, SecretValue, is_secret_version,
+};
 pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use update::{OnUpdateFailure, UpdateSpec, UpdateStrategy};
 pub use window::UpdateWindow;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::secret::SecretRef;
+
 /// The optional settings of a volume or bind mount. The default sets none of them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct MountOptions {
@@ -107,13 +109,22 @@ impl Propagation {
     }
 }
 
-/// A file whose content is part of the manifest, and which is mounted read-only in the container.
+/// The content of a file in `spec.configs`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ConfigContent {
+    /// Text that is part of the manifest.
+    Text(String),
+    /// The value of a secret.
+    Secret(SecretRef),
+}
+
+/// A file that the manifest defines, and which is mounted read-only in the container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InlineConfig {
     /// Absolute path of the file in the container.
     pub target: String,
-    /// The text of the file.
-    pub content: String,
+    /// The content of the file.
+    pub content: ConfigContent,
     /// The permission bits of the file.
     pub mode: u32,
     /// The ID of the user who owns the file.

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::image_ref::host_of;
+use super::secret::SecretKey;
 use super::workload::Image;
-use crate::domain::ids::{DnsLabel, Origin, Source};
+use crate::domain::ids::{DnsLabel, Origin, Source, Token};
 
 /// All configured registries, by name.
 pub type Registries = BTreeMap<DnsLabel, Registry>;
@@ -177,13 +178,15 @@ pub struct Login {
     pub password: Password,
 }
 
-/// A registry password, given inline or as the path of a file.
+/// A registry password, given inline, as the path of a file or as the name of a secret.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Password {
     /// The registry password as written in the manifest.
     Text(Secret),
     /// Path of a host file that contains the password. The file is read again for each pull.
     File(String),
+    /// The secret that holds the password, and the version that it is bound to if it exists.
+    Secret(SecretKey, Option<Token>),
 }
 
 /// A secret string that is hidden from `Debug` output.

@@ -16,6 +16,7 @@ use super::health_check::HealthCheck;
 use super::image_ref;
 use super::mount::{InlineConfig, MountOptions, VolumeNaming};
 use super::network::Network;
+use super::secret::SecretRef;
 use super::security::SecurityContext;
 use super::update::UpdateSpec;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
@@ -145,6 +146,10 @@ pub struct Spec {
     /// Host files with `NAME=value` lines, which are read when a container is created. A later file
     /// overrides an earlier one, and `env` and `env_files` override them all.
     pub dotenv_files: Vec<EnvFile>,
+    /// Environment variables whose values are secrets.
+    pub env_secrets: BTreeMap<String, SecretRef>,
+    /// Secrets with `NAME=value` lines, which are read after `dotenv_files` and in the same way.
+    pub dotenv_secrets: Vec<SecretRef>,
     /// Environment variables whose values differ per cluster node, each with its key in the node's
     /// settings. A node moves them to `env` when it receives the manifest.
     pub node_env: BTreeMap<String, String>,
@@ -492,6 +497,8 @@ impl Spec {
             env: StringMap::new(),
             env_files: BTreeMap::new(),
             dotenv_files: Vec::new(),
+            env_secrets: BTreeMap::new(),
+            dotenv_secrets: Vec::new(),
             node_env: BTreeMap::new(),
             ports: Vec::new(),
             expose: BTreeSet::new(),

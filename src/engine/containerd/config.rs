@@ -108,6 +108,7 @@ fn container_config(
         image: _, runtime: _,
         // The agent has resolved these into `request.env` and the mounts.
         env: _, env_files: _, dotenv_files: _, configs: _, catalog: _, compose: _,
+        env_secrets: _, dotenv_secrets: _,
         node_env: _,
         // The agent implements these itself.
         registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,

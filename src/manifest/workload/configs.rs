@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::devices::{MAX_ID, list_with_unique_targets, octal_mode};
 use super::volumes;
-use crate::domain::spec::InlineConfig;
+use crate::domain::spec::{ConfigContent, InlineConfig};
 use crate::limits::{CONFIGS_BYTES, MAX_CONFIGS};
 use crate::manifest::quantity::number;
-use crate::manifest::schema;
+use crate::manifest::{schema, secret};
 use crate::yaml::field::Field;
 
 /// The default permissions of an inline config file, as in Docker Compose.
@@ -20,7 +20,11 @@ pub fn configs(field: &Field) -> Option<Vec<InlineConfig>> {
     if configs.len() > MAX_CONFIGS {
         return field.reject(format_args!("has more than {MAX_CONFIGS} entries"));
     }
-    if configs.iter().map(|config| config.content.len()).sum::<usize>() > CONFIGS_BYTES {
+    let size = |config: &InlineConfig| match &config.content {
+        ConfigContent::Text(text) => text.len(),
+        ConfigContent::Secret(_) => 0,
+    };
+    if configs.iter().map(size).sum::<usize>() > CONFIGS_BYTES {
         let limit = CONFIGS_BYTES >> 10;
         return field
             .reject(format_args!("has more than {limit} KiB of content; mount a host file"));
@@ -31,7 +35,12 @@ pub fn configs(field: &Field) -> Option<Vec<InlineConfig>> {
 fn config(field: &Field) -> Option<InlineConfig> {
     let members = field.members(&schema::CONFIG)?;
     let target = members.required("target", volumes::target);
-    let content = members.required("content", |field| field.text("a string").map(str::to_owned));
+    let content = if secret::is_reference(&members) {
+        secret::reference(&members, Some("content")).map(ConfigContent::Secret)
+    } else {
+        let text = members.required("content", |field| field.text("a string").map(str::to_owned));
+        text.map(ConfigContent::Text)
+    };
     let mode = members.or("mode", DEFAULT_MODE, |field| {
         field
             .parse_opt("an octal number such as 0444, at most 0777", |text| octal_mode(text, 0o777))
@@ -42,6 +51,13 @@ fn config(field: &Field) -> Option<InlineConfig> {
 
 /// Renders an entry of `spec.configs`, with its defaults filled in.
 pub fn render(InlineConfig { target, content, mode, uid, gid }: &InlineConfig) -> Value {
-    let mode = format!("{mode:04o}");
-    json!({"target": target, "content": content, "mode": mode, "uid": uid, "gid": gid})
+    let mut json = match content {
+        ConfigContent::Text(text) => json!({"content": text}),
+        ConfigContent::Secret(reference) => secret::render_reference(reference),
+    };
+    json["target"] = json!(target);
+    json["mode"] = json!(format!("{mode:04o}"));
+    json["uid"] = json!(uid);
+    json["gid"] = json!(gid);
+    json
 }

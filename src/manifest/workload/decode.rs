@@ -1,5 +1,5 @@
-//! Decodes one YAML document into a workload manifest, a registry, a model, a knowledge base or the
-//! settings of a node.
+//! Decodes one YAML document into a workload manifest, a registry, a secret, a model, a knowledge
+//! base or the settings of a node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
     CatalogItem, ComposeService, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources,
-    RestartPolicy, RestartSpec, Spec, StopSpec, StringMap, UpdateSpec, UpdateStrategy,
-    WorkloadManifest, engine_support, image_ref, string_map,
+    RestartPolicy, RestartSpec, SecretDocument, Spec, StopSpec, StringMap, UpdateSpec,
+    UpdateStrategy, WorkloadManifest, engine_support, image_ref, string_map,
 };
 use crate::limits::{DEFAULT_SCHEDULE, MIN_STABLE_MS, MIN_UPDATE_PERIOD_MS, RESTART_DELAY_MIN_MS};
 use crate::manifest::enums::{self, choice};
 use crate::manifest::placement::{self, ClusterFields};
 use crate::manifest::quantity::{self, duration, number, size};
 use crate::manifest::validate_set::ParseContext;
-use crate::manifest::{cluster, control_plane, edgelet, registry, schema, strings};
+use crate::manifest::{cluster, control_plane, edgelet, registry, schema, secret, strings};
 use crate::util::size::format_size;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
@@ -42,6 +42,7 @@ const KINDS: &[(&str, Kind)] = &[
     ("Knowledge", Kind::Item(ItemKind::Knowledge)),
     ("ControlPlane", Kind::ControlPlane),
     ("Node", Kind::Node),
+    ("Secret", Kind::Secret),
 ];
 const EDGELET_KINDS: &[(&str, Kind)] = &[
     ("Microservice", Kind::Workload),
@@ -70,6 +71,7 @@ enum Kind {
     Item(ItemKind),
     ControlPlane,
     Node,
+    Secret,
 }
 
 /// A decoded manifest document.
@@ -80,6 +82,7 @@ pub enum Document {
     /// The workload of a control plane, and the line of the document's `kind`.
     ControlPlane(Box<WorkloadManifest>, usize),
     Node(NodeName, NodeSettings),
+    Secret(SecretDocument),
 }
 
 /// Decodes one manifest document. If it is invalid, records a validation error and returns `None`.
@@ -115,6 +118,7 @@ pub fn document(root: &Field, context: &mut ParseContext) -> Option<Document> {
             control_plane::decode(root, &document, is_edgelet, context)
                 .map(|manifest| Document::ControlPlane(Box::new(manifest), line))
         }
+        Kind::Secret => secret::secret(&document, context).map(Document::Secret),
         Kind::Node if context.is_cluster => {
             cluster::node(&document, context).map(|(name, settings)| Document::Node(name, settings))
         }
@@ -174,7 +178,12 @@ fn check_new_manifest(root: &Field, labels: &StringMap, spec: &Spec) -> Option<(
     // of an environment variable.
     let label = labels.keys().find(|name| name.contains('='));
     let label = label.map(|name| format!("the label name {} must not contain '='", quoted(name)));
-    let mut variables = spec.env.keys().chain(spec.env_files.keys()).chain(spec.node_env.keys());
+    let mut variables = spec
+        .env
+        .keys()
+        .chain(spec.env_files.keys())
+        .chain(spec.node_env.keys())
+        .chain(spec.env_secrets.keys());
     let variable = variables.find(|name| name.starts_with(' '));
     let variable = variable
         .map(|name| format!("the variable name {} must not begin with a space", quoted(name)));
@@ -217,7 +226,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     let members = field.members_rejecting(schema, &rejected)?;
     let cluster_fields =
         if context.is_cluster { placement::decode(&members) } else { ClusterFields::default() };
-    let (env, env_files) = members.or_default("env", env::env);
+    let env = members.or_default("env", env::env);
+    let (dotenv_files, dotenv_secrets) = members.or_default("envFile", env::dotenv_files);
     let image = members.required("image", strings::image);
     // If `spec.restart` is invalid, treat the restart policy as unknown. Fields that are validated
     // against the policy, such as `rerun`, then report no follow-up errors.
@@ -228,9 +238,11 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
     let spec = Spec {
         registry: members.optional("registry", |field| registry_name(field, context)),
-        env: string_map(env),
-        env_files,
-        dotenv_files: members.or_default("envFile", env::dotenv_files),
+        env: string_map(env.values),
+        env_files: env.files,
+        env_secrets: env.secrets,
+        dotenv_files,
+        dotenv_secrets,
         pull,
         node_env: members.or_default("env", |field| {
             env::node_env(field, context.is_cluster || context.is_stored)

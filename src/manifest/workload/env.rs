@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::domain::cluster::node_env::check_key;
-use crate::domain::spec::EnvFile;
+use crate::domain::spec::{EnvFile, SecretRef};
 use crate::limits::MAX_ENV_FILES;
 use crate::manifest::strings::name_error;
-use crate::manifest::{schema, strings};
+use crate::manifest::{schema, secret, strings};
 use crate::yaml::Value;
 use crate::yaml::field::Field;
 
@@ -22,13 +22,18 @@ const INJECTED: &[&str] = &[
 
 const EXPECTED: &str = "a string, number or boolean";
 
-/// Environment variables with inline values, and those whose values are read from files.
-type Env = (BTreeMap<String, String>, BTreeMap<String, EnvFile>);
+/// The variables of `spec.env`, by where their values come from.
+#[derive(Default)]
+pub struct Env {
+    pub values: BTreeMap<String, String>,
+    pub files: BTreeMap<String, EnvFile>,
+    pub secrets: BTreeMap<String, SecretRef>,
+}
 
 /// Parses `spec.env`. Each value keeps its literal text, whatever type YAML would assign to it.
 pub fn env(field: &Field) -> Option<Env> {
     let members = field.mapping("a mapping such as {NAME: value}")?;
-    let ((mut env, mut files), mut all_valid) = (Env::default(), true);
+    let (mut env, mut all_valid) = (Env::default(), true);
     for (name, value) in members.all() {
         if let Some(error) = env_name_error(name) {
             value.report(error);
@@ -37,27 +42,25 @@ pub fn env(field: &Field) -> Option<Env> {
         if is_node_value(&value) {
             continue;
         }
-        if value.is_mapping()
-            && let Some(file) = file(&value)
-        {
-            files.insert(name.to_owned(), file);
-        } else if !value.is_mapping()
-            && let Some(text) = value_text(&value)
-        {
-            env.insert(name.to_owned(), text.to_owned());
-        } else {
-            all_valid = false;
-        }
+        all_valid &= add_variable(&mut env, name.to_owned(), &value).is_some();
     }
-    all_valid.then_some((env, files))
+    all_valid.then_some(env)
 }
 
-/// Parses an environment variable's value of the form `{file: /path}`, which is read from a host
-/// file.
-pub fn file(value: &Field) -> Option<EnvFile> {
+/// Adds a variable whose value is text, `{file: /path}` or `{secret: NAME}`.
+fn add_variable(env: &mut Env, name: String, value: &Field) -> Option<()> {
+    if !value.is_mapping() {
+        env.values.insert(name, value_text(value)?.to_owned());
+        return Some(());
+    }
     let members = value.members(&schema::ENV_VALUE)?;
-    let path = members.required("file", strings::absolute)?;
-    Some(EnvFile { path, secret_digest: None })
+    if secret::is_reference(&members) {
+        env.secrets.insert(name, secret::reference(&members, Some("file"))?);
+    } else {
+        let path = members.required("file", strings::absolute)?;
+        env.files.insert(name, EnvFile { path, secret_digest: None });
+    }
+    Some(())
 }
 
 fn is_node_value(value: &Field) -> bool {
@@ -81,23 +84,31 @@ pub fn node_env(field: &Field, is_allowed: bool) -> Option<BTreeMap<String, Stri
     keys.collect::<Vec<_>>().into_iter().collect()
 }
 
-/// Parses `spec.envFile`: the path of a host file with `NAME=value` lines, or a list of such paths.
-pub fn dotenv_files(field: &Field) -> Option<Vec<EnvFile>> {
-    let mut paths = match field.is_list() {
-        true => field.list_of("a list of paths", |_, item| strings::absolute(item))?,
-        false => vec![strings::absolute(field)?],
-    };
-    if paths.len() > MAX_ENV_FILES {
-        return field.reject(format_args!("has more than {MAX_ENV_FILES} entries"));
-    }
-    // A later file overrides an earlier one, so only the last mention of a path has an effect.
-    let mut files: Vec<EnvFile> = Vec::new();
-    while let Some(path) = paths.pop() {
-        if files.iter().all(|file| file.path != path) {
-            files.insert(0, EnvFile { path, secret_digest: None });
+/// Parses `spec.envFile`: a host file or a secret with `NAME=value` lines, or a list of them.
+pub fn dotenv_files(field: &Field) -> Option<(Vec<EnvFile>, Vec<SecretRef>)> {
+    let (mut files, mut secrets) = (Vec::<EnvFile>::new(), Vec::new());
+    let mut add = |item: &Field| {
+        if item.is_mapping() {
+            secrets.push(secret::reference(&item.members(&schema::ENV_FILE)?, None)?);
+            return Some(());
         }
+        let path = strings::absolute(item)?;
+        if !secrets.is_empty() {
+            return item.reject("a host file cannot override a secret; list it before the secrets");
+        }
+        // A later file overrides an earlier one, so only the last mention of a path has an effect.
+        files.retain(|file| file.path != path);
+        files.push(EnvFile { path, secret_digest: None });
+        Some(())
+    };
+    match &field.node.value {
+        Value::Sequence(items) if items.len() > MAX_ENV_FILES => {
+            return field.reject(format_args!("has more than {MAX_ENV_FILES} entries"));
+        }
+        Value::Sequence(_) => drop(field.list_of("a list of paths", |_, item| add(item))?),
+        _ => add(field)?,
     }
-    Some(files)
+    Some((files, secrets))
 }
 
 fn value_text<'a>(value: &Field<'a>) -> Option<&'a str> {

@@ -11,9 +11,10 @@ use super::{catalog, configs, depends, devices, health, kernel, networks, ports,
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
     Check, ComposeService, EnvFile, HealthCheck, ItemKind, LogSpec, Resources, RestartSpec,
-    SecurityContext, Spec, StopSpec, StringMap, Ulimit, UpdateSpec,
+    SecretRef, SecurityContext, Spec, StopSpec, StringMap, Ulimit, UpdateSpec,
 };
 use crate::manifest::enums;
+use crate::manifest::secret::render_reference;
 use crate::util::size::format_size;
 
 /// A JSON object that keeps its keys in insertion order, unlike [`Value`].
@@ -95,7 +96,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
         runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
         restart, rerun, update, stop, health_check, resources, security_context,
-        depends_on, schedule, log, compose, node_env,
+        depends_on, schedule, log, compose, env_secrets, dotenv_secrets, node_env,
     } = spec;
     let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy, recreate } =
         restart;
@@ -114,7 +115,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("maxSize", format_size(*max_size_bytes))
         .with("maxFiles", max_files)
         .with("options", options);
-    let mut variables = env_json(env, env_files);
+    let mut variables = env_json(env, env_files, env_secrets);
     variables.extend(node_env.iter().map(|(name, key)| (name, json!({"nodeEnv": key}))));
     let json = Object::default()
         .with("image", image)
@@ -129,7 +130,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("stdin", stdin)
         .with("runtime", runtime)
         .with("env", variables)
-        .with_list("envFile", dotenv_files, |file| file.path.clone())
+        .with("envFile", dotenv_json(dotenv_files, dotenv_secrets))
         .with_list("ports", ports, ports::format_port)
         .with("expose", expose.iter().map(ports::format_exposed).collect::<Vec<_>>())
         .with_list("volumes", mounts, volumes::render_mount)
@@ -180,10 +181,16 @@ fn update_json(update: &UpdateSpec) -> Object {
 fn env_json<'a>(
     env: &'a StringMap,
     env_files: &'a BTreeMap<String, EnvFile>,
+    env_secrets: &'a BTreeMap<String, SecretRef>,
 ) -> BTreeMap<&'a String, Value> {
     let values = env.iter().map(|(name, value)| (name, json!(value)));
     let files = env_files.iter().map(|(name, file)| (name, json!({"file": file.path})));
-    values.chain(files).collect()
+    let secrets = env_secrets.iter().map(|(name, secret)| (name, render_reference(secret)));
+    values.chain(files).chain(secrets).collect()
+}
+
+fn dotenv_json(files: &[EnvFile], secrets: &[SecretRef]) -> Vec<Value> {
+    files.iter().map(|file| json!(file.path)).chain(secrets.iter().map(render_reference)).collect()
 }
 
 fn with_security(json: Object, security: &SecurityContext) -> Object {

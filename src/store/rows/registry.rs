@@ -4,9 +4,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::common::{self, OriginRow};
-use crate::domain::ids::DnsLabel;
+use crate::domain::ids::{DnsLabel, Token};
 use crate::domain::spec::{
-    CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret,
+    CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret, SecretKey,
 };
 
 /// The stored JSON form of a registry.
@@ -27,6 +27,8 @@ pub struct RegistryRow {
     password: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     password_file: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    password_secret: Option<(SecretKey, Option<Token>)>,
     /// The registry's CA certificate: the path of a file, or PEM text.
     #[serde(skip_serializing_if = "Option::is_none")]
     ca: Option<String>,
@@ -38,7 +40,7 @@ impl RegistryRow {
     fn from_domain(registry: &Registry) -> Self {
         let login = registry.login.as_ref();
         let (password, password_file) = match login.map(|login| &login.password) {
-            None => (None, None),
+            None | Some(Password::Secret(..)) => (None, None),
             Some(Password::Text(text)) => (Some(text.reveal().into()), None),
             Some(Password::File(path)) => (None, Some(path.clone())),
         };
@@ -51,6 +53,7 @@ impl RegistryRow {
             username: login.map(|login| login.username.clone()),
             password,
             password_file,
+            password_secret: registry.secret_ref().map(|(key, at)| (key.clone(), at.cloned())),
             ca: registry.ca.clone().map(CaCertificate::into_text),
             insecure: registry.insecure,
         }
@@ -61,7 +64,8 @@ impl RegistryRow {
             (Some(text), _) => Some(Password::Text(Secret::new(text))),
             (None, path) => path.map(Password::File),
         };
-        let login = self.username.zip(password);
+        let secret = self.password_secret.map(|(key, version)| Password::Secret(key, version));
+        let login = self.username.zip(password.or(secret));
         Ok(Registry {
             name: DnsLabel::parse(&self.name).map_err(|rule| format!("name {rule}"))?,
             kind: self.kind.unwrap_or_default(),

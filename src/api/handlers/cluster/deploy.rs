@@ -143,9 +143,11 @@ fn parse(files: Vec<ManifestFile>, placement: Option<&Placement>) -> ApiResult<C
 }
 
 fn only_workload(documents: ClusterDocuments) -> ApiResult<WorkloadDocument> {
-    let ClusterDocuments { workloads, registries, nodes } = documents;
+    let ClusterDocuments { workloads, registries, nodes, secrets } = documents;
     match <[_; 1]>::try_from(workloads) {
-        Ok([workload]) if registries.is_empty() && nodes.is_empty() => Ok(workload),
+        Ok([workload]) if registries.is_empty() && nodes.is_empty() && secrets.is_empty() => {
+            Ok(workload)
+        }
         _ => {
             let text = "a one-off run takes exactly one workload and no other documents";
             Err(ApiError::new(Code::InvalidManifest, text))

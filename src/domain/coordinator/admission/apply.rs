@@ -412,5 +412,6 @@ pub fn export(view: &ClusterView) -> ClusterDocuments {
             .collect(),
         registries: view.registries().values().cloned().collect(),
         nodes: nodes.collect(),
+        secrets: Vec::new(),
     }
 }

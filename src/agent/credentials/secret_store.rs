@@ -1,0 +1,163 @@
+//! Keeps the values of secrets in the data directory, one file of mode 0600 for each version.
+//!
+//! The database and the manifests hold only versions. A version's value never changes, and its file
+//! is deleted once nothing refers to it.
+//!
+//! The device's own versions begin with [`LOCAL_PREFIX`], which a cluster may neither write nor
+//! refer to. A local workload cannot reach a cluster's versions, because admission binds all of its
+//! references again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::{fs, io};
+
+use parking_lot::Mutex;
+
+use crate::domain::ids::Token;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::spec::{HeldVersion, SecretRef, SecretValue, is_secret_version};
+use crate::os::{atomic_file, random};
+
+/// The start of each version that this device has generated.
+const LOCAL_PREFIX: &str = "local-";
+
+/// The directory with the values of all secrets on the device.
+#[derive(Debug)]
+pub struct SecretStore {
+    dir: PathBuf,
+    /// The handles that were given out. Locked while a file is written or deleted.
+    held: Mutex<BTreeMap<Token, Weak<Token>>>,
+}
+
+/// Returns true if `version` belongs to one of the device's own secrets.
+pub fn is_local(version: &Token) -> bool {
+    version.as_str().starts_with(LOCAL_PREFIX)
+}
+
+impl SecretStore {
+    /// Keeps the values in a subdirectory of `data_dir`, which is created when first needed.
+    pub fn new(data_dir: &Path) -> Self {
+        Self { dir: data_dir.join("secrets"), held: Mutex::default() }
+    }
+
+    /// Returns the value of `version`. Fails with `NotFound` if the device does not have it.
+    pub fn get(&self, version: &Token) -> io::Result<SecretValue> {
+        SecretValue::new(fs::read(self.path(version)?)?).map_err(io::Error::other)
+    }
+
+    /// Returns the value that a container needs for `secret`.
+    ///
+    /// # Errors
+    /// `SecretMissing`, with the secret's name as the object, if the value cannot be read.
+    pub fn resolve(&self, secret: &SecretRef) -> EngineResult<SecretValue> {
+        let version = secret.version.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into());
+        version.and_then(|version| self.get(version)).map_err(|error| {
+            let text = format!("failed to read its value: {error}; set the secret again");
+            EngineError::new(EngineErrorKind::SecretMissing, "secret", secret.name.as_str(), text)
+        })
+    }
+
+    /// Durably stores a version of a cluster's secret. Writes nothing if the device has it already.
+    pub fn put(&self, version: &Token, value: &SecretValue) -> io::Result<HeldVersion> {
+        if is_local(version) {
+            return Err(io::Error::other("the version is reserved for the device's own secrets"));
+        }
+        self.write(version, value)
+    }
+
+    /// Returns the version for a local secret's `value`: `current` if that has an equal value, and
+    /// otherwise a new one.
+    pub fn version_for(&self, value: &SecretValue, current: Option<&Token>) -> io::Result<Token> {
+        match current.filter(|version| self.get(version).is_ok_and(|stored| stored == *value)) {
+            Some(version) => Ok(version.clone()),
+            None => Ok(Token::new(format!("{LOCAL_PREFIX}{:016x}", random::number()?))),
+        }
+    }
+
+    /// Like [`Self::put`], for a version from [`Self::version_for`].
+    pub fn write(&self, version: &Token, value: &SecretValue) -> io::Result<HeldVersion> {
+        let (path, mut held) = (self.path(version)?, self.held.lock());
+        if !self.get(version).is_ok_and(|stored| stored == *value) {
+            atomic_file::create_private_directory(&self.dir)?;
+            atomic_file::replace(&path, 0o600, &mut |out| out.write_all(value.reveal()))?;
+        }
+        let handle = held.get(version).and_then(Weak::upgrade);
+        let handle = handle.unwrap_or_else(|| Arc::new(version.clone()));
+        held.insert(version.clone(), Arc::downgrade(&handle));
+        Ok(handle)
+    }
+
+    /// Deletes the values that are neither held nor in use. `in_use` is called only if values
+    /// exist. If it returns `None`, the users are unknown and nothing is deleted.
+    pub fn delete_unused(&self, in_use: impl FnOnce() -> Option<BTreeSet<Token>>) {
+        // Read the handles first: one is dropped only after its version's users are published.
+        let mut held = self.held.lock();
+        held.retain(|_, handle| handle.strong_count() > 0);
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let mut unused: BTreeSet<PathBuf> = entries.map(|entry| entry.path()).collect();
+        let Some(used) = (!unused.is_empty()).then(in_use).flatten() else { return };
+        for version in used.iter().chain(held.keys()) {
+            unused.remove(&self.dir.join(version.as_str()));
+        }
+        for path in unused {
+            if let Err(error) = fs::remove_file(&path) {
+                log::warn!("failed to delete the unused secret {}: {error}", path.display());
+            }
+        }
+    }
+
+    fn path(&self, version: &Token) -> io::Result<PathBuf> {
+        let path = is_secret_version(version.as_str()).then(|| self.dir.join(version.as_str()));
+        path.ok_or_else(|| io::Error::other("the version is not valid"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn value(text: &str) -> SecretValue {
+        SecretValue::new(text.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn value_is_kept_while_it_is_held_or_used_or_its_users_are_unknown() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, version) = (SecretStore::new(directory.path()), Token::new("one"));
+        let held = store.put(&version, &value("hunter2")).unwrap();
+        let mode = fs::metadata(store.path(&version).unwrap()).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+        store.delete_unused(|| Some(BTreeSet::new()));
+        drop(held);
+        store.delete_unused(|| Some([version.clone()].into()));
+        store.delete_unused(|| None);
+        assert_eq!(store.get(&version).unwrap(), value("hunter2"));
+        store.delete_unused(|| Some(BTreeSet::new()));
+        assert_eq!(store.get(&version).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn only_an_equal_value_keeps_its_version() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = SecretStore::new(directory.path());
+        let first = store.version_for(&value("a"), None).unwrap();
+        store.write(&first, &value("a")).unwrap();
+        assert_eq!(store.version_for(&value("a"), Some(&first)).unwrap(), first);
+        assert_ne!(store.version_for(&value("b"), Some(&first)).unwrap(), first);
+        assert_ne!(store.version_for(&value("a"), None).unwrap(), first);
+    }
+
+    #[test]
+    fn cluster_cannot_write_local_versions_or_other_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = SecretStore::new(directory.path());
+        let local = store.version_for(&value("a"), None).unwrap();
+        for version in [local, Token::new("../secret-key"), Token::new("")] {
+            assert!(store.put(&version, &value("a")).is_err(), "{version}");
+        }
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
+}
