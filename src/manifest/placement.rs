@@ -72,13 +72,14 @@ fn placement(field: &Field) -> Option<(Placement, Option<Millis>)> {
 fn rollout(field: &Field) -> Option<RolloutPolicy> {
     let (members, default) = (field.members(&schema::ROLLOUT)?, RolloutPolicy::default());
     members.if_valid(RolloutPolicy {
-        batch: members.or("batch", default.batch, batch),
+        batch: members.or("batch", default.batch, |field| Some(vec![batch(field)?])),
         on_failure: members.or("onFailure", default.on_failure, choice(ON_FAILURE)),
         progress_deadline: members.or(
             "progressDeadline",
             default.progress_deadline,
             duration(PROGRESS_DEADLINE_MIN_MS),
         ),
+        ..default
     })
 }
 
@@ -137,13 +138,13 @@ pub fn render(placement: Option<&Placement>, policy: &WorkloadPolicy) -> Object 
             )
     });
     let rollout =
-        (policy.rollout != RolloutPolicy::default()).then(|| rollout_json(policy.rollout));
+        (policy.rollout != RolloutPolicy::default()).then(|| rollout_json(&policy.rollout));
     Object::default().with("placement", placement).with("rollout", rollout)
 }
 
-fn rollout_json(rollout: RolloutPolicy) -> Value {
+fn rollout_json(rollout: &RolloutPolicy) -> Value {
     json!({
-        "batch": rollout.batch.to_string(),
+        "batch": rollout.batch.last().map(ToString::to_string),
         "onFailure": name_of(ON_FAILURE, &rollout.on_failure),
         "progressDeadline": rollout.progress_deadline.to_compact_string(),
     })

@@ -144,6 +144,13 @@ pub struct Assignment {
     /// field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stops_within: Option<Millis>,
+    /// How much longer than usual the node must run the generation before it reports it verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub soak: Option<Millis>,
+    /// If true, the node keeps its `update.snapshot` copy after it has verified the generation,
+    /// because the rollout may still be undone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_snapshot: bool,
     /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
     /// there are any.
     pub stopped_for: BTreeSet<WorkloadKey>,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::image::{PinnedImage, PollState, SkipReason};
 use super::revision::Failure;
@@ -59,7 +59,7 @@ pub struct ClusterWorkload {
     #[serde(default)]
     pub policy: WorkloadPolicy,
     /// The requests that concern the rollout of `generation`. A new generation resets them.
-    #[serde(default, skip_serializing_if = "RolloutControls::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub rollout: RolloutControls,
     /// The start, stop, restart and rebuild requests for instances that have no entry in
     /// `node_controls`.
@@ -88,6 +88,11 @@ impl ClusterWorkload {
         let skipped = self.poll.skipped.clone().or_else(left);
         let skipped = skipped.filter(|(digest, _)| Some(digest) != earlier.digest());
         PollState { skipped, error: None }
+    }
+
+    /// Returns what the workload's release does to it.
+    pub fn member_change(&self) -> MemberChange {
+        self.rollout.release.map_or(MemberChange::Updated, |release| release.change)
     }
 
     /// Returns the number of replicas and their settings, if the workload has a fixed number.
@@ -173,7 +178,7 @@ pub struct Replicas {
 
 /// The cluster's settings for a workload. Like the placement, they are not part of the manifest
 /// that nodes run, so changing them creates no new generation.
-#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WorkloadPolicy {
     /// How long after its last heartbeat a node stops the workload, or `None` to keep it running.
@@ -202,23 +207,122 @@ impl WorkloadPolicy {
 }
 
 /// How a new generation of a workload is released to its nodes: `spec.rollout` in its manifest.
-#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RolloutPolicy {
-    /// How many nodes are updated at a time.
-    pub batch: BatchSize,
+    /// How many nodes each batch has. Never empty. The last size repeats.
+    #[serde(skip_serializing_if = "is_default_batch")]
+    #[serde(serialize_with = "write_batch", deserialize_with = "read_batch")]
+    pub batch: Vec<BatchSize>,
+    /// The nodes that form a batch of their own, before those of `batch`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<NodeSelector>,
+    /// How much longer than usual a node must run a generation to verify it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub soak: Millis,
+    /// How many nodes may fail or time out without stopping the rollout.
+    #[serde(skip_serializing_if = "is_default")]
+    pub max_failures: MaxFailures,
     /// The leader's response to a failed batch.
     pub on_failure: FailureAction,
     /// How long a batch may take before it counts as failed.
     pub progress_deadline: Millis,
 }
 
+const DEFAULT_BATCH: [BatchSize; 2] = [BatchSize::Count(1), BatchSize::Percent(25)];
+
 impl Default for RolloutPolicy {
     fn default() -> Self {
         Self {
-            batch: BatchSize::Percent(25),
+            batch: DEFAULT_BATCH.to_vec(),
+            canary: None,
+            soak: Millis(0),
+            max_failures: MaxFailures::default(),
             on_failure: FailureAction::Pause,
             progress_deadline: Millis::seconds(600),
+        }
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+fn is_default_batch(sizes: &[BatchSize]) -> bool {
+    sizes == DEFAULT_BATCH
+}
+
+/// Writes a single size without a list, which is the only form that version 0.1 reads.
+fn write_batch<S: Serializer>(sizes: &[BatchSize], to: S) -> Result<S::Ok, S::Error> {
+    match sizes {
+        [only] => only.serialize(to),
+        _ => sizes.serialize(to),
+    }
+}
+
+fn read_batch<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<BatchSize>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Stored {
+        One(BatchSize),
+        List(Vec<BatchSize>),
+    }
+    Ok(match Stored::deserialize(from)? {
+        Stored::One(size) => vec![size],
+        Stored::List(sizes) => sizes,
+    })
+}
+
+/// A choice of nodes by their labels and pool. The default matches every node.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct NodeSelector {
+    /// The labels that an operator must have set on the node.
+    pub labels: BTreeMap<String, String>,
+    /// The pool that the node must be in, or `None` for any pool.
+    pub pool: Option<DnsLabel>,
+}
+
+impl NodeSelector {
+    /// Returns true if the selector includes a node with `settings`.
+    pub fn matches(&self, settings: Option<&NodeSettings>) -> bool {
+        let label = |key: &String| settings?.labels.get(key);
+        self.labels.iter().all(|(key, value)| label(key) == Some(value))
+            && (self.pool.is_none() || settings.is_some_and(|settings| settings.pool == self.pool))
+    }
+}
+
+/// The number of nodes that may fail in a rollout.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum MaxFailures {
+    /// This many nodes.
+    Count(u32),
+    /// This share of the release's nodes, from 0 to 100, rounded down.
+    Percent(u8),
+}
+
+impl Default for MaxFailures {
+    fn default() -> Self {
+        Self::Count(0)
+    }
+}
+
+impl MaxFailures {
+    /// Returns the number of nodes, out of `total`.
+    pub fn of(self, total: usize) -> usize {
+        match self {
+            Self::Count(count) => count as usize,
+            Self::Percent(percent) => total * usize::from(percent) / 100,
+        }
+    }
+}
+
+impl fmt::Display for MaxFailures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Count(count) => write!(f, "{count}"),
+            Self::Percent(percent) => write!(f, "{percent}%"),
         }
     }
 }
@@ -229,8 +333,18 @@ impl Default for RolloutPolicy {
 pub enum BatchSize {
     /// This many nodes, at least 1.
     Count(u32),
-    /// This share of the workload's nodes, from 1 to 100, rounded up.
+    /// This share of the release's nodes, from 1 to 100, rounded up.
     Percent(u8),
+}
+
+impl BatchSize {
+    /// Returns the number of nodes, out of `total`.
+    pub fn of(self, total: usize) -> usize {
+        match self {
+            Self::Count(count) => count as usize,
+            Self::Percent(percent) => (total * usize::from(percent)).div_ceil(100),
+        }
+    }
 }
 
 impl fmt::Display for BatchSize {
@@ -278,12 +392,34 @@ pub struct RolloutControls {
     pub accepted_failure: Option<Token>,
     /// The failure for which the leader created this generation, under `onFailure: rollback`.
     pub rolled_back: Option<Failure>,
+    /// The release that created this generation or pruned the workload. Without one, the workload
+    /// is rolled out alone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<Membership>,
 }
 
-impl RolloutControls {
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
+/// A workload's part in a release: the workloads of one application that one request has changed.
+/// They share one rollout.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Membership {
+    /// Identifies the release in its application. A later release has a higher number.
+    pub number: u64,
+    /// What the release does to the workload.
+    pub change: MemberChange,
+}
+
+/// What a release does to one of its workloads.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "camelCase")]
+pub enum MemberChange {
+    /// The workload has a new generation.
+    Updated,
+    /// The workload is no part of the previous release, so it has no stable generation.
+    Added,
+    /// The workload is being removed, but stays on the nodes that run the previous release.
+    Pruned,
+    /// The workload was pruned and has no instance left. Its record only serves an undo.
+    Retired,
 }
 
 /// The options of a job that `bargee run` started. It runs on one node and is never rescheduled.
@@ -365,6 +501,9 @@ pub struct NodeSettings {
     /// If true, the node's replicas move to other nodes. Only set together with `bypass`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub drain: bool,
+    /// If true, the node keeps the generations that it is assigned, and gets no new workloads.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub pinned: bool,
     /// If true, the node counts as up without a heartbeat, unless it is also cordoned.
     pub test: bool,
     /// The interval between the node's heartbeats, if it differs from the cluster's.

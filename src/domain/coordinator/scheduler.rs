@@ -35,6 +35,8 @@ pub enum Mismatch {
     Down,
     /// The node is cordoned.
     Cordoned,
+    /// The node is pinned to the workloads that it has.
+    Pinned,
     /// The node has an old version of a dependency, whose update waits for other workloads.
     DependencyUpdate,
     /// The node already has one of the workload's replicas.
@@ -54,6 +56,7 @@ impl Mismatch {
             Self::Cpus => ("lacks", "lack", "CPUs"),
             Self::Down => ("is", "are", "down"),
             Self::Cordoned => ("is", "are", "cordoned"),
+            Self::Pinned => ("is", "are", "pinned"),
             Self::DependencyUpdate => ("is", "are", "waiting to update a dependency"),
             Self::HasReplica => ("already has", "already have", "a replica"),
         };
@@ -192,6 +195,7 @@ impl<'a> NodeLoad<'a> {
         // A joining node has its heartbeat before the report that the filters above need.
         let is_joining = node.is_connected() && node.report.is_none();
         require(node.is_up() && !is_joining || !has_selector(workload), Mismatch::Down)?;
+        require(!node.is_pinned() || workload.stored.one_off.is_some(), Mismatch::Pinned)?;
         require(!node.is_cordoned(), Mismatch::Cordoned)
     }
 

@@ -91,7 +91,9 @@ impl Cluster {
                 is_finished &= status.counts.total == 0;
                 let workload = key.clone();
                 let request = match (status.phase, status.reason) {
-                    (Phase::Paused, _) => ClusterRequest::Rollout(workload, RolloutAction::Resume),
+                    (Phase::Paused, _) => {
+                        ClusterRequest::Rollout(workload.into(), RolloutAction::Resume)
+                    }
                     (_, Some(Reason::WaitingForStart)) => ClusterRequest::Action(ActionRequest {
                         workload,
                         action: ClusterAction::Start,
@@ -105,7 +107,8 @@ impl Cluster {
                 // A generation that has failed on every node cannot be resumed.
                 if let Err(error) = self.execute(format!("{request:?}"), request) {
                     assert!(status.phase == Phase::Paused && status.counts.failed > 0, "{error:?}");
-                    let undo = ClusterRequest::Rollout(key.clone(), RolloutAction::Undo(None));
+                    let undo =
+                        ClusterRequest::Rollout(key.clone().into(), RolloutAction::Undo(None));
                     self.execute(format!("{undo:?}"), undo).unwrap();
                     self.operator.lock().acknowledged.remove(key);
                 }
@@ -134,8 +137,10 @@ impl Cluster {
 
     fn act_on_rollout(self: &Arc<Self>) {
         let send = |action| {
-            let _ =
-                self.execute(format!("{action:?}"), ClusterRequest::Rollout(key(CANARY), action));
+            let _ = self.execute(
+                format!("{action:?}"),
+                ClusterRequest::Rollout(key(CANARY).into(), action),
+            );
         };
         match self.below(20) {
             0..3 => drop(self.deploy_canary(WORKING_IMAGE)),

@@ -136,7 +136,7 @@ fn rank_instances<'a>(
         Some(match progress.get(node)? {
             NodeProgress::Waiting => return None,
             NodeProgress::Failed => Rank::Failed,
-            NodeProgress::Unreachable => Rank::Unreachable,
+            NodeProgress::Unreachable | NodeProgress::Skipped(_) => Rank::Unreachable,
             NodeProgress::Stopped => Rank::Ready,
             _ if summary.status.is_some_and(|status| is_ready(workload, status)) => Rank::Ready,
             NodeProgress::Updating | NodeProgress::Updated => Rank::NotReady,

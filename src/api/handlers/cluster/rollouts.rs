@@ -33,14 +33,14 @@ pub fn show_history(coordinator: &Coordinator, name: &str, role: Role) -> ApiRes
 /// Pauses or resumes the rollout of the workload `name`.
 pub fn control(coordinator: &Coordinator, name: &str, action: RolloutAction) -> ApiResult<Reply> {
     let key = coordinator.read(|view| find_key(view, name))??;
-    let message = coordinator.execute(ClusterRequest::Rollout(key, action))?.message;
+    let message = coordinator.execute(ClusterRequest::Rollout(key.into(), action))?.message;
     Ok(Reply::ok(&wire::MessageResponse::new(message)))
 }
 
 /// Applies an earlier manifest of the workload `name` as a new generation.
 pub fn undo(coordinator: &Coordinator, name: &str, to: Option<u64>) -> ApiResult<Reply> {
     let key = coordinator.read(|view| find_key(view, name))??;
-    let request = ClusterRequest::Rollout(key.clone(), RolloutAction::Undo(to));
+    let request = ClusterRequest::Rollout(key.clone().into(), RolloutAction::Undo(to));
     let mut applied = execute(coordinator, request)?;
     for item in &mut applied.items {
         let restored = || coordinator.read(|view| restored(view, &key, item.generation)).ok()?;

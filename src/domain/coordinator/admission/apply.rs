@@ -43,7 +43,11 @@ pub(super) fn apply(
                 let uid = new_uid(inputs, &manifest.key);
                 let created = create(uid, manifest, placement.clone(), inputs);
                 (
-                    ClusterWorkload { policy: *policy, pinned: resolved.cloned(), ..created },
+                    ClusterWorkload {
+                        policy: policy.clone(),
+                        pinned: resolved.cloned(),
+                        ..created
+                    },
                     Change::Created,
                 )
             }
@@ -201,7 +205,7 @@ fn update(
     } else {
         replace_manifest(existing, manifest, resolved.cloned())
     };
-    workload.policy.rollout = policy.rollout;
+    workload.policy.rollout = policy.rollout.clone();
     workload.rollout.rolled_back = None;
     if placement.is_some() {
         workload.placement = placement.clone();
@@ -407,7 +411,7 @@ pub fn export(view: &ClusterView) -> ClusterDocuments {
             .map(|workload| {
                 let manifest = (*rollout::exported_manifest(view, workload)).clone();
                 let placement = workload.stored.placement_for_grace(manifest.spec.stop.grace);
-                WorkloadDocument { manifest, placement, policy: workload.stored.policy }
+                WorkloadDocument { manifest, placement, policy: workload.stored.policy.clone() }
             })
             .collect(),
         registries: view.registries().values().cloned().collect(),

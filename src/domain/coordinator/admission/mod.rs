@@ -28,7 +28,7 @@ pub use apply::export;
 pub use nodes::is_node_removed;
 pub use request::{
     ActionRequest, AppliedNode, ClusterAction, ClusterApply, ClusterRequest, ClusterResponse,
-    NodeEdit, PolledTag, RolloutAction, RunRequest, SettingsEdit,
+    NodeEdit, PolledTag, RolloutAction, RolloutTarget, RunRequest, SettingsEdit,
 };
 
 /// New values of objects of the desired state. `None` deletes the object.
@@ -139,7 +139,7 @@ pub fn admit(
         ClusterRequest::SetResources { generation, manifest } => {
             apply::set_resources(view, *generation, manifest)
         }
-        ClusterRequest::Rollout(key, action) => rollout::act(view, key, *action),
+        ClusterRequest::Rollout(target, action) => rollout::act(view, target, *action),
         ClusterRequest::Poll(polled) => poll::record(view, polled),
         ClusterRequest::Run(request) => apply::run(view, request, inputs),
         ClusterRequest::RemoveRegistry(name) => apply::remove_registry(view, name),

@@ -28,8 +28,8 @@ pub enum ClusterRequest {
         /// The new manifest, which also names the workload.
         manifest: Box<WorkloadManifest>,
     },
-    /// Pause, resume or undo a workload's rollout.
-    Rollout(WorkloadKey, RolloutAction),
+    /// Pause, resume or undo a rollout.
+    Rollout(RolloutTarget, RolloutAction),
     /// Roll out a workload's moved tag, or record why it is not followed.
     Poll(PolledTag),
     /// Create a job that runs once, on one node.
@@ -119,6 +119,21 @@ pub enum ClusterAction {
     Rebuild,
     /// Remove the workload. With a node, remove an instance that has no assignment.
     Remove(Deletion),
+}
+
+/// The releases that a [`RolloutAction`] applies to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RolloutTarget {
+    /// The whole release of which this workload is a member.
+    Workload(WorkloadKey),
+    /// The application's unfinished releases, or else its latest one.
+    Application(DnsLabel),
+}
+
+impl From<WorkloadKey> for RolloutTarget {
+    fn from(key: WorkloadKey) -> Self {
+        Self::Workload(key)
+    }
 }
 
 /// An action on the rollout of a workload's latest generation.

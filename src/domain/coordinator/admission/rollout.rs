@@ -1,6 +1,6 @@
 //! Validates requests to pause, resume or undo the rollout of a cluster workload.
 
-use super::{Proposal, RolloutAction, actions, apply};
+use super::{Proposal, RolloutAction, RolloutTarget, actions, apply};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::revision::Outcome;
 use crate::domain::coordinator::rollout::{self, step};
@@ -11,9 +11,15 @@ use crate::domain::protocol::{Change, Rejection};
 /// Plans a pause, resume or undo of the rollout of the workload named `key`.
 pub(super) fn act(
     view: &ClusterView,
-    key: &WorkloadKey,
+    target: &RolloutTarget,
     action: RolloutAction,
 ) -> Result<Proposal, Rejection> {
+    let key: &WorkloadKey = match target {
+        RolloutTarget::Workload(key) => key,
+        RolloutTarget::Application(name) => (view.workloads().keys())
+            .find(|key| key.application == *name)
+            .ok_or_else(|| Rejection::NotFound(format!("application {name} not found")))?,
+    };
     let existing = actions::find_active(view, key)?;
     let (mut workload, failure) = (existing.stored.clone(), step::open_failure(view, existing));
     let verb = match action {

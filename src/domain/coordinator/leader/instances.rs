@@ -222,6 +222,8 @@ impl InstancePlanner<'_> {
                 .policy
                 .stop_after_disconnect
                 .map(|after| Millis(after.0 + workload.manifest.spec.stop.grace.0)),
+            soak: None,
+            keep_snapshot: false,
             stopped_for: BTreeSet::new(),
             one_off: stored.one_off,
             allocation: Allocation::of(&workload.manifest),

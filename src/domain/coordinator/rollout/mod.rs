@@ -154,6 +154,23 @@ pub enum NodeProgress {
     Failed,
     /// The node is down, or ignores its assignments, and has reported no failure.
     Unreachable,
+    /// The rollout does not wait for the node.
+    Skipped(Skip),
+}
+
+/// Why a rollout leaves a reachable node out of its batches.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Skip {
+    /// The node keeps its generation until `bargee node unpin`.
+    Pinned,
+    /// The node keeps its generation until it has the `nodeEnv` values that the release needs.
+    MissingNodeValue,
+    /// The node keeps a generation that was rolled back, because of `update.onFailure: keep`.
+    Kept,
+    /// The node cannot start containers. It gets the generation when the rollout is complete.
+    NodeUnhealthy,
+    /// The instance was failing already. It gets the generation when the rollout is complete.
+    AlreadyFailing,
 }
 
 /// Returns how far an instance's node has come with the workload's latest generation.

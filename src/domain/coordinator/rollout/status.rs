@@ -253,7 +253,7 @@ fn count(nodes: &[NodeStatus]) -> Counts {
             NodeProgress::Updating => &mut counts.updating,
             NodeProgress::Updated | NodeProgress::Stopped => &mut counts.updated,
             NodeProgress::Failed => &mut counts.failed,
-            NodeProgress::Unreachable => &mut counts.unreachable,
+            NodeProgress::Unreachable | NodeProgress::Skipped(_) => &mut counts.unreachable,
         } += 1;
     }
     counts

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{NodeProgress, failure_message, has_latest, instances, progress};
 use crate::domain::cluster::desired::{
-    BatchSize, ClusterWorkload, FailureAction, ParsedWorkload, RolloutControls,
+    ClusterWorkload, FailureAction, ParsedWorkload, RolloutControls,
 };
 use crate::domain::cluster::revision::{Batch, Failure, FailureCause, NodeFailure};
 use crate::domain::coordinator::scheduler;
@@ -42,6 +42,10 @@ pub(crate) enum Awaited {
     Revert,
     /// The workload needs an instance on a node that is up.
     Node,
+    /// `rollout.canary` must match a node that can be updated.
+    Canary,
+    /// The batch has timed out, and the rollout resumes if its nodes verify the generation late.
+    LateNodes,
     /// The workload needs an instance that is not stopped.
     Start,
     /// The update failed on the workload's only node, and the rollout waits for a retry there to
@@ -102,6 +106,7 @@ impl<'a> Rollout<'a> {
         match awaited {
             _ if self.state.strategy == Strategy::SingleNode => true,
             Awaited::Verification | Awaited::Revert | Awaited::Retry => false,
+            Awaited::Canary | Awaited::LateNodes => false,
             Awaited::Node => placed.node.is_connected(),
             Awaited::Start => {
                 self.progress(placed) == NodeProgress::Updated
@@ -237,10 +242,7 @@ impl<'a> Rollout<'a> {
         // A deploy that also lowers `replicas` removes the surplus only after this choice.
         let replicas = self.workload.stored.replicas();
         let total = replicas.map_or(all.len(), |replicas| all.len().min(replicas.count as usize));
-        let size = match self.workload.stored.policy.rollout.batch {
-            BatchSize::Count(count) => count as usize,
-            BatchSize::Percent(percent) => (total * usize::from(percent)).div_ceil(100),
-        };
+        let size = self.workload.stored.policy.rollout.batch.first().map_or(1, |it| it.of(total));
         all.retain(|placed| self.is_candidate(*placed));
         all.sort_by_cached_key(|placed| {
             let is_superseded = self.state.stable.as_ref().zip(placed.assignment()).is_none_or(

@@ -120,6 +120,11 @@ impl NodeView {
         manifest.spec.node_env.values().filter(|key| !has(key)).collect()
     }
 
+    /// Returns true if the node is pinned, and so gets no new generations or workloads.
+    pub fn is_pinned(&self) -> bool {
+        self.settings.as_ref().is_some_and(|settings| settings.pinned)
+    }
+
     /// Returns true if the node's replicas must move to other nodes.
     pub fn is_draining(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.drain)

@@ -62,6 +62,8 @@ impl Cluster {
             controls: Controls::default(),
             stop_after_disconnect: None,
             stops_within: None,
+            soak: None,
+            keep_snapshot: false,
             stopped_for: Default::default(),
             one_off: None,
             allocation: Allocation::default(),

@@ -57,7 +57,7 @@ impl Cluster {
     }
 
     fn request_rollout(&mut self, action: RolloutAction) -> Result<(), Rejection> {
-        self.commit_request(&ClusterRequest::Rollout(key("web"), action))?;
+        self.commit_request(&ClusterRequest::Rollout(key("web").into(), action))?;
         self.settle();
         Ok(())
     }
