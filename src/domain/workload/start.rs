@@ -233,6 +233,7 @@ impl Workload {
         if slot == Slot::Current {
             self.watch_limits_after_start(context);
         }
+        self.watch_restart(context);
         self.observe(slot, details, context);
         // On engines that recreate containers to restart them, a container gets its resource limits
         // at creation. Later changes are applied while it runs.

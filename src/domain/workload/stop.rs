@@ -138,6 +138,7 @@ impl Workload {
 
     /// Marks the requested restarts as completed.
     pub fn complete_restart(&mut self) {
+        self.rollout.verifies_next_start |= self.record.requests.restart.is_pending();
         self.record.edit().requests.restart.complete();
     }
 

@@ -32,6 +32,15 @@ impl Workload {
         }
     }
 
+    /// Starts the period after a requested restart. The container still counts as stable from its
+    /// earlier run, which says nothing about this one.
+    pub(in crate::domain::workload) fn watch_restart(&mut self, context: Context) {
+        if std::mem::take(&mut self.rollout.verifies_next_start) && self.is_from_cluster() {
+            let period = self.verify_period(context);
+            self.rollout.limits_verified_at = Some(context.now.instant + period);
+        }
+    }
+
     /// Returns when the workload's new resource limits count as verified.
     pub(in crate::domain::workload) fn limits_verified_at(&self) -> Option<BootInstant> {
         self.rollout.limits_verified_at
@@ -64,7 +73,10 @@ impl Workload {
             return failed(exit.map_or_else(|| record.errors.current.redacted(), describe));
         }
         let is_stable = record.current.as_ref().is_some_and(|current| current.stable)
-            && self.limits_verified_at().is_none_or(|at| at <= now)
+            && self
+                .limits_verified_at()
+                .is_none_or(|at| at <= now && status.health != Some(Health::Starting))
+            && !record.requests.restart.is_pending()
             && status.health != Some(Health::Unhealthy);
         let works =
             status.state == State::SucceededOk || status.state == State::RunningOk && is_stable;

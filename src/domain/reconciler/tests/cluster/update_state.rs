@@ -96,3 +96,21 @@ fn generation_that_waits_for_a_dependency_or_is_stopped_is_not_verified() {
     cluster.control("web", |controls| controls.stopped = true).send(&mut world);
     assert_eq!(update(&world), UpdateState::Stopped);
 }
+
+#[test]
+fn restart_and_rebuild_are_verified_like_a_new_container() {
+    let requests: [fn(&mut Controls); 2] = [|it| it.restarts += 1, |it| it.rebuilds += 1];
+    for request in requests {
+        let (mut world, mut cluster) = verified(&plain("web"));
+        cluster.control("web", request).send(&mut world);
+        assert_eq!(update(&world), UpdateState::Progressing);
+        world.advance(30_000);
+        assert_eq!(update(&world), UpdateState::Verified);
+        // An undo lowers the counter.
+        cluster.control("web", |it| *it = Controls::default()).send(&mut world);
+        assert_eq!((update(&world), world.call_count("start")), (UpdateState::Verified, 2));
+        cluster.control("web", request).send(&mut world);
+        world.exit("web", 1);
+        assert!(has_failed(&world));
+    }
+}
