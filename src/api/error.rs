@@ -39,6 +39,8 @@ pub enum Code {
     MethodNotAllowed,
     /// The API request conflicts with the current state of the agent or of a workload.
     Conflict,
+    /// The request would remove many instances of a cluster workload, without `allowRemoval`.
+    RemovalNotAllowed,
     /// The request body exceeds the size limit.
     TooLarge,
     /// Too many requests or tasks are already queued.
@@ -78,6 +80,7 @@ impl Code {
             Self::MethodNotAllowed => (405, "METHOD_NOT_ALLOWED"),
             Self::RequestTimeout => (408, "REQUEST_TIMEOUT"),
             Self::Conflict => (409, "CONFLICT"),
+            Self::RemovalNotAllowed => (409, "REMOVAL_NOT_ALLOWED"),
             Self::TooLarge => (413, "TOO_LARGE"),
             Self::InvalidManifest => (422, "INVALID_ARGUMENT"),
             Self::Busy => (429, "BUSY"),
@@ -224,6 +227,7 @@ impl From<Rejection> for ApiError {
             Rejection::NotFound(text) => Self::not_found(text),
             Rejection::Manifest(text) => Self::new(Code::InvalidManifest, text),
             Rejection::Conflict(text) => Self::conflict(text),
+            Rejection::Removal(text) => Self::new(Code::RemovalNotAllowed, text),
             Rejection::Busy(text) => Self::new(Code::Busy, text),
             Rejection::Store(text) | Rejection::ShuttingDown(text) => Self::unavailable(text),
         }

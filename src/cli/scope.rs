@@ -118,7 +118,8 @@ pub(crate) struct PlacementArgs {
     selector: Vec<String>,
 }
 
-fn parse_selector(text: &str) -> Result<String, &'static str> {
+/// Parses one term of `--selector`.
+pub(crate) fn parse_selector(text: &str) -> Result<String, &'static str> {
     match text.split_once('=') {
         Some((key, _)) if !key.is_empty() => Ok(text.to_owned()),
         _ => Err("expected KEY=VALUE"),

@@ -53,10 +53,11 @@ fn cluster(route: &ClusterRoute) -> Role {
         ListRollouts | ShowRollout { .. } | ShowHistory(_) => Role::ReadOnly,
         ListNodes { .. } | ShowNode(_) | ShowDrain(_) | ListPools => Role::ReadOnly,
         // The handler of `Apply` also checks the documents.
-        Apply(..) | Run { .. } | ChangeWorkload { .. } | SetResources(_) => Role::Operator,
+        Apply { .. } | Run { .. } | ChangeWorkload { .. } | SetResources(_) => Role::Operator,
         PauseRollout(_) | ResumeRollout(_) | UndoRollout { .. } => Role::Operator,
         RemoveRegistry(_) | Export => Role::Operator,
-        SetNode(..) | Cordon(_) | Uncordon(_) | Drain(_) | RemoveNode { .. } => Role::Admin,
+        SetNode(..) | SetNodes(_) | Cordon(_) | Uncordon(_) | Drain(_) => Role::Admin,
+        RemoveNode { .. } => Role::Admin,
         Membership(_) | Confirm | PreviewConfirm => Role::Admin,
     }
 }

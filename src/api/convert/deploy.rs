@@ -141,7 +141,17 @@ pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
     });
     let (items, registries) = (items.collect(), registries.collect());
     let (nodes, secrets, warnings) = (Vec::new(), Vec::new(), Vec::new());
-    wire::Applied { revision, items, registries, models, knowledge, nodes, secrets, warnings }
+    wire::Applied {
+        revision,
+        items,
+        registries,
+        models,
+        knowledge,
+        nodes,
+        secrets,
+        instances: Vec::new(),
+        warnings,
+    }
 }
 
 /// Returns a warning if an applied workload has network aliases but the engine is containerd, where

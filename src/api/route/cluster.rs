@@ -73,7 +73,9 @@ pub(super) fn route(
             ("POST", unary(ChangeWorkload { target: target(name, query)?, action, cascade }))
         }
         ["deploy", "microservices:apply"] => {
-            ("POST", unary(Apply(parameters::apply(query)?, placement(query)?)))
+            let (options, placement) = (parameters::apply(query)?, placement(query)?);
+            let allow_removal = query.flag("allowRemoval")?;
+            ("POST", unary(Apply { options, placement, allow_removal }))
         }
         ["deploy", "microservices:run"] => {
             let (one_off, id) = parameters::run(query)?;
@@ -83,7 +85,8 @@ pub(super) fn route(
         ["rollouts"] => ("GET", unary(ListRollouts)),
         ["registries"] => ("GET", unary(ListRegistries)),
         ["registries", name] => ("DELETE", unary(RemoveRegistry(name.into()))),
-        ["nodes"] => ("GET", unary(ListNodes)),
+        ["nodes"] => ("GET", unary(ListNodes(selector(query)?))),
+        ["nodes:set"] => ("POST", unary(SetNodes(required_selector(query)?))),
         ["nodes", node] if method == "DELETE" => {
             ("DELETE", unary(RemoveNode { node: node_name(node)?, force: query.flag("force")? }))
         }
@@ -156,13 +159,20 @@ fn target(name: &str, query: &mut Query) -> ApiResult<Target> {
 }
 
 /// Returns the placement that the query parameter `node=NAME` or `selector=KEY=VALUE,...` gives.
-/// The key `pool` selects a pool.
 fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
-    let (node, selector) = (node(query)?, query.text("selector"));
-    let Some(selector) = selector else { return Ok(node.map(Placement::Node)) };
-    if node.is_some() {
-        return Err(ApiError::invalid("node and selector are mutually exclusive"));
+    match (node(query)?, selector(query)?) {
+        (Some(_), Some(_)) => Err(ApiError::invalid("node and selector are mutually exclusive")),
+        (node, selector) => Ok(node.map(Placement::Node).or(selector)),
     }
+}
+
+fn required_selector(query: &mut Query) -> ApiResult<Placement> {
+    selector(query)?.ok_or_else(|| ApiError::invalid("the query parameter 'selector' is required"))
+}
+
+/// Parses the query parameter `selector=KEY=VALUE,...`. The key `pool` selects a pool.
+fn selector(query: &mut Query) -> ApiResult<Option<Placement>> {
+    let Some(selector) = query.text("selector") else { return Ok(None) };
     let mut labels = BTreeMap::new();
     for term in selector.split(',') {
         let invalid = |rule: &str| ApiError::invalid(format!("selector '{term}': {rule}"));

@@ -35,7 +35,11 @@ pub enum ClusterRoute {
         to: Option<u64>,
     },
     /// Apply manifests. The placement is the default for manifests that have none.
-    Apply(ApplyOptions, Option<Placement>),
+    Apply {
+        options: ApplyOptions,
+        placement: Option<Placement>,
+        allow_removal: bool,
+    },
     Run {
         one_off: OneOffRun,
         id: Option<u128>,
@@ -43,9 +47,12 @@ pub enum ClusterRoute {
     },
     ListRegistries,
     RemoveRegistry(String),
-    ListNodes,
+    /// List the nodes that a selector matches, or all of them.
+    ListNodes(Option<Placement>),
     ShowNode(NodeName),
     SetNode(NodeName),
+    /// Change the settings of the nodes that a selector matches.
+    SetNodes(Placement),
     Cordon(NodeName),
     Uncordon(NodeName),
     Drain(NodeName),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
+use super::deploy::InstanceCounts;
 use super::enums::{ClusterRole, DrainPhase, NodeState};
 use super::membership::ClusterCa;
 use super::node::NodeResources;
@@ -160,6 +161,9 @@ pub struct ClusterAccepted {
     /// The revision of the cluster's desired state that includes the action. Every later read from
     /// the same coordinator reflects at least this revision.
     pub revision: u64,
+    /// The generation that a restart or rebuild has created, if that is released in batches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub generation: Option<u64>,
 }
 
 /// An instance that is still on a draining node.
@@ -194,6 +198,9 @@ pub struct ClusterNode {
     /// Whether the node's replicas are moved to other nodes.
     #[serde(skip_serializing_if = "is_zero")]
     pub draining: bool,
+    /// Whether the node keeps the generations that it has, and gets no new workloads.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub pinned: bool,
     /// Whether the node counts as up without a heartbeat.
     #[serde(skip_serializing_if = "is_zero")]
     pub test: bool,
@@ -264,7 +271,7 @@ pub struct ClusterResources {
 /// A change to a node's settings. A field that is omitted keeps its value.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields, default)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct NodePatch {
     /// The labels to set. A `null` value removes the label.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -279,6 +286,30 @@ pub struct NodePatch {
     /// cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<String>,
+    /// Whether the node is cordoned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bypass: Option<bool>,
+    /// Whether the node keeps the generations that it has, and gets no new workloads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pinned: Option<bool>,
+    /// Whether to create the node if the cluster does not know it, to prepare it before it joins.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub create: bool,
+    /// Whether the change may remove more than a quarter of a workload's instances.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub allow_removal: bool,
+}
+
+/// The response to a change of the settings of nodes.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct NodesChanged {
+    /// A one-sentence summary.
+    pub message: String,
+    /// The workloads that gain or lose instances.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<InstanceCounts>,
 }
 
 /// The effects of `bargee cluster confirm`.

@@ -50,9 +50,27 @@ pub struct Applied {
     /// The result of applying each manifest of kind `Secret`, by `application/name`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<AppliedRegistry>,
+    /// In a cluster, the workloads that gain or lose instances.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<InstanceCounts>,
     /// Warnings about manifest settings that were accepted but may be unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// The effect of a change on the number of a cluster workload's instances.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct InstanceCounts {
+    /// The workload's `application/name`.
+    pub key: String,
+    /// Number of instances before the change.
+    pub current: usize,
+    /// Number of new instances, if they fit on their nodes.
+    pub added: usize,
+    /// Number of instances that are removed, including replicas that move.
+    pub removed: usize,
 }
 
 /// The change that applying manifests made, or would make, to one registry, model, knowledge base,

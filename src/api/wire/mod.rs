@@ -38,13 +38,15 @@ pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo,
     ClusterInstance, ClusterMembership, ClusterNode, ClusterResources, ConfirmedChange,
-    DrainedInstance, NodeClaim, NodePatch, Pool, ResourceCheck,
+    DrainedInstance, NodeClaim, NodePatch, NodesChanged, Pool, ResourceCheck,
 };
 pub use common::{List, MessageResponse};
 pub use config::Settings;
 pub use controller::{ControllerFailure, ControllerStatus, ProvisionBody, RejectedMicroservice};
 pub use debug::{StackSample, ThreadSamples};
-pub use deploy::{Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange};
+pub use deploy::{
+    Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange, InstanceCounts,
+};
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,
     ControllerState, DependencyCondition, DeployReason, DeployStatus, DesiredState, DrainPhase,

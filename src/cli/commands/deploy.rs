@@ -60,6 +60,9 @@ pub(crate) struct Args {
     /// Remove previously deployed workloads of the same applications that are not in the manifests
     #[arg(long)]
     prune: bool,
+    /// With --cluster, allow the removal of more than a quarter of a workload's instances
+    #[arg(long, requires = "cluster")]
+    allow_removal: bool,
     /// Also start stopped or failed workloads and retry failed updates; succeeded jobs stay done
     #[arg(long)]
     start: bool,
@@ -159,8 +162,9 @@ impl Args {
         let Self { prune, start, overcommit, .. } = self;
         let overcommit = if *overcommit { "&overcommit=true" } else { "" };
         let pull = if self.pull { "&pull=true" } else { "" };
+        let removal = if self.allow_removal { "&allowRemoval=true" } else { "" };
         let query = format!("dryRun={dry_run}&prune={prune}&start={start}{overcommit}{pull}");
-        self.placement.path(&format!("/v1/deploy/microservices:apply?{query}"))
+        self.placement.path(&format!("/v1/deploy/microservices:apply?{query}{removal}"))
     }
 
     fn print_changes(&self, cx: &mut Context, applied: &Applied) -> Result {

@@ -22,6 +22,7 @@ use crate::cli::scope::Scope;
 use crate::cli::volumes;
 use crate::cli::wait::Blocker;
 use crate::cli::wait::action::check_action;
+use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::instance::{StoredChange, name_of};
 use crate::cli::wait::rollout::WaitFor;
@@ -38,7 +39,12 @@ const REBUILD_HELP: &str = "\
 A rebuild is an update to a new generation of the same manifest. It is ordered, verified, rolled \
 back and retried like any other update, and the command waits like 'bargee deploy --wait'. \
 Workloads that are stopped or have failed get a fresh start, and the restart count is reset. \
-Images with the pull policy 'never' are not pulled.";
+Images with the pull policy 'never' are not pulled.
+
+With --cluster, the instances are rebuilt in the batches of a rollout, unless --node is given.";
+
+const RESTART_HELP: &str = "\
+With --cluster, the instances are restarted in the batches of a rollout, unless --node is given.";
 
 const RM_HELP: &str = "\
 Named volumes are always kept. Volumes that the image declares with VOLUME are kept unless they \
@@ -62,6 +68,7 @@ pub(crate) enum Command {
         cascade: bool,
     },
     /// Restart workloads
+    #[command(after_help = RESTART_HELP)]
     Restart(ScopedTargets),
     /// Pull the images of workloads and recreate their containers
     #[command(after_help = REBUILD_HELP)]
@@ -295,9 +302,15 @@ impl Command {
             }
         }
         let (action, accepted_ms) = (self.action(), cx.io.clock.now_ms());
-        for (ClusterAccepted { key, uid, .. }, before) in &stored {
+        let mut staged = Vec::new();
+        for (ClusterAccepted { key, uid, generation, .. }, before) in &stored {
             if !wait {
                 cx.print_unless_structured(&format!("{key}: {action} accepted"))?;
+                continue;
+            }
+            if let Some(generation) = *generation {
+                let (key, uid, change) = (key.clone(), uid.clone(), Change::Replaced);
+                staged.push(AppliedWorkload { key, uid, generation, change, ..Default::default() });
                 continue;
             }
             let change = StoredChange { scope, uid, action: &action.to_string(), accepted_ms };
@@ -318,6 +331,14 @@ impl Command {
                     }
                     Err(error) => errors.report(&error, cx.io.stderr),
                 }
+            }
+        }
+        if !staged.is_empty() {
+            match wait_for_staged_rollouts(cx, &staged, WaitFor::default(), accepted_ms, None) {
+                Ok(()) => staged.iter().try_for_each(|AppliedWorkload { key, .. }| {
+                    cx.print_unless_structured(&format!("{key} {}", self.past_tense()))
+                })?,
+                Err(error) => errors.report(&error, cx.io.stderr),
             }
         }
         Ok(stored.into_iter().map(|(accepted, _)| accepted).collect())

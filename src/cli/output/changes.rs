@@ -2,8 +2,11 @@
 
 use serde_json::Value;
 
-use crate::api::wire::{Applied, AppliedWorkload, Change, FailedUpdate, FieldChange};
+use crate::api::wire::{
+    Applied, AppliedWorkload, Change, FailedUpdate, FieldChange, InstanceCounts,
+};
 use crate::cli::io::Io;
+use crate::util::text::count_of;
 
 /// Describes the change to an applied object as a verb phrase, such as `would be created`.
 pub(crate) fn describe(change: Change, dry_run: bool) -> String {
@@ -26,7 +29,8 @@ pub(crate) fn describe_workload(item: &AppliedWorkload, dry_run: bool) -> String
     format!("{key} {} (generation {generation}{failure})", describe(*change, dry_run))
 }
 
-/// Returns the change and a line of text for each applied object that is not a workload.
+/// Returns the change and a line of text for each applied object that is not a workload, and for
+/// each cluster workload that gains or loses instances.
 pub(crate) fn describe_other_objects(applied: &Applied, dry_run: bool) -> Vec<(Change, String)> {
     let kinds = [
         ("model/", &applied.models),
@@ -45,7 +49,23 @@ pub(crate) fn describe_other_objects(applied: &Applied, dry_run: bool) -> Vec<(C
             lines.push((object.change, format!("{kind}{} {predicate}", object.name)));
         }
     }
+    let instances = applied.instances.iter();
+    lines.extend(instances.map(|counts| (Change::Updated, describe_instances(counts, dry_run))));
     lines
+}
+
+/// Returns a line such as `shop/web: adding 2 instances, removing 1 of 8`.
+pub(crate) fn describe_instances(counts: &InstanceCounts, dry_run: bool) -> String {
+    let InstanceCounts { key, current, added, removed } = counts;
+    let (add, remove) =
+        if dry_run { ("would add", "would remove") } else { ("adding", "removing") };
+    let [added_text, current_text] =
+        [*added, *current].map(|n| count_of(n, "instance", "instances"));
+    match (added, removed) {
+        (_, 0) => format!("{key}: {add} {added_text}"),
+        (0, _) => format!("{key}: {remove} {removed} of {current_text}"),
+        _ => format!("{key}: {add} {added_text}, {remove} {removed} of {current}"),
+    }
 }
 
 /// Returns a changed manifest field as `path: old -> new`.

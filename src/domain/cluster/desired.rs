@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::generation::{EarlierPlacement, StagedRequests};
 use super::image::{PinnedImage, PollState, SkipReason};
 use super::revision::Failure;
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Source, Token, Uid, WorkloadKey};
@@ -43,7 +44,8 @@ pub struct WorkloadDocument {
 pub struct ClusterWorkload {
     /// The workload's unique ID, which does not change on updates.
     pub uid: Uid,
-    /// Starts at 1 and increases with each change to the manifest or to the digest in `pinned`.
+    /// Starts at 1 and increases with each change to `manifest`, the digest in `pinned`,
+    /// `placement` or `staged`.
     pub generation: u64,
     /// The manifest as [`WorkloadManifest::json`], which does not include the placement.
     pub manifest: String,
@@ -55,6 +57,12 @@ pub struct ClusterWorkload {
     pub poll: PollState,
     /// The nodes on which the workload runs. Without a placement it is not scheduled.
     pub placement: Option<Placement>,
+    /// The placements of the generations to which an undo can return, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_placements: Vec<EarlierPlacement>,
+    /// The restart and rebuild that reach the instances with a generation, in batches.
+    #[serde(default, skip_serializing_if = "StagedRequests::is_default")]
+    pub staged: StagedRequests,
     /// How updates are rolled out, and whether instances stop on a disconnected node.
     #[serde(default)]
     pub policy: WorkloadPolicy,
@@ -116,7 +124,7 @@ impl ClusterWorkload {
 
     /// Returns the start, stop, restart and rebuild requests for the workload's instance on `node`.
     pub fn controls_on(&self, node: &NodeName) -> Controls {
-        self.node_controls.get(node).copied().unwrap_or(self.controls)
+        self.controls_at(node, self.generation)
     }
 }
 
@@ -157,6 +165,18 @@ pub enum Placement {
 }
 
 impl Placement {
+    /// Returns true if the placement includes the node that has this name and these settings.
+    pub fn includes(&self, name: &NodeName, settings: Option<&NodeSettings>) -> bool {
+        match self {
+            Self::Node(only) => only == name,
+            Self::Selector { labels, pool, .. } => {
+                let label = |key: &String| settings?.labels.get(key);
+                labels.iter().all(|(key, value)| label(key) == Some(value))
+                    && (pool.is_none() || settings.is_some_and(|settings| settings.pool == *pool))
+            }
+        }
+    }
+
     /// Returns the number of replicas and their settings, if the placement has a fixed number.
     pub fn replicas(&self) -> Option<Replicas> {
         match self {
@@ -176,8 +196,8 @@ pub struct Replicas {
     pub reschedule_after: Option<Millis>,
 }
 
-/// The cluster's settings for a workload. Like the placement, they are not part of the manifest
-/// that nodes run, so changing them creates no new generation.
+/// The cluster's settings for a workload. They are not part of the manifest that nodes run, and
+/// changing them creates no new generation.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "camelCase", default)]
 pub struct WorkloadPolicy {

@@ -8,6 +8,7 @@
 pub mod assignment;
 pub mod coordination;
 pub mod desired;
+pub mod generation;
 pub mod image;
 pub mod keys;
 pub mod membership;

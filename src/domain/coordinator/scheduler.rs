@@ -97,16 +97,8 @@ impl fmt::Display for NotScheduled {
 
 /// Returns true if the workload's placement includes the node.
 pub(super) fn selects(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
-    let settings = node.settings.as_ref();
-    match &workload.stored.placement {
-        None => false,
-        Some(Placement::Node(only)) => only == name,
-        Some(Placement::Selector { labels, pool, .. }) => {
-            let label = |key: &String| settings?.labels.get(key);
-            labels.iter().all(|(key, value)| label(key) == Some(value))
-                && (pool.is_none() || settings.is_some_and(|settings| settings.pool == *pool))
-        }
-    }
+    let placement = workload.stored.placement.as_ref();
+    placement.is_some_and(|placement| placement.includes(name, node.settings.as_ref()))
 }
 
 /// Returns true if an operator's change has excluded the node from the workload's placement. The

@@ -84,6 +84,8 @@ pub enum Rejection {
     /// The request conflicts with the workload's state, or another source, such as the manifests
     /// directory, manages the workload.
     Conflict(String),
+    /// The request would remove many instances of a cluster workload, and does not allow that.
+    Removal(String),
     /// Too many requests are already queued.
     Busy(String),
     /// The store failed to persist the request, so nothing changed.
@@ -98,6 +100,7 @@ impl Rejection {
         let (Self::NotFound(text)
         | Self::Manifest(text)
         | Self::Conflict(text)
+        | Self::Removal(text)
         | Self::Busy(text)
         | Self::Store(text)
         | Self::ShuttingDown(text)) = self;

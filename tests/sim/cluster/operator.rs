@@ -141,7 +141,7 @@ impl Cluster {
         let placements: Vec<_> =
             documents.workloads.iter().take(3).map(|it| &it.placement).collect();
         let what = format!("apply version {event} of {names:?} to {placements:?}");
-        let apply = ClusterApply { documents, ..ClusterApply::default() };
+        let apply = ClusterApply { documents, allow_removal: true, ..ClusterApply::default() };
         let result = self.execute(what, ClusterRequest::Apply(apply));
         let mut operator = self.operator.lock();
         match result {
@@ -244,7 +244,11 @@ impl Cluster {
             34..39 => {
                 let site = (SITE.to_owned(), (self.below(3) > 0).then(|| "a".to_owned()));
                 let (fleet, all) = fleet_label();
-                edit(NodeEdit { labels: [site, (fleet, Some(all))].into(), ..Default::default() });
+                edit(NodeEdit {
+                    labels: [site, (fleet, Some(all))].into(),
+                    create: true,
+                    ..Default::default()
+                });
             }
             // Cordoning a node could legitimately leave the `BATCH` workloads partly assigned,
             // which the atomicity check would report.
@@ -270,8 +274,8 @@ impl Cluster {
             self.run_for(10_000);
         }
         for node in &self.nodes {
-            // With a second setting, the request also succeeds for a node that was removed.
-            let edit = NodeEdit { bypass: Some(false), test: Some(false), ..NodeEdit::default() };
+            // With `create`, the request also succeeds for a node that was removed.
+            let edit = NodeEdit { bypass: Some(false), create: true, ..NodeEdit::default() };
             let request = ClusterRequest::EditNode(node.name.clone(), edit);
             self.execute("uncordon".to_owned(), request).unwrap();
         }
@@ -319,7 +323,12 @@ impl Cluster {
         self.operator.lock().is_removing = true;
         if self.scenario.has_batch {
             let documents = parse(batch_manifests(1, 0));
-            let prune = ClusterApply { documents, prune: true, ..ClusterApply::default() };
+            let prune = ClusterApply {
+                documents,
+                prune: true,
+                allow_removal: true,
+                ..ClusterApply::default()
+            };
             self.execute("prune the batch".to_owned(), ClusterRequest::Apply(prune)).unwrap();
         }
         self.remove_all(|_| true);

@@ -120,15 +120,20 @@ impl Cluster {
             let fields = format!("placement: {{selector: {{{LABEL}: a}}, {settings}}}");
             manifest("sim", name, version, &fields).replace("app:0", "stubborn:0")
         });
-        let apply =
-            ClusterApply { documents: parse(text.collect()), start: true, ..Default::default() };
+        let apply = ClusterApply {
+            documents: parse(text.collect()),
+            start: true,
+            allow_removal: true,
+            ..Default::default()
+        };
         let what = format!("apply version {version} of {names:?}");
         let result = self.execute(what, ClusterRequest::Apply(apply));
         assert!(result.is_ok() || self.has_faults.load(Relaxed), "{result:?}");
     }
 
     fn edit_node(self: &Arc<Self>, node: &SimNode, edit: NodeEdit) {
-        let request = ClusterRequest::EditNode(node.name.clone(), edit);
+        let request =
+            ClusterRequest::EditNode(node.name.clone(), NodeEdit { create: true, ..edit });
         let result = self.execute(format!("{request:?}"), request);
         assert!(result.is_ok() || self.has_faults.load(Relaxed), "{result:?}");
     }

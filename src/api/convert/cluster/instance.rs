@@ -113,7 +113,7 @@ fn is_pending(summary: &InstanceSummary, record: &ParsedWorkload) -> bool {
     let Some((node, status)) = summary.node.zip(summary.status) else { return true };
     summary.reason == Some(InstanceReason::NeedsConfirm)
         || status.generation != summary.kept_generation.unwrap_or(record.stored.generation)
-        || status.controls != record.stored.controls_on(node)
+        || status.controls != record.stored.controls_at(node, status.generation)
 }
 
 /// Returns true if an operator's request removes the instance, even if the leader has not acted on
@@ -165,7 +165,8 @@ fn parse_name<T: DeserializeOwned + Default>(name: &str) -> T {
     serde_json::from_value(name.into()).unwrap_or_default()
 }
 
-fn describe(placement: &Placement) -> String {
+/// Describes a placement, such as `2 replicas, selector site=oslo`.
+pub fn describe(placement: &Placement) -> String {
     let (labels, pool, replicas) = match placement {
         Placement::Node(node) => return format!("node {node}"),
         Placement::Selector { labels, pool, replicas } => (labels, pool, replicas),

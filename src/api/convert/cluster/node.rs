@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::api::wire::{self, ClusterCondition, ClusterResources};
 use crate::cluster::coordinator::Coordinator;
 use crate::domain::cluster::keys::Key;
-use crate::domain::coordinator::admission::ClusterResponse;
+use crate::domain::coordinator::admission::{ClusterResponse, InstanceCounts};
 use crate::domain::coordinator::drain::{self, DrainState};
 use crate::domain::coordinator::status;
 use crate::domain::coordinator::view::{ClusterView, NodeState, NodeView};
@@ -42,6 +42,7 @@ pub fn node(
         reconnecting: node.is_reconnecting(),
         bypass: settings.bypass,
         draining: settings.drain,
+        pinned: settings.pinned,
         test: settings.test,
         pool: settings.pool.map(|pool| pool.to_string()).unwrap_or_default(),
         labels: settings.labels,
@@ -63,6 +64,12 @@ pub fn node(
 impl From<ClusterResponse> for wire::MessageResponse {
     fn from(ClusterResponse { message, warnings, .. }: ClusterResponse) -> Self {
         Self { message, warnings }
+    }
+}
+
+impl From<InstanceCounts> for wire::InstanceCounts {
+    fn from(InstanceCounts { workload, current, added, removed }: InstanceCounts) -> Self {
+        Self { key: workload.to_string(), current, added, removed }
     }
 }
 

@@ -4,6 +4,7 @@ use super::select::{find_instances, find_workload};
 use super::workloads::revision;
 use crate::api::backend::role::Role;
 use crate::api::backend::{ApplyOptions, Changes, ManifestFile};
+use crate::api::convert::cluster::instance::describe;
 use crate::api::convert::deploy::{changed_fields, changes_to_wire};
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::handlers::deploy::{parse_patch, patched_file};
@@ -30,12 +31,14 @@ pub fn apply(
     files: Vec<ManifestFile>,
     options: ApplyOptions,
     placement: Option<Placement>,
+    allow_removal: bool,
 ) -> ApiResult<Reply> {
     let ApplyOptions { dry_run, prune, start, .. } = options;
     let documents = parse(files, placement.as_ref())?;
     let compared = if dry_run { documents.workloads.clone() } else { Vec::new() };
     let tags = coordinator.resolve_tags(&documents)?;
-    let request = ClusterApply { documents, tags: tags.clone(), dry_run, prune, start };
+    let request =
+        ClusterApply { documents, tags: tags.clone(), dry_run, prune, start, allow_removal };
     let mut response = execute(coordinator, ClusterRequest::Apply(request))?;
     for item in &mut response.items {
         if matches!(item.change, wire::Change::Unchanged | wire::Change::Started) {
@@ -44,6 +47,14 @@ pub fn apply(
             && let Ok(Ok(old)) = coordinator.read(|view| find_workload(view, &item.key).cloned())
         {
             item.fields = changed_fields(&old.manifest, &new.manifest);
+            if new.placement.is_some() && new.placement != old.stored.placement {
+                item.fields.push(wire::FieldChange {
+                    path: "spec.placement".to_owned(),
+                    old: old.stored.placement.as_ref().map(describe).into(),
+                    new: new.placement.as_ref().map(describe).into(),
+                    new_container: false,
+                });
+            }
             if item.change == wire::Change::Replaced
                 && old.manifest.spec.image == new.manifest.spec.image
                 && let Some(Ok(tagged)) = tags.get(&new.manifest)
@@ -161,7 +172,7 @@ fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply
 
 /// Commits a request that changes manifests, and returns the changes.
 pub fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<wire::Applied> {
-    let ClusterResponse { workloads, registries, nodes, warnings, .. } =
+    let ClusterResponse { workloads, registries, nodes, instances, warnings, .. } =
         coordinator.execute(request)?;
     let revision = coordinator.read(revision).unwrap_or_default();
     let nodes = nodes.iter().map(|node| wire::AppliedRegistry {
@@ -171,5 +182,6 @@ pub fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<
     let (items, manifests, found) = Default::default();
     let applied =
         changes_to_wire(&Changes { workloads, registries, items, revision, manifests, found });
-    Ok(wire::Applied { nodes: nodes.collect(), warnings, ..applied })
+    let instances = instances.into_iter().map(Into::into).collect();
+    Ok(wire::Applied { nodes: nodes.collect(), instances, warnings, ..applied })
 }

@@ -64,7 +64,9 @@ pub fn unary(
         PauseRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Pause),
         ResumeRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Resume),
         UndoRollout { name, to } => rollouts::undo(coordinator, &name, to),
-        Apply(apply, placement) => deploy::apply(coordinator, files(body)?, apply, placement),
+        Apply { options, placement, allow_removal } => {
+            deploy::apply(coordinator, files(body)?, options, placement, allow_removal)
+        }
         Run { one_off, id, placement } => {
             deploy::run(coordinator, files(body)?, one_off, id, placement)
         }
@@ -72,9 +74,14 @@ pub fn unary(
         RemoveRegistry(name) => {
             submit(ClusterRequest::RemoveRegistry(registries::registry_name(&name)?))
         }
-        ListNodes => nodes::list(coordinator),
+        ListNodes(selector) => nodes::list(coordinator, selector.as_ref()),
         ShowNode(name) => nodes::show(coordinator, &name),
-        SetNode(name) => submit(ClusterRequest::EditNode(name, nodes::parse_patch(&body)?)),
+        SetNode(name) => {
+            nodes::set(coordinator, &body, |edit| ClusterRequest::EditNode(name, edit))
+        }
+        SetNodes(selector) => {
+            nodes::set(coordinator, &body, |edit| ClusterRequest::EditNodes(selector, edit))
+        }
         Cordon(name) => set_bypass(name, true),
         Uncordon(name) => set_bypass(name, false),
         Drain(name) => {

@@ -9,7 +9,8 @@ use crate::api::http::response::Reply;
 use crate::api::route::cluster::pool_name;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::coordinator::admission::NodeEdit;
+use crate::domain::cluster::desired::Placement;
+use crate::domain::coordinator::admission::{ClusterRequest, ClusterResponse, NodeEdit};
 use crate::domain::coordinator::confirmation::preview;
 use crate::domain::ids::NodeName;
 use crate::domain::time::Millis;
@@ -36,10 +37,12 @@ pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiR
     Ok(Reply::ok(&info))
 }
 
-pub fn list(coordinator: &Coordinator) -> ApiResult<Reply> {
+pub fn list(coordinator: &Coordinator, selector: Option<&Placement>) -> ApiResult<Reply> {
     let now = coordinator.now();
     let nodes: Vec<_> = coordinator.read(|view| {
-        let nodes = view.nodes().iter();
+        let nodes = view.nodes().iter().filter(|(name, one)| {
+            selector.is_none_or(|selector| selector.includes(name, one.settings.as_ref()))
+        });
         nodes.map(|(name, one)| (name.clone(), node(view, name, one, now.instant))).collect()
     })?;
     Ok(Reply::list(nodes.into_iter().map(|(name, one)| with_last_heard(coordinator, &name, one))))
@@ -90,13 +93,26 @@ pub fn node_not_found(name: &NodeName) -> ApiError {
     ApiError::not_found(format!("node {name} not found"))
 }
 
+/// Commits the change of settings in `body`, which `request` directs at one or more nodes.
+pub fn set(
+    coordinator: &Coordinator,
+    body: &[u8],
+    request: impl FnOnce(NodeEdit) -> ClusterRequest,
+) -> ApiResult<Reply> {
+    let ClusterResponse { message, instances, .. } =
+        coordinator.execute(request(parse_patch(body)?))?;
+    let instances = instances.into_iter().map(Into::into).collect();
+    Ok(Reply::ok(&wire::NodesChanged { message, instances }))
+}
+
 /// Parses the body of a request that changes a node's settings.
-pub fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
+fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
     let patch = serde_json::from_slice(body).map_err(|error| {
         let shape = r#"{"labels": {"KEY": "VALUE"}, "pool": "NAME", "heartbeat": "2m"}"#;
         ApiError::invalid(format!("the body must be like {shape}: {error}"))
     })?;
-    let wire::NodePatch { labels, pool, test, heartbeat } = patch;
+    let wire::NodePatch { labels, pool, test, heartbeat, bypass, pinned, create, allow_removal } =
+        patch;
     let heartbeat = match heartbeat.as_deref() {
         None => None,
         Some("") => Some(None),
@@ -109,5 +125,15 @@ pub fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
         Some("") => Some(None),
         Some(name) => Some(Some(pool_name(name)?)),
     };
-    Ok(NodeEdit { labels, pool, bypass: None, drain: false, test, heartbeat })
+    Ok(NodeEdit {
+        labels,
+        pool,
+        bypass,
+        drain: false,
+        test,
+        heartbeat,
+        pinned,
+        create,
+        allow_removal,
+    })
 }

@@ -16,6 +16,7 @@ use crate::domain::coordinator::admission::{ActionRequest, ClusterAction, Cluste
 use crate::domain::coordinator::status::{self, InstanceSummary};
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, WorkloadKey};
+use crate::domain::protocol::Change;
 use crate::limits;
 
 /// Lists the instances of the workload `target`, which must exist.
@@ -102,9 +103,10 @@ pub fn change(
     // An action on an unassigned instance must not reach a workload that has the same name.
     let node = target.node.or(unassigned_on);
     let request = ActionRequest { workload: key.clone(), action, node, cascade };
-    coordinator.execute(ClusterRequest::Action(request))?;
+    let changed = coordinator.execute(ClusterRequest::Action(request))?.workloads.pop();
+    let generation = changed.filter(|it| it.change == Change::Replaced).map(|it| it.generation);
     let revision = coordinator.read(revision).unwrap_or_default();
-    Ok(Reply::json(202, &wire::ClusterAccepted { key: key.to_string(), uid, revision }))
+    Ok(Reply::json(202, &wire::ClusterAccepted { key: key.to_string(), uid, revision, generation }))
 }
 
 /// Returns the number of committed changes to the cluster's desired state.

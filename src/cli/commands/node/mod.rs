@@ -1,12 +1,12 @@
 //! Implements `bargee node`, which manages the nodes of a cluster and shows a device's resources.
 
 mod drain;
+mod edit;
 mod resources;
 mod token;
 
-use std::io;
-
-use crate::api::wire::{ClusterNode, List, MessageResponse, NodePatch};
+use self::edit::{EditFlags, SelectorArg, Targets};
+use crate::api::wire::{ClusterNode, List, NodePatch};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::domain::cluster::desired::check_heartbeat;
@@ -19,18 +19,13 @@ const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
 const LS_HELP: &str = "\
 STATUS is Up, OutOfSync, Down, NeverConnected, PendingApproval or Removed, followed by \
-Reconnecting, Cordoned, Draining, Test and the node's conditions. An OutOfSync node is connected, \
+Reconnecting, Cordoned, Draining, Pinned, Test and the node's conditions. An OutOfSync node is connected, \
 but has not applied the latest change. A Reconnecting node still counts as up, but has not \
 connected since its coordinator started. CLOCK is the offset of the node's clock, if that is 30 \
 seconds or more.";
 
-const LABEL_HELP: &str = "\
-The node need not have connected yet. Instances are added to and removed from the node as its \
-labels start and stop matching their selectors.
-
-Examples:
-  bargee node label gateway-7 site=oslo
-  bargee node label gateway-7 tier=edge canary-";
+const PIN_HELP: &str = "\
+Rollouts skip a pinned node, and it gets no new workloads. Stops and removals still apply.";
 
 const RM_HELP: &str = "\
 Revokes the node's key, closes its connections, and deletes its settings, assignments and reports. \
@@ -53,37 +48,38 @@ Also reports differences between the node's allocation, assignments and containe
 pub(crate) enum Command {
     /// List the cluster's nodes
     #[command(after_help = LS_HELP)]
-    Ls,
+    Ls(SelectorArg),
     /// Show the settings, capacity and conditions of nodes
     #[command(after_help = "Prints YAML unless '-o json' is given. Several names produce a list.")]
     Inspect(Nodes),
-    /// Set or remove labels of a node
-    #[command(after_help = LABEL_HELP)]
-    Label {
-        /// Node name
-        #[arg(value_parser = NodeName::parse)]
-        node: NodeName,
-        /// KEY=VALUE sets a label, and KEY- removes it
-        #[arg(value_name = "LABEL", required = true, value_parser = parse_label)]
-        labels: Vec<(String, Option<String>)>,
-    },
-    /// Change the pool, the heartbeat interval or the test flag of a node
-    #[command(override_usage = "bargee node update <NODE> <OPTIONS>")]
+    /// Set or remove labels of nodes
+    #[command(after_help = edit::LABEL_HELP, override_usage = edit::LABEL_USAGE)]
+    Label(edit::LabelArgs),
+    /// Change the pool, the heartbeat interval or the test flag of nodes
+    #[command(override_usage = "bargee node update <NODE|--selector <KEY=VALUE>> <OPTIONS>")]
     Update {
         /// Node name
         #[arg(value_parser = NodeName::parse)]
-        node: NodeName,
+        #[arg(required_unless_present = "selector", conflicts_with = "selector")]
+        node: Option<NodeName>,
         #[command(flatten)]
         settings: Settings,
+        #[command(flatten)]
+        flags: EditFlags,
     },
     /// Stop placing new instances on nodes
     #[command(after_help = "The nodes keep their instances, which still get updates.")]
-    Cordon(Nodes),
+    Cordon(Targets),
     /// Cordon a node and move its replicas to other nodes
     #[command(after_help = drain::HELP)]
     Drain(drain::Args),
     /// Allow new instances on nodes again
-    Uncordon(Nodes),
+    Uncordon(Targets),
+    /// Hold nodes at the releases that they run
+    #[command(after_help = PIN_HELP)]
+    Pin(Targets),
+    /// Let pinned nodes follow releases again
+    Unpin(Targets),
     /// Manage the tokens with which devices join the cluster
     #[command(subcommand)]
     Token(token::Command),
@@ -153,40 +149,42 @@ fn parse_heartbeat(text: &str) -> Result<String, String> {
     check_heartbeat(interval).map(Millis::to_compact_string)
 }
 
-fn parse_label(text: &str) -> Result<(String, Option<String>), &'static str> {
-    match (text.split_once('='), text.strip_suffix('-')) {
-        (Some((key, value)), _) => Ok((key.to_owned(), Some(value.to_owned()))),
-        (None, Some(key)) => Ok((key.to_owned(), None)),
-        (None, None) => Err("expected KEY=VALUE or KEY-"),
-    }
-}
-
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
             Self::Resources { node: None, fix } => resources::show_local(cx, fix),
             _ if !Feature::Cluster.is_enabled() => Err(NotCompiledIn(Feature::Cluster).into()),
-            Self::Ls => list(cx),
+            Self::Ls(selector) => list(cx, &selector),
             Self::Inspect(nodes) => cx.inspect_each(&nodes.names, |cx, node| {
                 let node = cx.get::<ClusterNode>(&node_path(node));
                 Ok(vec![node.map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))?])
             }),
-            Self::Label { node, labels } => {
-                let labels = labels.into_iter().collect();
-                patch(cx, &node, &NodePatch { labels, ..NodePatch::default() })
-            }
-            Self::Update { node, settings: Settings { pool, no_pool, heartbeat, test } } => {
+            Self::Label(args) => args.run(cx),
+            Self::Update { node, settings: Settings { pool, no_pool, heartbeat, test }, flags } => {
                 let pool = pool.map(|pool| pool.to_string()).or(no_pool.then(String::new));
-                patch(cx, &node, &NodePatch { pool, heartbeat, test, ..NodePatch::default() })
+                let patch = NodePatch { pool, heartbeat, test, ..NodePatch::default() };
+                flags.send(cx, node.as_ref(), patch)
             }
-            Self::Cordon(nodes) => post_each(cx, &nodes, "cordon"),
+            Self::Cordon(nodes) => {
+                nodes.send(cx, &NodePatch { bypass: Some(true), ..NodePatch::default() })
+            }
             Self::Drain(args) => {
                 args.run(cx).map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))
             }
-            Self::Uncordon(nodes) => post_each(cx, &nodes, "uncordon"),
+            Self::Uncordon(nodes) => {
+                nodes.send(cx, &NodePatch { bypass: Some(false), ..NodePatch::default() })
+            }
+            Self::Pin(nodes) => {
+                nodes.send(cx, &NodePatch { pinned: Some(true), ..NodePatch::default() })
+            }
+            Self::Unpin(nodes) => {
+                nodes.send(cx, &NodePatch { pinned: Some(false), ..NodePatch::default() })
+            }
             Self::Token(command) => command.run(cx),
             Self::Approve { all: true, .. } => cx.post_and_print("/v1/cluster/nodes:approve"),
-            Self::Approve { names, .. } => post_each(cx, &Nodes { names }, "approve"),
+            Self::Approve { names, .. } => cx.send_each(&names, NOT_FOUND_HINT, |cx, node| {
+                cx.post(&format!("{}/approve", node_path(node)), b"")
+            }),
             Self::Rm { nodes, force } => cx.send_each(&nodes.names, NOT_FOUND_HINT, |cx, node| {
                 cx.delete(&format!("{}?force={force}", node_path(node)))
             }),
@@ -200,22 +198,8 @@ fn node_path(node: &NodeName) -> String {
     format!("/v1/cluster/nodes/{node}")
 }
 
-fn patch(cx: &mut Context, node: &NodeName, patch: &NodePatch) -> Result {
-    let body = serde_json::to_vec(patch).map_err(io::Error::from)?;
-    let done: MessageResponse = cx
-        .post(&format!("{}/set", node_path(node)), &body)
-        .map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))?;
-    cx.print_data_or(&done, &done.message)
-}
-
-fn post_each(cx: &mut Context, nodes: &Nodes, action: &str) -> Result {
-    cx.send_each(&nodes.names, NOT_FOUND_HINT, |cx, node| {
-        cx.post(&format!("{}/{action}", node_path(node)), b"")
-    })
-}
-
-fn list(cx: &mut Context) -> Result {
-    let nodes: List<ClusterNode> = cx.get("/v1/cluster/nodes")?;
+fn list(cx: &mut Context, selector: &SelectorArg) -> Result {
+    let nodes: List<ClusterNode> = cx.get(&format!("/v1/cluster/nodes{}", selector.query()))?;
     if cx.format.is_structured() {
         return cx.print_data(&nodes);
     }
@@ -244,6 +228,7 @@ fn row(cx: &Context, node: ClusterNode) -> [String; 9] {
     status.extend(node.reconnecting.then(|| "Reconnecting".to_owned()));
     status.extend(node.bypass.then(|| "Cordoned".to_owned()));
     status.extend(node.draining.then(|| "Draining".to_owned()));
+    status.extend(node.pinned.then(|| "Pinned".to_owned()));
     status.extend(node.test.then(|| "Test".to_owned()));
     status.extend(node.conditions.into_iter().map(|condition| condition.kind));
     let labels: Vec<_> = node.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{ActionRequest, ClusterAction, Proposal, nodes};
-use crate::domain::cluster::desired::{ClusterWorkload, Controls, Deletion, ParsedWorkload};
+use crate::domain::cluster::desired::{
+    ClusterWorkload, Controls, Deletion, ParsedWorkload, RolloutControls,
+};
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey, format_names};
 use crate::domain::protocol::{Change, Rejection};
@@ -32,11 +34,50 @@ pub(super) fn act(view: &ClusterView, request: &ActionRequest) -> Result<Proposa
     }
     for existing in all.into_iter().chain([target]) {
         let mut workload = existing.stored.clone();
-        let change = perform(&mut workload, request.action, node);
+        let change = match request.action {
+            action @ (ClusterAction::Restart | ClusterAction::Rebuild)
+                if node.is_none() && has_several_running(view, existing) =>
+            {
+                stage(view, existing, &mut workload, action)?
+            }
+            action => perform(&mut workload, action, node),
+        };
         let change = if workload == existing.stored { Change::Unchanged } else { change };
         proposal.set_workload(&existing.manifest.key, &workload, change)?;
     }
     Ok(proposal)
+}
+
+/// Returns true if more than one of the workload's instances is not stopped. Otherwise, batches
+/// would protect nothing.
+fn has_several_running(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    let assigned = view.instances_of(&workload.manifest.key).filter(|it| it.assignment().is_some());
+    assigned.filter(|it| !workload.stored.controls_on(it.node_name).stopped).nth(1).is_some()
+}
+
+/// Turns a restart or rebuild into a new generation, which the leader releases in batches.
+fn stage(
+    view: &ClusterView,
+    existing: &ParsedWorkload,
+    workload: &mut ClusterWorkload,
+    action: ClusterAction,
+) -> Result<Change, Rejection> {
+    let key = &existing.manifest.key;
+    // A new generation would also release the paused one.
+    if workload.rollout.paused && view.rollout(key).is_some() {
+        return Err(Rejection::Conflict(format!(
+            "the rollout of {key} is paused; resume or undo it first, or choose one instance with \
+             --node"
+        )));
+    }
+    workload.generation += 1;
+    workload.rollout = RolloutControls::default();
+    match action {
+        ClusterAction::Rebuild => workload.staged.rebuild = workload.generation,
+        _ => workload.staged.restart = workload.generation,
+    }
+    all_controls(workload).for_each(|controls| controls.stopped = false);
+    Ok(Change::Replaced)
 }
 
 fn perform(

@@ -10,6 +10,7 @@ use crate::domain::cluster::desired::{
     ClusterDocuments, ClusterRegistry, ClusterWorkload, Controls, Deletion, NodeSettings,
     ParsedWorkload, Placement, RolloutControls, WorkloadDocument, WorkloadPolicy,
 };
+use crate::domain::cluster::generation::StagedRequests;
 use crate::domain::cluster::image::{PinnedImage, PollState};
 use crate::domain::cluster::keys::ObjectKey;
 use crate::domain::coordinator::rollout;
@@ -26,7 +27,7 @@ use crate::limits;
 /// Workloads that are not being removed, each with its manifest.
 type Workloads<'a> = BTreeMap<&'a WorkloadKey, (&'a ClusterWorkload, &'a WorkloadManifest)>;
 
-/// Plans an apply of manifests. A dry run has a response but no changes.
+/// Plans an apply of manifests.
 pub(super) fn apply(
     view: &ClusterView,
     request: &ClusterApply,
@@ -38,7 +39,7 @@ pub(super) fn apply(
         let WorkloadDocument { manifest, placement, policy } = document;
         let resolved = request.tags.get(manifest).and_then(|found| found.as_ref().ok());
         let (workload, change) = match view.workloads().get(&manifest.key) {
-            Some(existing) => update(existing, document, resolved, request.start)?,
+            Some(existing) => update(view, existing, document, resolved, request.start)?,
             None => {
                 let uid = new_uid(inputs, &manifest.key);
                 let created = create(uid, manifest, placement.clone(), inputs);
@@ -93,9 +94,6 @@ pub(super) fn apply(
         let drain = stored.drain && bypass;
         let merged = NodeSettings { labels, pool, bypass, drain, test, heartbeat, ..stored };
         proposal.set_node(view, name, &merged)?;
-    }
-    if request.dry_run {
-        proposal.objects.clear();
     }
     Ok(proposal)
 }
@@ -167,6 +165,8 @@ fn create(
         pinned: None,
         poll: PollState::default(),
         placement,
+        earlier_placements: Vec::new(),
+        staged: StagedRequests::default(),
         policy: WorkloadPolicy::default(),
         rollout: RolloutControls::default(),
         controls: Controls::default(),
@@ -181,6 +181,7 @@ fn create(
 /// placement, including its `stopAfterDisconnect`, so that a forgotten `--node` removes no
 /// instance. `resolved` is the image that the manifest's tag names, if that is known.
 fn update(
+    view: &ClusterView,
     existing: &ParsedWorkload,
     document: &WorkloadDocument,
     resolved: Option<&PinnedImage>,
@@ -207,9 +208,17 @@ fn update(
     };
     workload.policy.rollout = policy.rollout.clone();
     workload.rollout.rolled_back = None;
-    if placement.is_some() {
-        workload.placement = placement.clone();
-        workload.policy.stop_after_disconnect = policy.stop_after_disconnect;
+    if let Some(placement) = placement {
+        if change == Change::Unchanged && workload.placement.as_ref() != Some(placement) {
+            // The manifest is still the one whose rollout an operator has paused.
+            let paused = workload.rollout.paused && view.rollout(&manifest.key).is_some();
+            workload.generation += 1;
+            workload.rollout = RolloutControls { paused, ..RolloutControls::default() };
+        }
+        workload.set_placement(placement.clone(), policy.stop_after_disconnect);
+    }
+    if workload.generation != existing.stored.generation {
+        workload.retain_placements_of(rollout::revisions(view, existing, None).into_keys());
     }
     if change == Change::Unchanged && workload != existing.stored {
         change = Change::UpdatedInPlace;

@@ -17,6 +17,7 @@ use crate::limits;
 mod actions;
 mod apply;
 pub mod authority;
+mod impact;
 pub mod join;
 mod nodes;
 mod poll;
@@ -28,7 +29,7 @@ pub use apply::export;
 pub use nodes::is_node_removed;
 pub use request::{
     ActionRequest, AppliedNode, ClusterAction, ClusterApply, ClusterRequest, ClusterResponse,
-    NodeEdit, PolledTag, RolloutAction, RolloutTarget, RunRequest, SettingsEdit,
+    InstanceCounts, NodeEdit, PolledTag, RolloutAction, RolloutTarget, RunRequest, SettingsEdit,
 };
 
 /// New values of objects of the desired state. `None` deletes the object.
@@ -133,6 +134,33 @@ pub fn admit(
     request: &ClusterRequest,
     inputs: RequestInputs,
 ) -> Result<Proposal, Rejection> {
+    let mut proposal = plan(view, request, inputs)?;
+    let (allow_removal, dry_run) = match request {
+        ClusterRequest::Apply(apply) => (apply.allow_removal, apply.dry_run),
+        ClusterRequest::EditNode(_, edit) | ClusterRequest::EditNodes(_, edit) => {
+            (edit.allow_removal, false)
+        }
+        _ => return Ok(proposal),
+    };
+    proposal.response.instances = impact::count(view, &proposal);
+    match impact::check(&proposal.response.instances) {
+        Err(rejection) if !allow_removal && !dry_run => return Err(rejection),
+        Err(rejection) if !allow_removal => {
+            proposal.response.warnings.push(rejection.message().to_owned());
+        }
+        _ => {}
+    }
+    if dry_run {
+        proposal.objects.clear();
+    }
+    Ok(proposal)
+}
+
+fn plan(
+    view: &ClusterView,
+    request: &ClusterRequest,
+    inputs: RequestInputs,
+) -> Result<Proposal, Rejection> {
     match request {
         ClusterRequest::Apply(request) => apply::apply(view, request, inputs),
         ClusterRequest::Action(request) => actions::act(view, request),
@@ -144,6 +172,7 @@ pub fn admit(
         ClusterRequest::Run(request) => apply::run(view, request, inputs),
         ClusterRequest::RemoveRegistry(name) => apply::remove_registry(view, name),
         ClusterRequest::EditNode(node, edit) => nodes::edit(view, node, edit),
+        ClusterRequest::EditNodes(selector, edit) => nodes::edit_selected(view, selector, edit),
         ClusterRequest::RemoveNode { node, force } => nodes::remove(view, node, *force, inputs),
         ClusterRequest::ApproveNodes(names) => nodes::approve(view, names),
         ClusterRequest::RemoveJoinToken(id) => tokens::remove(view, id),

@@ -16,7 +16,7 @@ use crate::domain::coordinator::{claims, confirmation, scheduler};
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey, format_names};
 use crate::domain::protocol::{Change, Rejection};
 use crate::limits::CLUSTER_TRANSACTION_OPERATIONS;
-use crate::util::text::quoted;
+use crate::util::text::{count_of, quoted};
 
 /// Returns the settings from which a change to a node starts. If the cluster store has none, it may
 /// have lost them, so they get the labels and pool that the node's assigned workloads select.
@@ -42,19 +42,60 @@ fn find<'a>(view: &'a ClusterView, name: &NodeName) -> Result<&'a NodeView, Reje
     view.nodes().get(name).ok_or_else(|| Rejection::NotFound(format!("node {name} not found")))
 }
 
-/// Plans a change of a node's labels, pool, heartbeat interval, or cordon and test flags.
+/// Plans a change of a node's settings.
 pub(super) fn edit(
     view: &ClusterView,
     name: &NodeName,
     edit: &NodeEdit,
 ) -> Result<Proposal, Rejection> {
-    // Other settings can prepare a node before it joins, but cordoning an unknown node is a typo.
-    let NodeEdit { bypass, drain, .. } = *edit;
-    let cordon = drain.then_some(true).or(bypass);
-    let is_only_cordon = *edit == NodeEdit { bypass, drain, ..NodeEdit::default() };
-    if cordon.is_some() && is_only_cordon {
-        find(view, name)?;
+    let message = match find(view, name) {
+        Ok(_) => format!("{} node {name}", verb(edit)),
+        Err(_) if edit.create => format!("created node {name}, which has not connected yet"),
+        Err(not_found) => return Err(not_found),
+    };
+    let mut proposal = Proposal::with_message(message);
+    proposal.set_node(view, name, &edited(view, name, edit)?)?;
+    Ok(proposal)
+}
+
+/// Plans the same change of the settings of all nodes that `selector` matches.
+pub(super) fn edit_selected(
+    view: &ClusterView,
+    selector: &Placement,
+    edit: &NodeEdit,
+) -> Result<Proposal, Rejection> {
+    let (mut proposal, mut names) = (Proposal::default(), Vec::new());
+    for (name, node) in view.nodes() {
+        if selector.includes(name, node.settings.as_ref()) {
+            proposal.set_node(view, name, &edited(view, name, edit)?)?;
+            names.push(name.to_string());
+        }
     }
+    if names.is_empty() {
+        return Err(Rejection::NotFound("no node matches the selector".to_owned()));
+    }
+    let count = count_of(names.len(), "node", "nodes");
+    proposal.response.message = format!("{} {count}: {}", verb(edit), format_names(&names));
+    Ok(proposal)
+}
+
+/// Returns the word with which a response describes `edit`.
+fn verb(edit: &NodeEdit) -> &'static str {
+    let NodeEdit { bypass, drain, pinned, create, allow_removal, .. } = *edit;
+    let flags = NodeEdit { bypass, drain, pinned, create, allow_removal, ..NodeEdit::default() };
+    match (drain, bypass, pinned) {
+        _ if *edit != flags => "updated",
+        (true, _, None) => "draining",
+        (false, Some(true), None) => "cordoned",
+        (false, Some(false), None) => "uncordoned",
+        (false, None, Some(true)) => "pinned",
+        (false, None, Some(false)) => "unpinned",
+        _ => "updated",
+    }
+}
+
+/// Returns the settings that a node has after `edit`.
+fn edited(view: &ClusterView, name: &NodeName, edit: &NodeEdit) -> Result<NodeSettings, Rejection> {
     let mut settings = settings(view, name);
     for (key, value) in &edit.labels {
         let Some(value) = value else {
@@ -67,22 +108,15 @@ pub(super) fn edit(
         settings.labels.insert(key.clone(), value.clone());
     }
     settings.pool = edit.pool.clone().unwrap_or(settings.pool);
-    settings.bypass = cordon.unwrap_or(settings.bypass);
-    settings.drain = settings.bypass && (settings.drain || drain);
+    settings.bypass = edit.drain || edit.bypass.unwrap_or(settings.bypass);
+    settings.drain = settings.bypass && (settings.drain || edit.drain);
     if let Some(heartbeat) = edit.heartbeat {
         let checked = heartbeat.map(check_heartbeat).transpose();
         settings.heartbeat = checked.map_err(Rejection::Manifest)?;
     }
     settings.test = edit.test.unwrap_or(settings.test);
-    let mut proposal = Proposal::with_message(match cordon.filter(|_| is_only_cordon) {
-        Some(true) if drain => format!("draining node {name}"),
-        Some(true) => format!("cordoned node {name}"),
-        Some(false) => format!("uncordoned node {name}"),
-        None if view.nodes().contains_key(name) => format!("updated node {name}"),
-        None => format!("created node {name}, which has not connected yet"),
-    });
-    proposal.set_node(view, name, &settings)?;
-    Ok(proposal)
+    settings.pinned = edit.pinned.unwrap_or(settings.pinned);
+    Ok(settings)
 }
 
 /// Plans the revocation of a node and its removal from the desired state. The coordinator then

@@ -36,9 +36,10 @@ pub enum ClusterRequest {
     Run(Box<RunRequest>),
     /// Remove a registry definition.
     RemoveRegistry(DnsLabel),
-    /// Change the settings of a node, which need not have connected yet. Fails if it only cordons
-    /// or uncordons a node that the cluster does not know.
+    /// Change the settings of a node, which must be known unless the edit has `create`.
     EditNode(NodeName, NodeEdit),
+    /// Change the settings of all nodes that a selector matches, in one commit.
+    EditNodes(Placement, NodeEdit),
     /// Revoke a node's key, and delete everything else that the cluster store holds about the node.
     /// Its containers keep running.
     RemoveNode {
@@ -79,6 +80,8 @@ pub struct ClusterApply {
     pub prune: bool,
     /// If true, start the stopped instances of the applied workloads.
     pub start: bool,
+    /// If true, the request may remove more than a quarter of a workload's instances.
+    pub allow_removal: bool,
 }
 
 /// The outcome of a poll of a workload's tag.
@@ -175,6 +178,12 @@ pub struct NodeEdit {
     pub test: Option<bool>,
     /// The node's new heartbeat interval. `Some(None)` returns it to the cluster's.
     pub heartbeat: Option<Option<Millis>>,
+    /// Whether the node keeps the generations that it has.
+    pub pinned: Option<bool>,
+    /// If true, a node that the cluster does not know is created, to prepare it before it joins.
+    pub create: bool,
+    /// If true, the edit may remove more than a quarter of a workload's instances.
+    pub allow_removal: bool,
 }
 
 /// A change to the cluster's settings. Settings that it does not mention are kept.
@@ -196,6 +205,8 @@ pub struct ClusterResponse {
     pub registries: Vec<AppliedRegistry>,
     /// The effect of an apply or an edit on each node's settings.
     pub nodes: Vec<AppliedNode>,
+    /// The instances that an apply, an undo or an edit of nodes adds and removes.
+    pub instances: Vec<InstanceCounts>,
     /// The claims that a confirmation has honored or ignored.
     pub claims: Vec<Claim>,
     /// The instances that a confirmation changes.
@@ -204,6 +215,19 @@ pub struct ClusterResponse {
     pub message: String,
     /// Warnings about effects of the request that are valid but may be unintended.
     pub warnings: Vec<String>,
+}
+
+/// The effect of a request on the number of a workload's instances.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InstanceCounts {
+    /// The workload's `application/name`.
+    pub workload: WorkloadKey,
+    /// The number of instances before the request.
+    pub current: usize,
+    /// The number of new instances, if they fit on their nodes.
+    pub added: usize,
+    /// The number of instances that are removed, including replicas that move.
+    pub removed: usize,
 }
 
 /// The effect of a request on one node's settings.

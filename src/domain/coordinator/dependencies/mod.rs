@@ -72,7 +72,7 @@ fn instance_state(
     let kept = rollout::kept_generation(view, workload, placed);
     let is_current = assignment.uid == stored.uid
         && rejected.unwrap_or(status.generation) == kept.unwrap_or(stored.generation)
-        && status.controls == stored.controls_on(placed.node_name);
+        && status.controls == stored.controls_at(placed.node_name, assignment.generation);
     let mut met = if is_current { status.met.clone() } else { BTreeSet::new() };
     // A job that is about to run again in a later batch has no outcome yet.
     if kept.is_some() && rollout::is_progressing(view, workload) {

@@ -136,7 +136,7 @@ impl InstancePlanner<'_> {
         new.stops_within = self.stops_within(id, old, &new);
         new.controls = match hold.is_some_and(|hold| hold.stop.contains_key(self.name)) {
             true => old.controls,
-            false => workload.stored.controls_on(self.name),
+            false => workload.stored.controls_at(self.name, new.generation),
         };
         keep(new)
     }

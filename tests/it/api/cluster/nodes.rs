@@ -25,7 +25,7 @@ fn settings_can_be_changed_one_at_a_time() {
     cluster.change("POST", "/nodes/n1/set", r#"{"labels":{"site":null},"pool":""}"#);
     cluster.change("POST", "/nodes/n1/uncordon", "");
     assert_eq!(settings(), json!([[{"a": "b"}, null, true, null]]));
-    for body in ["", r#"{"pool":"Edge"}"#, r#"{"bypass":true}"#, r#"{"heartbeat":"soon"}"#] {
+    for body in ["", r#"{"pool":"Edge"}"#, r#"{"drain":true}"#, r#"{"heartbeat":"soon"}"#] {
         assert_eq!(cluster.call("POST", "/nodes/n1/set", body).status, 400, "{body}");
     }
     assert_eq!(cluster.call("POST", "/nodes/n1/set", r#"{"heartbeat":"1ms"}"#).status, 422);

@@ -28,6 +28,7 @@ fn node_settings_can_be_changed_and_listed() {
         "node label n1 pool=edge",
         "node update n1 --pool edge --heartbeat 2m",
         "node update n3 --pool lab --test",
+        "node update n3 --pool lab --test --create",
         "node cordon n1 n3 n4",
         "node ls",
         "pool ls",
@@ -202,4 +203,25 @@ fn control_characters_in_reports_do_not_reach_the_terminal() {
             assert!(is_clean && out.contains("evil"), "{command} {format}: {out:?}");
         }
     }
+}
+
+#[test]
+fn selector_edits_several_nodes_and_large_removals_must_be_allowed() {
+    let cluster = Cluster::with_nodes(&["n1", "n2", "n3"]);
+    cluster.deploy("web", "selector=site%3Doslo");
+    assert_snapshot!(Terminal::of(&cluster.server).transcript(&[
+        "node label n1 ring=first",
+        "node label --selector site=oslo region=north",
+        "node pin -l region=north,ring=first",
+        "node cordon -l site=oslo",
+        "node uncordon n2 n3",
+        "node ls",
+        "node unpin n1",
+        "node ls -l ring=first",
+        "node cordon -l site=olso",
+        "node label -l site=oslo n1 a=b",
+        "node label -l site=oslo site=olso",
+        "node label --create n4 site=oslo",
+        "node label -l site=oslo site=olso --allow-removal",
+    ]));
 }

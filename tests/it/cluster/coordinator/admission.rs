@@ -210,7 +210,12 @@ fn node_edit_changes_only_the_settings_that_it_mentions() {
     let pool = DnsLabel::parse("edge").ok();
     accept(
         &a,
-        edit(NodeEdit { pool: Some(pool.clone()), bypass: Some(true), ..Default::default() }),
+        edit(NodeEdit {
+            pool: Some(pool.clone()),
+            bypass: Some(true),
+            create: true,
+            ..Default::default()
+        }),
     );
     accept(&a, label("site", Some("oslo")));
     accept(&a, label("rack", Some("7")));

@@ -35,7 +35,8 @@ impl Scenario {
     /// Prunes `w0`, updates `w1` and `w2`, and creates the rest of `count` workloads.
     fn apply(count: usize) -> Self {
         let documents = documents(&fleet(1..count + 1, 16));
-        let request = ClusterApply { documents, prune: true, ..Default::default() };
+        let request =
+            ClusterApply { documents, prune: true, allow_removal: true, ..Default::default() };
         let generations = (1..=count).map(|n| (key(&format!("w{n}")), if n < 3 { 2 } else { 1 }));
         let applied = (generations.collect(), 16 * count as u64);
         Self { request: ClusterRequest::Apply(request), applied, writes: 4 * count / 64 }

@@ -118,7 +118,7 @@ fn refused_join_changes_nothing() {
     let (expired, good) = (a.token(|options| options.ttl = Millis(1)), a.token(|_| {}));
     a.join(&used, &device("taken")).unwrap();
     a.handle.execute(ClusterRequest::RemoveJoinToken(token_id(&removed.secret))).unwrap();
-    let edit = NodeEdit { test: Some(false), ..NodeEdit::default() };
+    let edit = NodeEdit { create: true, ..NodeEdit::default() };
     a.handle.execute(ClusterRequest::EditNode(node("prepared"), edit)).unwrap();
     a.handle.execute(apply(&[workload("vault", "placement: {node: placed}")])).unwrap();
     cluster.platform.sleep(Millis(1));

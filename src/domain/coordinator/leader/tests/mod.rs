@@ -164,6 +164,8 @@ impl Cluster {
             pinned: None,
             poll: Default::default(),
             placement,
+            earlier_placements: Vec::new(),
+            staged: Default::default(),
             policy: Default::default(),
             rollout: Default::default(),
             controls: Default::default(),

@@ -39,7 +39,11 @@ fn web_request(tag: u32, spec: &str) -> ClusterRequest {
          spec: {{image: 'web:{tag}', {spec}}}\n"
     );
     let documents = crate::manifest::parse_for_cluster(&[("web.yaml".to_owned(), text)], None);
-    ClusterRequest::Apply(ClusterApply { documents: documents.unwrap(), ..ClusterApply::default() })
+    ClusterRequest::Apply(ClusterApply {
+        documents: documents.unwrap(),
+        allow_removal: true,
+        ..ClusterApply::default()
+    })
 }
 
 impl Cluster {
