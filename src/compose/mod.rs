@@ -26,7 +26,7 @@ pub use load::clean_path;
 use load::{Loaded, Loader};
 use source_map::SourceMap;
 
-/// The key of a service that holds fields of a native manifest.
+/// The key of a service or a project that holds fields of a native manifest.
 const EXTENSION_KEY: &str = "x-bargee";
 
 /// The files and options that define a Compose project.

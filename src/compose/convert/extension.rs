@@ -1,11 +1,20 @@
-//! Converts a service's `x-bargee` key, which holds fields of a native manifest's `spec`. The
-//! manifest parser validates them.
+//! Converts the `x-bargee` keys of a project and its services, which hold fields of a native
+//! manifest's `spec`. The manifest parser validates them.
 
 use super::output::ManifestValue;
 use super::values::{given, is_null, items};
 use crate::compose::EXTENSION_KEY;
 use crate::yaml::Value;
-use crate::yaml::field::{Field, Members};
+use crate::yaml::field::{Field, Members, Schema};
+
+const PROJECT_FIELDS: Schema = Schema { path: EXTENSION_KEY, keys: &["rollout", "placement"] };
+
+/// Returns the native fields that a project sets for all of its services, if it has any.
+pub fn project_fields(project: &Members) -> Option<ManifestValue> {
+    let field = given(project, EXTENSION_KEY)?;
+    field.members(&PROJECT_FIELDS)?;
+    copy(&field)
+}
 
 /// Returns the native fields of a service, if it has any.
 pub fn native_fields(service: &Members) -> Option<ManifestValue> {

@@ -74,7 +74,7 @@ const SWARM: &str = "it only applies to Docker Swarm";
 const NO_LABELS: &str = "bargee sets labels only on containers";
 
 pub const PROJECT: Keys = Keys {
-    honored: "services volumes networks secrets configs name include",
+    honored: "services volumes networks secrets configs name include x-bargee",
     ignored: &[
         ("version", "it is obsolete; remove it"),
         ("models", "bargee does not use Docker Model Runner"),

@@ -71,6 +71,7 @@ pub fn convert(
         configs: Definitions::new("configs", configs.as_ref()),
         cluster,
         secret_documents: RefCell::default(),
+        native: extension::project_fields(&top),
         warnings: RefCell::new(warnings),
     };
     project.section(root, &keys::PROJECT);
@@ -119,6 +120,8 @@ struct Project<'a> {
     cluster: Option<&'a ClusterSecrets>,
     /// The documents of kind `Secret` that the services converted so far refer to.
     secret_documents: RefCell<Vec<ManifestValue>>,
+    /// The project's `x-bargee`, which a service's own overrides.
+    native: Option<ManifestValue>,
     warnings: RefCell<&'a mut Diagnostics>,
 }
 

@@ -92,12 +92,16 @@ impl ManifestValue {
     }
 
     /// Merges the native fields `later` into this value, as Compose merges an override file:
-    /// mappings by key, and lists by appending, except for commands. `path` leads from `spec` to
-    /// this value.
+    /// mappings by key, and lists by appending, except for the values that only make sense as a
+    /// whole, such as commands. `path` leads from `spec` to this value.
     pub fn merged_with(&self, later: &Self, path: &[&str]) -> Self {
         let (earlier, later) = (self.in_long_form(path), later.in_long_form(path));
-        let is_command = matches!(path, ["command" | "entrypoint"] | ["healthCheck", "test"]);
+        let is_replaced = matches!(
+            path,
+            ["command" | "entrypoint" | "placement"] | ["healthCheck", "test"] | ["rollout", _]
+        );
         match (&*earlier.content, &*later.content) {
+            _ if is_replaced => later.clone(),
             (Content::Mapping(entries), Content::Mapping(overrides)) => {
                 let mut entries = entries.clone();
                 for (key, value) in overrides {
@@ -113,7 +117,7 @@ impl ManifestValue {
                 let origin = if path.is_empty() { &earlier } else { &later };
                 origin.with(Content::Mapping(entries))
             }
-            (Content::List(items), Content::List(more)) if !is_command => {
+            (Content::List(items), Content::List(more)) => {
                 later.with(Content::List([items.as_slice(), more.as_slice()].concat()))
             }
             _ => later.clone(),

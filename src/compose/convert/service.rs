@@ -48,7 +48,8 @@ pub fn manifests<'a>(
         let spec = process.iter().cloned().chain(per_replica).chain(rest.iter().cloned());
         let spec = spec.chain([("compose", ManifestValue::mapping(field, compose))]);
         let spec = ManifestValue::mapping(field, spec)?;
-        let spec = native.iter().fold(spec, |spec, native| spec.merged_with(native, &[]));
+        let native = project.native.iter().chain(&native);
+        let spec = native.fold(spec, |spec, native| spec.merged_with(native, &[]));
         let metadata = [
             ("name", word(name.as_str())),
             ("application", word(project.application.as_str())),

@@ -237,6 +237,39 @@ fn native_fields_are_interpolated_merged_and_located() {
 }
 
 #[test]
+fn service_overrides_the_rollout_and_placement_of_its_project() {
+    let read = |texts: &[&str]| {
+        let files = texts.iter().map(|text| ("compose.yaml".into(), (*text).to_owned())).collect();
+        let input =
+            crate::compose::Input { files, directory: "/none".into(), ..Default::default() };
+        let project = crate::compose::read(&input).map_err(|errors| errors[0].clone())?;
+        let parsed =
+            manifest::parse_for_cluster(&[(String::new(), project.manifests.clone())], None);
+        let parsed = parsed.map_err(|errors| project.locate(errors[0].clone()))?;
+        let fields = parsed.workloads.into_iter().map(|it| (it.placement, it.policy));
+        Ok::<_, crate::domain::spec::ValidationError>(fields.collect::<Vec<_>>())
+    };
+    let inherited = read(&[
+        "x-bargee: {placement: {selector: {}}, rollout: {batch: [9], soak: 3m}}
+services:
+  a: {image: app}
+  b: {image: app, x-bargee: {placement: {node: n1}, rollout: {batch: [4]}}}",
+        "x-bargee: {rollout: {batch: [2, 50%]}}",
+    ]);
+    let explicit = read(&["services:
+  a: {image: app, x-bargee: {placement: {selector: {}}, rollout: {batch: [2, 50%], soak: 3m}}}
+  b: {image: app, x-bargee: {placement: {node: n1}, rollout: {batch: 4, soak: 3m}}}"]);
+    assert_eq!(inherited.unwrap(), explicit.unwrap());
+    for (native, field) in
+        [("rolout: {batch: 1}", "rolout"), ("rollout: {soak: x}", "rollout.soak")]
+    {
+        let text = format!("services: {{a: {{image: app}}}}\nx-bargee:\n  {native}");
+        let error = read(&[&text]).unwrap_err();
+        assert_eq!((error.line, error.field), (3, format!("x-bargee.{field}")));
+    }
+}
+
+#[test]
 fn any_string_survives_quoting() {
     let parts = ["", "a", " ", "\n", "\t", "\r", "#", ":", "-", "\"", "\\", "null", "\u{85}", "é"];
     let pairs = parts.iter().flat_map(|a| parts.map(|b| format!("{a}{b}")));

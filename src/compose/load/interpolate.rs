@@ -57,9 +57,8 @@ impl Loader<'_> {
                 let has_names =
                     path.rsplit('.').next().is_some_and(|key| NAMED_ENTRIES.contains(&key))
                         || path.split('.').any(|key| key == EXTENSION_KEY);
-                let is_kept = |entry: &&Entry| match entry.key.as_str() {
-                    EXTENSION_KEY => !path.is_empty(),
-                    key => has_names || !key.starts_with("x-"),
+                let is_kept = |entry: &&Entry| {
+                    has_names || entry.key == EXTENSION_KEY || !entry.key.starts_with("x-")
                 };
                 let mut copies = Vec::new();
                 for entry in entries.iter().filter(is_kept) {

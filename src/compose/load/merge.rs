@@ -43,6 +43,8 @@ fn is_replaced(earlier: &Node, later: &Node, path: &[&str]) -> bool {
         | ["services", _, "healthcheck", "test"]
         | ["services", _, EXTENSION_KEY, "command" | "entrypoint"]
         | ["services", _, EXTENSION_KEY, "healthCheck", "test"]
+        | ["services", _, EXTENSION_KEY, "rollout", "batch" | "canary"]
+        | [EXTENSION_KEY, "rollout", "batch" | "canary"]
         | ["services", _, "environment" | "labels" | "ulimits", _] => true,
         // The options of one logging driver mean nothing to another.
         ["services", _, "logging"] => {
