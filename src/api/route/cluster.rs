@@ -9,7 +9,7 @@ use super::{
 };
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
-use crate::domain::cluster::desired::{Deletion, Placement, check_label};
+use crate::domain::cluster::desired::{Deletion, NodeSelector, Placement, check_label};
 use crate::domain::coordinator::admission::ClusterAction;
 use crate::domain::ids::{DnsLabel, NodeName};
 use crate::limits;
@@ -162,16 +162,19 @@ fn target(name: &str, query: &mut Query) -> ApiResult<Target> {
 fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
     match (node(query)?, selector(query)?) {
         (Some(_), Some(_)) => Err(ApiError::invalid("node and selector are mutually exclusive")),
-        (node, selector) => Ok(node.map(Placement::Node).or(selector)),
+        (None, Some(NodeSelector { labels, pool })) => {
+            Ok(Some(Placement::Selector { labels, pool, replicas: None }))
+        }
+        (node, None) => Ok(node.map(Placement::Node)),
     }
 }
 
-fn required_selector(query: &mut Query) -> ApiResult<Placement> {
+fn required_selector(query: &mut Query) -> ApiResult<NodeSelector> {
     selector(query)?.ok_or_else(|| ApiError::invalid("the query parameter 'selector' is required"))
 }
 
 /// Parses the query parameter `selector=KEY=VALUE,...`. The key `pool` selects a pool.
-fn selector(query: &mut Query) -> ApiResult<Option<Placement>> {
+fn selector(query: &mut Query) -> ApiResult<Option<NodeSelector>> {
     let Some(selector) = query.text("selector") else { return Ok(None) };
     let mut labels = BTreeMap::new();
     for term in selector.split(',') {
@@ -185,5 +188,5 @@ fn selector(query: &mut Query) -> ApiResult<Option<Placement>> {
         }
     }
     let pool = labels.remove("pool").as_deref().map(pool_name).transpose()?;
-    Ok(Some(Placement::Selector { labels, pool, replicas: None }))
+    Ok(Some(NodeSelector { labels, pool }))
 }

@@ -2,7 +2,7 @@
 
 use super::query::{EventsQuery, Filter, LogsQuery};
 use crate::api::backend::ApplyOptions;
-use crate::domain::cluster::desired::Placement;
+use crate::domain::cluster::desired::{NodeSelector, Placement};
 use crate::domain::coordinator::admission::ClusterAction;
 use crate::domain::ids::{DnsLabel, NodeName};
 use crate::domain::record::OneOffRun;
@@ -48,11 +48,11 @@ pub enum ClusterRoute {
     ListRegistries,
     RemoveRegistry(String),
     /// List the nodes that a selector matches, or all of them.
-    ListNodes(Option<Placement>),
+    ListNodes(Option<NodeSelector>),
     ShowNode(NodeName),
     SetNode(NodeName),
     /// Change the settings of the nodes that a selector matches.
-    SetNodes(Placement),
+    SetNodes(NodeSelector),
     Cordon(NodeName),
     Uncordon(NodeName),
     Drain(NodeName),

@@ -169,11 +169,7 @@ impl Placement {
     pub fn includes(&self, name: &NodeName, settings: Option<&NodeSettings>) -> bool {
         match self {
             Self::Node(only) => only == name,
-            Self::Selector { labels, pool, .. } => {
-                let label = |key: &String| settings?.labels.get(key);
-                labels.iter().all(|(key, value)| label(key) == Some(value))
-                    && (pool.is_none() || settings.is_some_and(|settings| settings.pool == *pool))
-            }
+            Self::Selector { labels, pool, .. } => selects(labels, pool.as_ref(), settings),
         }
     }
 
@@ -306,10 +302,18 @@ pub struct NodeSelector {
 impl NodeSelector {
     /// Returns true if the selector includes a node with `settings`.
     pub fn matches(&self, settings: Option<&NodeSettings>) -> bool {
-        let label = |key: &String| settings?.labels.get(key);
-        self.labels.iter().all(|(key, value)| label(key) == Some(value))
-            && (self.pool.is_none() || settings.is_some_and(|settings| settings.pool == self.pool))
+        selects(&self.labels, self.pool.as_ref(), settings)
     }
+}
+
+fn selects(
+    labels: &BTreeMap<String, String>,
+    pool: Option<&DnsLabel>,
+    settings: Option<&NodeSettings>,
+) -> bool {
+    let label = |key: &String| settings?.labels.get(key);
+    labels.iter().all(|(key, value)| label(key) == Some(value))
+        && (pool.is_none() || settings.is_some_and(|settings| settings.pool.as_ref() == pool))
 }
 
 /// The number of nodes that may fail in a rollout.

@@ -9,7 +9,7 @@ use crate::api::http::response::Reply;
 use crate::api::route::cluster::pool_name;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::cluster::desired::Placement;
+use crate::domain::cluster::desired::NodeSelector;
 use crate::domain::coordinator::admission::{ClusterRequest, ClusterResponse, NodeEdit};
 use crate::domain::coordinator::confirmation::preview;
 use crate::domain::ids::NodeName;
@@ -37,11 +37,11 @@ pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiR
     Ok(Reply::ok(&info))
 }
 
-pub fn list(coordinator: &Coordinator, selector: Option<&Placement>) -> ApiResult<Reply> {
+pub fn list(coordinator: &Coordinator, selector: Option<&NodeSelector>) -> ApiResult<Reply> {
     let now = coordinator.now();
     let nodes: Vec<_> = coordinator.read(|view| {
-        let nodes = view.nodes().iter().filter(|(name, one)| {
-            selector.is_none_or(|selector| selector.includes(name, one.settings.as_ref()))
+        let nodes = view.nodes().iter().filter(|(_, one)| {
+            selector.is_none_or(|selector| selector.matches(one.settings.as_ref()))
         });
         nodes.map(|(name, one)| (name.clone(), node(view, name, one, now.instant))).collect()
     })?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{NodeEdit, Proposal, RequestInputs, tokens};
 use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{
-    ClusterWorkload, Deletion, NodeSettings, Placement, check_heartbeat, check_label,
+    ClusterWorkload, Deletion, NodeSelector, NodeSettings, Placement, check_heartbeat, check_label,
 };
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::Member;
@@ -61,12 +61,12 @@ pub(super) fn edit(
 /// Plans the same change of the settings of all nodes that `selector` matches.
 pub(super) fn edit_selected(
     view: &ClusterView,
-    selector: &Placement,
+    selector: &NodeSelector,
     edit: &NodeEdit,
 ) -> Result<Proposal, Rejection> {
     let (mut proposal, mut names) = (Proposal::default(), Vec::new());
     for (name, node) in view.nodes() {
-        if selector.includes(name, node.settings.as_ref()) {
+        if selector.matches(node.settings.as_ref()) {
             proposal.set_node(view, name, &edited(view, name, edit)?)?;
             names.push(name.to_string());
         }

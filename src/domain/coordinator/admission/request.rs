@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::domain::cluster::desired::{ClusterDocuments, Deletion, OneOff, Placement};
+use crate::domain::cluster::desired::{
+    ClusterDocuments, Deletion, NodeSelector, OneOff, Placement,
+};
 use crate::domain::cluster::image::PinnedImage;
 use crate::domain::cluster::membership::Ca;
 use crate::domain::coordinator::claims::Claim;
@@ -39,7 +41,7 @@ pub enum ClusterRequest {
     /// Change the settings of a node, which must be known unless the edit has `create`.
     EditNode(NodeName, NodeEdit),
     /// Change the settings of all nodes that a selector matches, in one commit.
-    EditNodes(Placement, NodeEdit),
+    EditNodes(NodeSelector, NodeEdit),
     /// Revoke a node's key, and delete everything else that the cluster store holds about the node.
     /// Its containers keep running.
     RemoveNode {
