@@ -2007,7 +2007,8 @@ paths:
     post:
       description: >-
         Restarts the instances of a cluster workload. Each has `cluster.pending` until its node has
-        applied the request.
+        applied the request. Without `node`, several running instances follow the batches of a
+        rollout, whose `generation` is in the response.
       parameters:
         - name: id
           in: path
@@ -2038,7 +2039,8 @@ paths:
     post:
       description: >-
         Rebuilds the instances of a cluster workload. Each has `cluster.pending` until its node has
-        applied the request.
+        applied the request. Without `node`, several running instances follow the batches of a
+        rollout, whose `generation` is in the response.
       parameters:
         - name: id
           in: path
@@ -2489,6 +2491,11 @@ paths:
           example: false
           description: Also start workloads that were stopped on request.
           schema: {type: boolean}
+        - name: allowRemoval
+          in: query
+          example: false
+          description: Allow the removal of more than a quarter of a workload's instances.
+          schema: {type: boolean}
         - name: node
           in: query
           example: n1
@@ -2667,6 +2674,12 @@ paths:
   /v1/cluster/nodes:
     get:
       description: Lists the nodes.
+      parameters:
+        - name: selector
+          in: query
+          example: site=oslo
+          description: The nodes' labels, as `KEY=VALUE,KEY=VALUE`. The key `pool` selects a pool.
+          schema: {type: string}
       responses:
         "200":
           description: The nodes.
@@ -2740,7 +2753,7 @@ paths:
   /v1/cluster/nodes/{node}/set:
     post:
       description: >-
-        Changes the labels, pool or test flag of a node, which need not have connected yet.
+        Changes the settings of a node. With `create`, the node need not have joined yet.
       parameters:
         - name: node
           in: path
@@ -2754,10 +2767,41 @@ paths:
       responses:
         "200":
           description: The change was stored.
-          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/NodesChanged"}}}
         "400": {$ref: "#/components/responses/400"}
         "401": {$ref: "#/components/responses/401"}
         "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "408": {$ref: "#/components/responses/408"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/nodes:set:
+    post:
+      description: Changes the settings of all nodes that a selector matches, in one commit.
+      parameters:
+        - name: selector
+          in: query
+          required: true
+          example: site=oslo
+          description: The nodes' labels, as `KEY=VALUE,KEY=VALUE`. The key `pool` selects a pool.
+          schema: {type: string}
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/NodePatch"}}}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/NodesChanged"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
         "408": {$ref: "#/components/responses/408"}
         "409": {$ref: "#/components/responses/409"}
         "413": {$ref: "#/components/responses/413"}
