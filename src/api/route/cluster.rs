@@ -86,7 +86,7 @@ pub(super) fn route(
         ["registries"] => ("GET", unary(ListRegistries)),
         ["registries", name] => ("DELETE", unary(RemoveRegistry(name.into()))),
         ["nodes"] => ("GET", unary(ListNodes(selector(query)?))),
-        ["nodes:set"] => ("POST", unary(SetNodes(required_selector(query)?))),
+        ["nodes:set"] => ("POST", unary(SetNodes(selector(query)?))),
         ["nodes", node] if method == "DELETE" => {
             ("DELETE", unary(RemoveNode { node: node_name(node)?, force: query.flag("force")? }))
         }
@@ -167,10 +167,6 @@ fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
         }
         (node, None) => Ok(node.map(Placement::Node)),
     }
-}
-
-fn required_selector(query: &mut Query) -> ApiResult<NodeSelector> {
-    selector(query)?.ok_or_else(|| ApiError::invalid("the query parameter 'selector' is required"))
 }
 
 /// Parses the query parameter `selector=KEY=VALUE,...`. The key `pool` selects a pool.

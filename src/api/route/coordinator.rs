@@ -52,7 +52,7 @@ pub enum ClusterRoute {
     ShowNode(NodeName),
     SetNode(NodeName),
     /// Change the settings of the nodes that a selector matches.
-    SetNodes(NodeSelector),
+    SetNodes(Option<NodeSelector>),
     Cordon(NodeName),
     Uncordon(NodeName),
     Drain(NodeName),

@@ -79,7 +79,8 @@ pub fn unary(
         SetNode(name) => {
             nodes::set(coordinator, &body, |edit| ClusterRequest::EditNode(name, edit))
         }
-        SetNodes(selector) => {
+        SetNodes(None) => Err(ApiError::invalid("the query parameter 'selector' is required")),
+        SetNodes(Some(selector)) => {
             nodes::set(coordinator, &body, |edit| ClusterRequest::EditNodes(selector, edit))
         }
         Cordon(name) => set_bypass(name, true),
