@@ -9,8 +9,8 @@ use super::workload::decode::label;
 use super::workload::render::{self, Object};
 use super::{enums, placement, schema};
 use crate::domain::cluster::desired::{
-    ClusterDocuments, ClusterRegistry, FileLogin, NodeSettings, WorkloadDocument, check_heartbeat,
-    check_label,
+    ClusterDocuments, ClusterLogin, ClusterPassword, ClusterRegistry, NodeSettings,
+    WorkloadDocument, check_heartbeat, check_label,
 };
 use crate::domain::cluster::node_env;
 use crate::domain::ids::NodeName;
@@ -107,9 +107,13 @@ pub(super) fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
 /// Converts a registry to the form kept in the cluster store. Panics on an inline password, which
 /// parsing for a cluster rejects.
 pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> ClusterRegistry {
-    let login = login.map(|Login { username, password }| match password {
-        Password::File(password_file) => FileLogin { username, password_file },
-        Password::Text(_) | Password::Secret(..) => unreachable!("rejected in a cluster"),
+    let login = login.map(|Login { username, password }| {
+        let password = match password {
+            Password::File(path) => ClusterPassword::File(path),
+            Password::Secret(name, version) => ClusterPassword::Secret { name, version },
+            Password::Text(_) => unreachable!("an inline password is rejected in a cluster"),
+        };
+        ClusterLogin { username, password }
     });
     ClusterRegistry { name, host, login, ca: ca.map(CaCertificate::into_text), insecure }
 }
@@ -129,10 +133,14 @@ pub fn export(documents: &ClusterDocuments) -> String {
     });
     let registries = documents.registries.iter().map(|registry| {
         let login = registry.login.as_ref();
+        let password = login.map(|login| match &login.password {
+            ClusterPassword::File(path) => json!({"file": path}),
+            ClusterPassword::Secret { name, .. } => json!({"secret": name}),
+        });
         let spec = Object::default()
             .with("url", &registry.host)
             .with("username", login.map(|login| &login.username))
-            .with("password", login.map(|login| json!({"file": login.password_file})))
+            .with("password", password)
             .with("ca", &registry.ca)
             .with("insecure", registry.insecure);
         render::document("Registry", Object::default().with("name", &registry.name), spec)

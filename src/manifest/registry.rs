@@ -174,16 +174,13 @@ fn password(field: &Field, context: &ParseContext) -> Option<Password> {
         if let Some(file) = members.get("file") {
             return file.reject("cannot be combined with secret; remove one of them");
         }
-        if context.is_cluster {
-            return secret.reject("is not supported in a cluster; use {file: /path}");
-        }
         let expected = "the name of a secret, such as shop/registry-password";
         let key = |text: &str| parse_secret_key(text).map_err(|_| format!("must be {expected}"));
         return secret.parse(expected, key).map(|key| Password::Secret(key, None));
     }
     if context.is_cluster {
-        let message = "an inline password would be plain text in the cluster store; put it in a \
-             file on each node and use {file: /path}";
+        let message = "an inline password would show in exports; store it with `bargee secret set \
+             --cluster NAME` and use {secret: NAME}";
         return field.reject(message);
     }
     let expected = "a string, or {file: /path}";

@@ -1,9 +1,10 @@
 //! The thread of the node role, which connects the reconciler to a coordinator.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::{fs, io};
+use std::{fs, io, mem};
 
 use crossbeam_channel::{Receiver, Select};
 
@@ -17,9 +18,11 @@ use crate::domain::cluster::membership::{Enrollment, EnrollmentVersion};
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::encode;
 use crate::domain::deploy_result::min_uptime_at;
+use crate::domain::ids::Token;
 use crate::domain::protocol::Event;
 use crate::domain::report::PullSampler;
 use crate::domain::report::build::{instance_reports, node_report};
+use crate::domain::spec::{HeldVersion, SecretValue};
 use crate::domain::status::{ClusterConnection, State};
 use crate::domain::time::{BootInstant, Millis};
 use crate::limits;
@@ -52,10 +55,14 @@ pub fn start(
             open_stream,
             next_change: None,
             pulls: PullSampler::default(),
+            held_secrets: Vec::new(),
+            unsaved_secrets: BTreeMap::new(),
         };
         let status_changes = &context.status_cache.subscribe();
         loop {
             let _ = status_changes.try_recv();
+            // Retries a failed write. `assign` has logged the cause.
+            let _ = agent.save_secrets();
             let deadline = link.tick(&mut agent);
             let deadline = agent.next_change.take().map_or(deadline, |at| at.min(deadline));
             // Ignore status changes for a moment, so that a burst of them is reported at once.
@@ -95,10 +102,12 @@ fn record_boot(directory: &Path, boot_id: &str) -> Vec<String> {
     earlier
 }
 
-/// Replaces a file that the node can do without.
+/// Replaces a file that the node can do without. If that fails, deletes the old one, which may
+/// hold a secret that the node no longer needs.
 fn save(path: &Path, bytes: &[u8]) {
     if let Err(error) = atomic_file::replace(path, 0o600, &mut |file| file.write_all(bytes)) {
         log::warn!("cluster: failed to write {}: {error}", path.display());
+        let _ = fs::remove_file(path);
     }
 }
 
@@ -129,6 +138,27 @@ struct LocalAgent<'a> {
     /// When the last reports become outdated, even if no status changes.
     next_change: Option<BootInstant>,
     pulls: PullSampler,
+    /// Keeps the secrets of the latest assignments on the device until a workload refers to them.
+    held_secrets: Vec<HeldVersion>,
+    /// The secrets of the latest assignments that could not be written yet.
+    unsaved_secrets: BTreeMap<Token, SecretValue>,
+}
+
+impl LocalAgent<'_> {
+    /// Writes the unsaved secrets durably. Their workloads wait for those that fail.
+    fn save_secrets(&mut self) -> io::Result<()> {
+        let mut result = Ok(());
+        for (version, value) in mem::take(&mut self.unsaved_secrets) {
+            match self.context.secret_store.put(&version, &value) {
+                Ok(held) => self.held_secrets.push(held),
+                Err(error) => {
+                    self.unsaved_secrets.insert(version, value);
+                    result = Err(error);
+                }
+            }
+        }
+        result
+    }
 }
 
 impl LocalNode for LocalAgent<'_> {
@@ -150,6 +180,14 @@ impl LocalNode for LocalAgent<'_> {
     }
 
     fn assign(&mut self, mut snapshot: AssignmentSnapshot) {
+        self.unsaved_secrets = mem::take(&mut snapshot.secrets);
+        self.held_secrets.retain(|held| self.unsaved_secrets.contains_key(&**held));
+        for held in &self.held_secrets {
+            self.unsaved_secrets.remove(&**held);
+        }
+        if let Err(error) = self.save_secrets() {
+            log::warn!("cluster: failed to store a secret, retrying: {error}");
+        }
         let mounts = self.context.writable_mounts();
         for assignment in snapshot.assignments.values_mut() {
             if let Ok(manifest) = &assignment.manifest

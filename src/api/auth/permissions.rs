@@ -56,6 +56,8 @@ fn cluster(route: &ClusterRoute) -> Role {
         Apply { .. } | Run { .. } | ChangeWorkload { .. } | SetResources(_) => Role::Operator,
         PauseRollout(_) | ResumeRollout(_) | UndoRollout { .. } => Role::Operator,
         RemoveRegistry(_) | Export => Role::Operator,
+        ListSecrets => Role::ReadOnly,
+        SetSecret(_) | RemoveSecret { .. } => Role::Operator,
         SetNode(..) | SetNodes(_) | Cordon(_) | Uncordon(_) | Drain(_) => Role::Admin,
         RemoveNode { .. } => Role::Admin,
         Membership(_) | Confirm | PreviewConfirm => Role::Admin,

@@ -85,6 +85,11 @@ pub(super) fn route(
         ["rollouts"] => ("GET", unary(ListRollouts)),
         ["registries"] => ("GET", unary(ListRegistries)),
         ["registries", name] => ("DELETE", unary(RemoveRegistry(name.into()))),
+        ["secrets"] => ("GET", unary(ListSecrets)),
+        ["secrets", name] if method == "DELETE" => {
+            ("DELETE", unary(RemoveSecret { name: name.into(), force: query.flag("force")? }))
+        }
+        ["secrets", name] => ("PUT, DELETE", unary(SetSecret(name.into()))),
         ["nodes"] => ("GET", unary(ListNodes(selector(query)?))),
         ["nodes:set"] => ("POST", unary(SetNodes(selector(query)?))),
         ["nodes", node] if method == "DELETE" => {

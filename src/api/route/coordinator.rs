@@ -47,6 +47,12 @@ pub enum ClusterRoute {
     },
     ListRegistries,
     RemoveRegistry(String),
+    ListSecrets,
+    SetSecret(String),
+    RemoveSecret {
+        name: String,
+        force: bool,
+    },
     /// List the nodes that a selector matches, or all of them.
     ListNodes(Option<NodeSelector>),
     ShowNode(NodeName),

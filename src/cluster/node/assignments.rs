@@ -11,6 +11,7 @@ use crate::domain::cluster::assignment::{
     AssignmentSnapshot, Head, Instance, ParsedAssignment, digest,
 };
 use crate::domain::cluster::keys::Key;
+use crate::domain::cluster::secret;
 use crate::domain::cluster::transaction::{Value, encode};
 use crate::domain::time::Millis;
 use crate::manifest;
@@ -84,7 +85,8 @@ impl AssignmentCopy {
         let keys: Vec<Key> = changed.iter().filter_map(|key| Key::parse(key)).collect();
         // The states of remote dependencies are small and can change often, so they are not worth a
         // write to flash memory.
-        self.is_unsaved |= keys.iter().any(|key| matches!(key, Key::Instance(..)))
+        let is_durable = |key: &Key| matches!(key, Key::Instance(..) | Key::AssignedSecret(..));
+        self.is_unsaved |= keys.iter().any(is_durable)
             || !(keys.is_empty() || keys.iter().any(|it| matches!(it, Key::RemoteDependency(..))));
         for key in &changed {
             self.decode_value(key, values.get(key));
@@ -121,6 +123,11 @@ impl AssignmentCopy {
             Some(Key::RemoteDependency(_, workload)) => {
                 self.decoded.remote.remove(&workload);
                 self.decoded.remote.extend(decode(key, value).map(|remote| (workload, remote)));
+            }
+            Some(Key::AssignedSecret(_, version)) => {
+                self.decoded.secrets.remove(&version);
+                let value = value.and_then(|value| secret::decode_value(value));
+                self.decoded.secrets.extend(value.map(|value| (version, value)));
             }
             _ => {}
         }

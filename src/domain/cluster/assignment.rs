@@ -10,7 +10,7 @@ use super::desired::{ClusterRegistry, ClusterWorkload, Controls, Deletion, OneOf
 use super::image::PinnedImage;
 use super::transaction::{Value, encode};
 use crate::domain::ids::{InstanceId, Token, Uid, WorkloadKey};
-use crate::domain::spec::{Condition, Digest, Port, WorkloadManifest};
+use crate::domain::spec::{Condition, Digest, Port, SecretValue, WorkloadManifest};
 use crate::domain::time::{BootInstant, Millis};
 
 /// The commit point of a node's assignments. The leader writes it after all other keys of a change.
@@ -253,6 +253,8 @@ pub struct AssignmentSnapshot {
     pub tombstones: BTreeMap<InstanceId, Tombstone>,
     /// The workloads on other nodes that this node's instances depend on.
     pub remote: BTreeMap<WorkloadKey, RemoteDependency>,
+    /// The values of the secrets that the assignments refer to, by version.
+    pub secrets: BTreeMap<Token, SecretValue>,
     /// The heartbeat lease that the node has held since before it read the keys.
     pub lease: HeartbeatLease,
 }

@@ -10,7 +10,9 @@ use super::generation::{EarlierPlacement, StagedRequests};
 use super::image::{PinnedImage, PollState, SkipReason};
 use super::revision::Failure;
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Source, Token, Uid, WorkloadKey};
-use crate::domain::spec::{CaCertificate, Digest, Login, Password, Registry, WorkloadManifest};
+use crate::domain::spec::{
+    CaCertificate, Digest, Login, Password, Registry, SecretKey, WorkloadManifest,
+};
 use crate::domain::time::Millis;
 use crate::limits::{HEARTBEAT_MAX_MS, HEARTBEAT_MIN_MS, MANIFEST_NAME_BYTES};
 
@@ -471,7 +473,7 @@ pub struct Deletion {
 }
 
 /// An image registry of the cluster. Its password and CA files are read on each node and
-/// coordinator, so the cluster store holds no secret.
+/// coordinator.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterRegistry {
@@ -480,11 +482,30 @@ pub struct ClusterRegistry {
     /// The registry host as it appears in image references.
     pub host: String,
     /// The registry credentials, or `None` for anonymous pulls.
-    pub login: Option<FileLogin>,
+    pub login: Option<ClusterLogin>,
     /// Path on the node of the CA certificate that signs the registry's certificate.
     pub ca: Option<String>,
     /// If true, the registry's certificate is not verified and plain HTTP is allowed.
     pub insecure: bool,
+}
+
+impl ClusterRegistry {
+    /// Returns the name and the bound version of the secret that holds the password, if any.
+    pub fn secret_ref(&self) -> Option<(&SecretKey, Option<&Token>)> {
+        match &self.login.as_ref()?.password {
+            ClusterPassword::Secret { name, version } => Some((name, version.as_ref())),
+            ClusterPassword::File(_) => None,
+        }
+    }
+
+    /// Binds the secret that holds the password, if any, to the version that `lookup` returns.
+    pub fn bind_secret(&mut self, lookup: impl Fn(&SecretKey) -> Option<Token>) {
+        if let Some(login) = &mut self.login
+            && let ClusterPassword::Secret { name, version } = &mut login.password
+        {
+            *version = lookup(name);
+        }
+    }
 }
 
 impl From<&ClusterRegistry> for Registry {
@@ -492,21 +513,41 @@ impl From<&ClusterRegistry> for Registry {
         let ClusterRegistry { name, host, login, ca, insecure } = registry.clone();
         let login = login.map(|login| Login {
             username: login.username,
-            password: Password::File(login.password_file),
+            password: match login.password {
+                ClusterPassword::File(path) => Password::File(path),
+                ClusterPassword::Secret { name, version } => Password::Secret(name, version),
+            },
         });
         let ca = ca.map(CaCertificate::File);
         Self { login, ca, insecure, source: Source::Cluster, ..Self::new(name, host) }
     }
 }
 
-/// Registry credentials whose password is in a file on each node.
+/// The credentials for a registry of the cluster.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
-pub struct FileLogin {
+pub struct ClusterLogin {
     /// The account name at the registry.
     pub username: String,
-    /// Path on the node of the file that contains the password.
-    pub password_file: String,
+    /// Where the password is.
+    #[serde(flatten)]
+    pub password: ClusterPassword,
+}
+
+/// Where nodes and coordinators find the password of a registry.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub enum ClusterPassword {
+    /// In the file with this path, on each of them.
+    #[serde(rename = "passwordFile")]
+    File(String),
+    /// In a secret of the cluster.
+    #[serde(rename = "passwordSecret")]
+    Secret {
+        /// The secret's `application/name`.
+        name: SecretKey,
+        /// The version that the registry is bound to, or `None` if the secret does not exist.
+        version: Option<Token>,
+    },
 }
 
 /// The settings that operators make for a node. A node cannot change them.

@@ -5,6 +5,7 @@ use std::fmt;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, WorkloadKey};
+use crate::domain::spec::SecretKey;
 
 /// A key in the cluster store. Each variant names the type of its value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -68,6 +69,8 @@ pub enum Key {
     Instance(NodeName, InstanceId),
     /// A [`RemoteDependency`](super::assignment::RemoteDependency) of a node's workloads.
     RemoteDependency(NodeName, WorkloadKey),
+    /// A node's copy of the [`ObjectKey::SecretValue`] with this version.
+    AssignedSecret(NodeName, Token),
     /// A node's [`Allocation`](super::assignment::Allocation).
     Allocation(NodeName),
     /// A node's leased [`Heartbeat`](crate::domain::report::Heartbeat).
@@ -87,6 +90,10 @@ pub enum ObjectKey {
     Registry(DnsLabel),
     /// A node's [`NodeSettings`](super::desired::NodeSettings).
     Node(NodeName),
+    /// A [`ClusterSecret`](super::secret::ClusterSecret).
+    Secret(SecretKey),
+    /// One version of a secret's [value](super::secret::encode_value).
+    SecretValue(SecretKey, Token),
 }
 
 /// The prefix of all coordinator registrations.
@@ -176,6 +183,9 @@ impl Key {
             ["assign", name, "remote", application, workload] => {
                 Self::RemoteDependency(node(name)?, workload_key(application, workload)?)
             }
+            ["assign", name, "secrets", version] => {
+                Self::AssignedSecret(node(name)?, Token::new(version))
+            }
             ["alloc", name] => Self::Allocation(node(name)?),
             ["report", name, "heartbeat"] => Self::Heartbeat(node(name)?),
             ["report", name, "node"] => Self::NodeReport(node(name)?),
@@ -208,6 +218,10 @@ impl ObjectKey {
             ["workloads", application, name] => workload_key(application, name).map(Self::Workload),
             ["registries", name] => DnsLabel::parse(name).ok().map(Self::Registry),
             ["nodes", name] => NodeName::parse(name).ok().map(Self::Node),
+            ["secrets", application, name] => workload_key(application, name).map(Self::Secret),
+            ["secrets", application, name, version] => {
+                Some(Self::SecretValue(workload_key(application, name)?, Token::new(version)))
+            }
             _ => None,
         }
     }
@@ -248,6 +262,7 @@ impl fmt::Display for Key {
             Self::Head(node) => write!(f, "assign/{node}/head"),
             Self::Instance(node, id) => write!(f, "assign/{node}/instances/{id}"),
             Self::RemoteDependency(node, key) => write!(f, "assign/{node}/remote/{key}"),
+            Self::AssignedSecret(node, version) => write!(f, "assign/{node}/secrets/{version}"),
             Self::Allocation(node) => write!(f, "alloc/{node}"),
             Self::Heartbeat(node) => write!(f, "report/{node}/heartbeat"),
             Self::NodeReport(node) => write!(f, "report/{node}/node"),
@@ -262,6 +277,8 @@ impl fmt::Display for ObjectKey {
             Self::Workload(key) => write!(f, "workloads/{key}"),
             Self::Registry(name) => write!(f, "registries/{name}"),
             Self::Node(name) => write!(f, "nodes/{name}"),
+            Self::Secret(key) => write!(f, "secrets/{key}"),
+            Self::SecretValue(key, version) => write!(f, "secrets/{key}/{version}"),
         }
     }
 }
@@ -276,6 +293,7 @@ mod tests {
             wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
             cluster/authority cluster/settings cluster/unconfirmed members/n enrolled/n revoked/ab \
             cluster/halt tokens/t challenges/n seen/n \
+            secrets/shop/db secrets/shop/db/v assign/n/secrets/v \
             selfmon/write selfmon/probe rollouts/shop/web/revisions/2 rollouts/shop/web/batch \
             staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \
             assign/n/remote/shop/db alloc/n report/n/heartbeat report/n/node report/n/instances/i";

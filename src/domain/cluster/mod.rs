@@ -15,5 +15,6 @@ pub mod membership;
 pub(super) mod met_conditions;
 pub mod node_env;
 pub mod revision;
+pub mod secret;
 pub mod timing;
 pub mod transaction;

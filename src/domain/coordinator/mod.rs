@@ -12,6 +12,7 @@ pub mod leader;
 pub mod resources;
 pub mod rollout;
 pub mod scheduler;
+pub mod secrets;
 pub mod status;
 pub mod tags;
 pub mod trust;

@@ -457,13 +457,18 @@ fn unreadable_objects(view: &ClusterView) -> Vec<ObjectKey> {
     if view.apply_head().is_some_and(|head| head.staged) {
         return Vec::new();
     }
-    let stored =
-        ["nodes/", "registries/", "workloads/"].into_iter().flat_map(|at| view.entries(at));
+    let stored = ["nodes/", "registries/", "secrets/", "workloads/"]
+        .into_iter()
+        .flat_map(|at| view.entries(at));
     let unreadable = stored.filter_map(|(key, _)| {
         let Key::Object(object) = Key::parse(key)? else { return None };
         let is_decoded = match &object {
             ObjectKey::Workload(key) => view.workloads().contains_key(key),
             ObjectKey::Registry(name) => view.registries().contains_key(name),
+            ObjectKey::Secret(key) => view.secrets().contains_key(key),
+            ObjectKey::SecretValue(key, version) => {
+                view.secret_values().contains_key(&(key.clone(), version.clone()))
+            }
             ObjectKey::Node(name) => view.nodes().get(name).is_some_and(|n| n.settings.is_some()),
         };
         (!is_decoded).then_some(object)

@@ -3,13 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use super::secrets;
 use super::status::ClusterCondition;
 use super::view::ClusterView;
-use crate::domain::cluster::desired::{ClusterDocuments, ClusterWorkload, ParsedWorkload};
+use crate::domain::cluster::desired::{
+    ClusterDocuments, ClusterRegistry, ClusterWorkload, ParsedWorkload,
+};
 use crate::domain::cluster::image::{PinnedImage, SkipReason};
 use crate::domain::ids::{WorkloadKey, format_names};
 use crate::domain::spec::image_ref::{host_of, normalize};
-use crate::domain::spec::{Digest, PullPolicy, Registry, WorkloadManifest};
+use crate::domain::spec::{
+    Digest, Password, PullPolicy, Registry, Secret, SecretDocument, WorkloadManifest,
+};
 use crate::domain::time::Millis;
 
 /// A question to a registry: which image does a tag name?
@@ -62,7 +67,8 @@ fn tag_of(manifest: &WorkloadManifest) -> Option<String> {
     (spec.pull != PullPolicy::Never && !spec.image.contains('@')).then(|| normalize(&spec.image))
 }
 
-/// Returns one lookup for each tag in `documents`, whose registries count as deployed already.
+/// Returns one lookup for each tag in `documents`, whose registries and secrets count as deployed
+/// already.
 pub fn for_deploy(view: &ClusterView, documents: &ClusterDocuments) -> Vec<TagLookup> {
     let mut needs_age = BTreeMap::<String, bool>::new();
     for manifest in documents.workloads.iter().map(|document| &document.manifest) {
@@ -74,7 +80,7 @@ pub fn for_deploy(view: &ClusterView, documents: &ClusterDocuments) -> Vec<TagLo
     registries.extend(documents.registries.iter().map(|registry| (&registry.name, registry)));
     let lookups = needs_age.into_iter().map(|(image, needs_age)| {
         let registry = registries.values().find(|registry| registry.host == host_of(&image));
-        let registry = registry.copied().map(Registry::from);
+        let registry = registry.map(|registry| with_password(view, registry, &documents.secrets));
         TagLookup { image, registry, needs_age, known: Vec::new() }
     });
     lookups.collect()
@@ -86,7 +92,27 @@ pub(super) fn for_poll(view: &ClusterView, workload: &ParsedWorkload) -> Option<
     let registry = view.registries().values().find(|registry| registry.host == host_of(&image));
     let skipped = stored.poll.skipped.as_ref().map(|(digest, _)| digest);
     let known = stored.digest().into_iter().chain(skipped).cloned().collect();
-    Some(TagLookup { image, registry: registry.map(Registry::from), needs_age: true, known })
+    let registry = registry.map(|registry| with_password(view, registry, &[]));
+    Some(TagLookup { image, registry, needs_age: true, known })
+}
+
+/// Returns `registry` with the value of the secret that holds its password, if that exists. The
+/// `new` secrets take precedence over the stored ones.
+fn with_password(
+    view: &ClusterView,
+    registry: &ClusterRegistry,
+    new: &[SecretDocument],
+) -> Registry {
+    let mut registry = Registry::from(registry);
+    if let Some(login) = &mut registry.login
+        && let Password::Secret(key, _) = login.password.clone()
+    {
+        let new = new.iter().find(|document| document.key == key).map(|it| it.value.clone());
+        let value = new.or_else(|| secrets::current_value(view, &key));
+        let text = value.and_then(|value| value.reveal_text().map(Secret::new));
+        login.password = text.map_or(Password::Secret(key, None), Password::Text);
+    }
+    registry
 }
 
 /// Returns the workload's `update.poll`, or `None` if its tag is not polled now.

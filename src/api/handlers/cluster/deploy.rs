@@ -18,6 +18,7 @@ use crate::domain::cluster::desired::{
 use crate::domain::coordinator::admission::{
     ClusterApply, ClusterRequest, ClusterResponse, RunRequest,
 };
+use crate::domain::coordinator::secrets;
 use crate::domain::ids::{Source, Uid};
 use crate::domain::record::OneOffRun;
 use crate::domain::spec::RegistryKind;
@@ -35,7 +36,10 @@ pub fn apply(
 ) -> ApiResult<Reply> {
     let ApplyOptions { dry_run, prune, start, .. } = options;
     let documents = parse(files, placement.as_ref())?;
-    let compared = if dry_run { documents.workloads.clone() } else { Vec::new() };
+    let compared = match dry_run {
+        true => coordinator.read(|view| secrets::preview(view, &documents))?,
+        false => Vec::new(),
+    };
     let tags = coordinator.resolve_tags(&documents)?;
     let request =
         ClusterApply { documents, tags: tags.clone(), dry_run, prune, start, allow_removal };
@@ -172,16 +176,26 @@ fn commit(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<Reply
 
 /// Commits a request that changes manifests, and returns the changes.
 pub fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<wire::Applied> {
-    let ClusterResponse { workloads, registries, nodes, instances, warnings, .. } =
+    let ClusterResponse { workloads, registries, secrets, nodes, instances, warnings, .. } =
         coordinator.execute(request)?;
     let revision = coordinator.read(revision).unwrap_or_default();
     let nodes = nodes.iter().map(|node| wire::AppliedRegistry {
         name: node.name.to_string(),
         change: node.change.into(),
     });
+    let secrets = secrets.iter().map(|(key, change)| wire::AppliedRegistry {
+        name: key.to_string(),
+        change: (*change).into(),
+    });
     let (items, manifests, found) = Default::default();
     let applied =
         changes_to_wire(&Changes { workloads, registries, items, revision, manifests, found });
     let instances = instances.into_iter().map(Into::into).collect();
-    Ok(wire::Applied { nodes: nodes.collect(), instances, warnings, ..applied })
+    Ok(wire::Applied {
+        nodes: nodes.collect(),
+        secrets: secrets.collect(),
+        instances,
+        warnings,
+        ..applied
+    })
 }

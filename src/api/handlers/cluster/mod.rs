@@ -10,6 +10,7 @@ mod output;
 mod proxy;
 mod resources;
 mod rollouts;
+mod secrets;
 mod select;
 mod workloads;
 
@@ -69,6 +70,11 @@ pub fn unary(
         }
         Run { one_off, id, placement } => {
             deploy::run(coordinator, files(body)?, one_off, id, placement)
+        }
+        ListSecrets => secrets::list(coordinator),
+        SetSecret(name) => secrets::set(coordinator, &name, body),
+        RemoveSecret { name, force } => {
+            submit(ClusterRequest::RemoveSecret { key: secrets::key(&name)?, force })
         }
         ListRegistries => deploy::list_registries(coordinator),
         RemoveRegistry(name) => {

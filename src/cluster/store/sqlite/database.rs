@@ -9,7 +9,7 @@ use std::time::Duration;
 use rusqlite::{Connection, ErrorCode, OpenFlags, params};
 
 use super::contents::{Change, Changes};
-use crate::domain::cluster::keys::Key;
+use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::transaction::{Entry, ValuePool};
 use crate::domain::time::Millis;
 use crate::os::atomic_file;
@@ -24,7 +24,7 @@ const SETTINGS: &str = "
     PRAGMA cache_size = -512;
     PRAGMA cell_size_check = true;
     PRAGMA trusted_schema = false;
-    PRAGMA secure_delete = fast;
+    PRAGMA secure_delete = on;
     PRAGMA temp_store = memory;
     CREATE TABLE IF NOT EXISTS entries (key TEXT PRIMARY KEY, value BLOB NOT NULL, ttl_ms INTEGER)";
 
@@ -120,7 +120,25 @@ impl Database {
                 };
             }
         }
-        Ok(transaction.commit()?)
+        transaction.commit()?;
+        if let Err(error) = self.erase_deleted_secrets(changes) {
+            log::warn!("cluster: failed to erase deleted secrets from the store's files: {error}");
+        }
+        Ok(())
+    }
+
+    /// Removes what `secure_delete` leaves of the secrets that `changes` has deleted: the pages in
+    /// the write-ahead log, and stale copies of rows that have moved between pages. The latter
+    /// takes a rewrite of the file, which is too costly to repeat for each node's copy.
+    fn erase_deleted_secrets(&self, changes: &Changes) -> rusqlite::Result<()> {
+        let deleted = changes.iter().filter(|(_, change)| change.value.is_none());
+        let deleted: Vec<Key> = deleted.filter_map(|(key, _)| Key::parse(key)).collect();
+        if deleted.iter().any(|key| matches!(key, Key::Object(ObjectKey::SecretValue(..)))) {
+            self.connection.execute_batch("VACUUM")?;
+        } else if !deleted.iter().any(|key| matches!(key, Key::AssignedSecret(..))) {
+            return Ok(());
+        }
+        self.connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))
     }
 }
 

@@ -23,6 +23,7 @@ mod nodes;
 mod poll;
 mod request;
 mod rollout;
+mod secrets;
 pub mod tokens;
 
 pub use apply::export;
@@ -162,14 +163,15 @@ fn plan(
     inputs: RequestInputs,
 ) -> Result<Proposal, Rejection> {
     match request {
-        ClusterRequest::Apply(request) => apply::apply(view, request, inputs),
+        ClusterRequest::Apply(request) => secrets::bind_and_apply(view, request, inputs),
         ClusterRequest::Action(request) => actions::act(view, request),
         ClusterRequest::SetResources { generation, manifest } => {
             apply::set_resources(view, *generation, manifest)
         }
         ClusterRequest::Rollout(target, action) => rollout::act(view, target, *action),
         ClusterRequest::Poll(polled) => poll::record(view, polled),
-        ClusterRequest::Run(request) => apply::run(view, request, inputs),
+        ClusterRequest::Run(request) => secrets::bind_and_run(view, request, inputs),
+        ClusterRequest::RemoveSecret { key, force } => secrets::remove(view, key, *force),
         ClusterRequest::RemoveRegistry(name) => apply::remove_registry(view, name),
         ClusterRequest::EditNode(node, edit) => nodes::edit(view, node, edit),
         ClusterRequest::EditNodes(selector, edit) => nodes::edit_selected(view, selector, edit),

@@ -12,7 +12,7 @@ use crate::domain::coordinator::confirmation::InstanceChange;
 use crate::domain::coordinator::tags::ResolvedTags;
 use crate::domain::ids::{DnsLabel, NodeName, Token, Uid, WorkloadKey};
 use crate::domain::protocol::{Applied, AppliedRegistry, Change};
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::{SecretKey, WorkloadManifest};
 use crate::domain::time::Millis;
 
 /// A request from the API to a coordinator.
@@ -38,6 +38,13 @@ pub enum ClusterRequest {
     Run(Box<RunRequest>),
     /// Remove a registry definition.
     RemoveRegistry(DnsLabel),
+    /// Remove a secret and all of its versions.
+    RemoveSecret {
+        /// The secret's `application/name`.
+        key: SecretKey,
+        /// If true, the secret is removed even if a workload or registry refers to it.
+        force: bool,
+    },
     /// Change the settings of a node, which must be known unless the edit has `create`.
     EditNode(NodeName, NodeEdit),
     /// Change the settings of all nodes that a selector matches, in one commit.
@@ -205,6 +212,8 @@ pub struct ClusterResponse {
     pub workloads: Vec<Applied>,
     /// The effect of an apply on each registry.
     pub registries: Vec<AppliedRegistry>,
+    /// The effect of an apply on each secret.
+    pub secrets: Vec<(SecretKey, Change)>,
     /// The effect of an apply or an edit on each node's settings.
     pub nodes: Vec<AppliedNode>,
     /// The instances that an apply, an undo or an edit of nodes adds and removes.

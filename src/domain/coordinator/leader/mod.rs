@@ -10,11 +10,12 @@ use std::mem;
 use self::subscription::Subscription;
 use super::dependencies::{self, Holds};
 use super::rollout::step::Rollout;
+use super::secrets;
 use super::view::{ClusterView, assignee};
 use crate::domain::cluster::desired::Placement;
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::transaction::{Entry, ValuePool, batches};
-use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
+use crate::domain::ids::{DnsLabel, InstanceId, NodeName, WorkloadKey};
 use crate::domain::time::{BootInstant, Now};
 
 mod down_timers;
@@ -86,6 +87,8 @@ pub struct Leader {
     changed_workloads: BTreeSet<WorkloadKey>,
     /// The workloads that had an instance on each node when the node's keys last changed.
     hosted: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
+    /// The applications whose secrets may have versions that are no longer used.
+    due_secrets: BTreeSet<DnsLabel>,
     holds: Holds,
     rollouts: rollouts::Rollouts,
     placer: placer::Placer,
@@ -119,9 +122,15 @@ impl Leader {
             }
             self.placer.observe(key);
             match key {
-                Key::Meta | Key::Object(ObjectKey::Registry(_)) => affects_all = true,
+                Key::Meta | Key::Object(ObjectKey::Registry(_) | ObjectKey::SecretValue(..)) => {
+                    affects_all = true;
+                }
+                Key::Object(ObjectKey::Secret(key)) => {
+                    self.due_secrets.insert(key.application.clone());
+                }
                 Key::Unconfirmed => {
                     affects_all = true;
+                    self.due_secrets.extend(view.secrets().keys().map(|it| it.application.clone()));
                     self.changed_workloads.extend(view.workloads().keys().cloned());
                     for key in view.workloads().keys() {
                         self.rollouts.observe_workload(key);
@@ -135,6 +144,7 @@ impl Leader {
                 }
                 Key::Object(ObjectKey::Workload(key)) | Key::Revision(key, _) => {
                     self.polls.observe_workload(key);
+                    self.due_secrets.insert(key.application.clone());
                     self.changed_workloads.insert(key.clone());
                     let hosts = view.instances_of(key).map(|placed| placed.node_name.clone());
                     self.due_nodes.extend(hosts);
@@ -154,7 +164,10 @@ impl Leader {
                 | Key::NodeReport(node) => {
                     nodes.insert(node);
                 }
-                Key::Allocation(node) | Key::RemoteDependency(node, _) | Key::Repair(node) => {
+                Key::Allocation(node)
+                | Key::RemoteDependency(node, _)
+                | Key::AssignedSecret(node, _)
+                | Key::Repair(node) => {
                     self.due_nodes.insert(node.clone());
                 }
                 Key::InstanceReport(node, id) => self.observe_report(view, node, id),
@@ -228,6 +241,11 @@ impl Leader {
             objects.extend(settings);
         }
         objects.extend(self.plan_workloads(view, now, &plan.nodes));
+        self.due_secrets.retain(|application| {
+            let deletions = secrets::delete_unused(view, application);
+            objects.extend_from_slice(&deletions);
+            !deletions.is_empty()
+        });
         // A transaction may write a key only once. A dropped write is planned again.
         let mut written = BTreeSet::new();
         objects.retain(|entry| written.insert(entry.key.clone()));

@@ -2,6 +2,7 @@
 //! `assign/{node}/head`, which commits the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::instances::InstancePlanner;
 use super::{Leader, NodePlan};
@@ -10,6 +11,7 @@ use crate::domain::cluster::keys::{Key, assignments_prefix};
 use crate::domain::cluster::transaction::{Entry, Value, encode};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::ids::{InstanceId, NodeName, Token};
+use crate::domain::spec::WorkloadManifest;
 use crate::limits;
 
 type Values = BTreeMap<String, Value>;
@@ -33,7 +35,10 @@ impl Leader {
         let stored = view.entries(&prefix).filter(|(key, _)| **key != stored_head.key);
         let stored: Values = stored.map(|(key, value)| (key.clone(), value.clone())).collect();
 
-        let mut wanted = self.remote_states(view, name, node, &instances);
+        let assignments = instances.values().filter_map(Instance::assignment);
+        let manifests: Vec<_> = assignments.filter_map(|it| view.manifest_of(it)).collect();
+        let mut wanted = self.remote_states(view, name, node, &instances, &manifests);
+        wanted.extend(secrets(view, name, &instances, &manifests));
         for (id, instance) in &instances {
             wanted.insert(Key::Instance(name.clone(), id.clone()).to_string(), encode(instance));
         }
@@ -84,20 +89,21 @@ impl Leader {
         (!writes.is_empty()).then_some(NodePlan { node, expected, writes, changes_instances })
     }
 
-    /// Returns the states of the dependencies that `instances` have on other nodes.
+    /// Returns the states of the dependencies that `instances`, whose manifests are `manifests`,
+    /// have on other nodes.
     fn remote_states(
         &mut self,
         view: &ClusterView,
         name: &NodeName,
         node: &NodeView,
         instances: &BTreeMap<InstanceId, Instance>,
+        manifests: &[Arc<WorkloadManifest>],
     ) -> Values {
-        let assignments = || instances.values().filter_map(Instance::assignment);
         let mut dependencies = BTreeSet::new();
-        for manifest in assignments().filter_map(|assignment| view.manifest_of(assignment)) {
+        for manifest in manifests {
             dependencies.extend(manifest.spec.depends_on.keys().cloned());
         }
-        for assignment in assignments() {
+        for assignment in instances.values().filter_map(Instance::assignment) {
             dependencies.remove(&assignment.workload);
         }
         let mut values = Values::new();
@@ -117,6 +123,26 @@ impl Leader {
         }
         values
     }
+}
+
+/// Returns the versions of secrets that a node's assignments and their registries refer to. The
+/// node keeps its copy of a version that the desired state no longer has.
+fn secrets(
+    view: &ClusterView,
+    name: &NodeName,
+    instances: &BTreeMap<InstanceId, Instance>,
+    manifests: &[Arc<WorkloadManifest>],
+) -> Values {
+    let registries = instances.values().filter_map(|it| it.assignment()?.registry.as_ref());
+    let passwords = registries.filter_map(|registry| registry.secret_ref());
+    let passwords = passwords.map(|(secret, version)| (secret.clone(), version));
+    let used = manifests.iter().flat_map(|manifest| manifest.secret_refs()).chain(passwords);
+    let copies = used.filter_map(|(secret, version)| {
+        let copy = view.entry(&Key::AssignedSecret(name.clone(), version?.clone()));
+        let original = view.secret_values().get(&(secret, version?.clone())).cloned();
+        Some((copy.key, original.or(copy.value)?))
+    });
+    copies.collect()
 }
 
 /// Returns the writes that turn `stored` into `wanted`. Puts come first, so that an instance whose

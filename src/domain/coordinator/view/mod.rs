@@ -11,9 +11,10 @@ use crate::domain::cluster::desired::{
     ClusterRegistry, ClusterWorkload, ParsedWorkload, Placement,
 };
 use crate::domain::cluster::keys::{Key, ObjectKey, assignments_prefix, staged_prefix};
+use crate::domain::cluster::secret::{self, ClusterSecret};
 use crate::domain::cluster::transaction::{Entry, Value};
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, Token, WorkloadKey};
-use crate::domain::spec::{Dependency, WorkloadManifest};
+use crate::domain::spec::{Dependency, SecretKey, WorkloadManifest};
 use crate::domain::time::BootInstant;
 use crate::limits;
 
@@ -47,6 +48,9 @@ pub struct ClusterView {
     /// The unfinished rollouts.
     rollouts: BTreeMap<WorkloadKey, RolloutView>,
     registries: BTreeMap<DnsLabel, ClusterRegistry>,
+    secrets: BTreeMap<SecretKey, ClusterSecret>,
+    /// The encoded values of each secret's versions.
+    secret_values: BTreeMap<(SecretKey, Token), Value>,
     nodes: Nodes,
     interner: InstanceInterner,
     /// The assignments and tombstones of each workload name.
@@ -75,6 +79,8 @@ impl ClusterView {
             workloads,
             rollouts: BTreeMap::new(),
             registries,
+            secrets: BTreeMap::new(),
+            secret_values: BTreeMap::new(),
             nodes,
             interner: InstanceInterner::default(),
             instances,
@@ -199,6 +205,11 @@ impl ClusterView {
             ObjectKey::Registry(name) => {
                 set(&mut self.registries, name.clone(), decode(value.as_ref()));
             }
+            ObjectKey::Secret(key) => set(&mut self.secrets, key.clone(), decode(value.as_ref())),
+            ObjectKey::SecretValue(key, version) => {
+                let value = value.filter(|value| secret::decode_value(value).is_some());
+                set(&mut self.secret_values, (key.clone(), version.clone()), value);
+            }
             ObjectKey::Node(name) => {
                 self.edit_node(name, |node| node.settings = decode(value.as_ref()));
             }
@@ -310,6 +321,16 @@ impl ClusterView {
     /// Returns the cluster's image registries.
     pub fn registries(&self) -> &BTreeMap<DnsLabel, ClusterRegistry> {
         &self.registries
+    }
+
+    /// Returns the cluster's secrets.
+    pub fn secrets(&self) -> &BTreeMap<SecretKey, ClusterSecret> {
+        &self.secrets
+    }
+
+    /// Returns the encoded values of all versions of the cluster's secrets.
+    pub(super) fn secret_values(&self) -> &BTreeMap<(SecretKey, Token), Value> {
+        &self.secret_values
     }
 
     /// Returns every node that has joined, or has settings, assignments or reports.
