@@ -210,6 +210,9 @@ pub struct ClusterNode {
     /// The labels that selectors match.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// The values that manifests refer to as `{nodeEnv: KEY}`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, String>,
     /// The version of bargee on the node.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub version: String,
@@ -276,6 +279,9 @@ pub struct NodePatch {
     /// The labels to set. A `null` value removes the label.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, Option<String>>,
+    /// The values to set for `{nodeEnv: KEY}` in manifests. `null` removes the value.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, Option<String>>,
     /// The node's new pool. An empty string takes the node out of its pool.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,

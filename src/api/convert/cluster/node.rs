@@ -46,6 +46,7 @@ pub fn node(
         test: settings.test,
         pool: settings.pool.map(|pool| pool.to_string()).unwrap_or_default(),
         labels: settings.labels,
+        env: settings.env,
         version: reported_name(&report.version),
         architecture: reported_name(&report.architecture),
         engine: report.engine.map(|engine| engine.as_str().to_owned()).unwrap_or_default(),

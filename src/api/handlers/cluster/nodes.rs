@@ -111,8 +111,17 @@ fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
         let shape = r#"{"labels": {"KEY": "VALUE"}, "pool": "NAME", "heartbeat": "2m"}"#;
         ApiError::invalid(format!("the body must be like {shape}: {error}"))
     })?;
-    let wire::NodePatch { labels, pool, test, heartbeat, bypass, pinned, create, allow_removal } =
-        patch;
+    let wire::NodePatch {
+        labels,
+        env,
+        pool,
+        test,
+        heartbeat,
+        bypass,
+        pinned,
+        create,
+        allow_removal,
+    } = patch;
     let heartbeat = match heartbeat.as_deref() {
         None => None,
         Some("") => Some(None),
@@ -126,6 +135,7 @@ fn parse_patch(body: &[u8]) -> ApiResult<NodeEdit> {
         Some(name) => Some(Some(pool_name(name)?)),
     };
     Ok(NodeEdit {
+        env,
         labels,
         pool,
         bypass,

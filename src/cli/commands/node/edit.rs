@@ -5,7 +5,7 @@ use std::io;
 
 use super::{NOT_FOUND_HINT, node_path};
 use crate::api::http::query::encode;
-use crate::api::wire::{NodePatch, NodesChanged};
+use crate::api::wire::{ClusterNode, NodePatch, NodesChanged};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::output::changes::describe_instances;
@@ -23,6 +23,15 @@ Examples:
   bargee node label gateway-7 tier=edge canary-
   bargee node label --selector site=oslo region=north
   bargee node label --create gateway-8 site=oslo";
+
+pub(super) const ENV_HELP: &str = "\
+A manifest refers to a value as in 'env: {STORE_ID: {nodeEnv: STORE_ID}}'. A changed value updates \
+the node's workloads at once. Every API client can read the values, so use 'bargee secret' for \
+passwords.
+
+Examples:
+  bargee node env gateway-7 STORE_ID=17 OLD_KEY-
+  bargee node env gateway-7";
 
 const CREATE_HINT: &str =
     "run `bargee node ls` to list nodes, or use --create to prepare a node that has not joined yet";
@@ -144,5 +153,36 @@ impl LabelArgs {
         }
         labels.extend(rest);
         flags.send(cx, node.as_ref(), NodePatch { labels, ..NodePatch::default() })
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct EnvArgs {
+    /// Node name
+    #[arg(value_parser = NodeName::parse)]
+    node: NodeName,
+    /// KEY=VALUE sets a value, and KEY- removes it [default: list the values]
+    #[arg(value_name = "VALUE", value_parser = parse_label)]
+    values: Vec<Label>,
+    /// Create the node if it has not joined yet
+    #[arg(long, requires = "values")]
+    create: bool,
+}
+
+impl EnvArgs {
+    pub(super) fn run(self, cx: &mut Context) -> Result {
+        let (Self { values, create, .. }, path) = (&self, node_path(&self.node));
+        if !values.is_empty() {
+            let env = values.iter().cloned().collect();
+            let patch = NodePatch { env, create: *create, ..NodePatch::default() };
+            return post(cx, &format!("{path}/set"), &patch, CREATE_HINT);
+        }
+        let node: ClusterNode =
+            cx.get(&path).map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))?;
+        if cx.format.is_structured() {
+            return cx.print_data(&node.env);
+        }
+        let mut lines = node.env.iter().map(|(key, value)| format!("{key}={value}"));
+        lines.try_for_each(|line| cx.print_unless_structured(&line))
     }
 }

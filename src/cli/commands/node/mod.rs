@@ -55,6 +55,9 @@ pub(crate) enum Command {
     /// Set or remove labels of nodes
     #[command(after_help = edit::LABEL_HELP, override_usage = edit::LABEL_USAGE)]
     Label(edit::LabelArgs),
+    /// Set, remove or list the values that differ per node
+    #[command(after_help = edit::ENV_HELP)]
+    Env(edit::EnvArgs),
     /// Change the pool, the heartbeat interval or the test flag of nodes
     #[command(override_usage = "bargee node update <NODE|--selector <KEY=VALUE>> <OPTIONS>")]
     Update {
@@ -160,6 +163,7 @@ impl Command {
                 Ok(vec![node.map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT))?])
             }),
             Self::Label(args) => args.run(cx),
+            Self::Env(args) => args.run(cx),
             Self::Update { node, settings: Settings { pool, no_pool, heartbeat, test }, flags } => {
                 let pool = pool.map(|pool| pool.to_string()).or(no_pool.then(String::new));
                 let patch = NodePatch { pool, heartbeat, test, ..NodePatch::default() };

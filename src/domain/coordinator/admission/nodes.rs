@@ -9,6 +9,7 @@ use crate::domain::cluster::desired::{
 };
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::Member;
+use crate::domain::cluster::node_env;
 use crate::domain::cluster::transaction::{Entry, encode};
 use crate::domain::coordinator::rollout::{self, step::Rollout};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
@@ -106,6 +107,15 @@ fn edited(view: &ClusterView, name: &NodeName, edit: &NodeEdit) -> Result<NodeSe
             Rejection::Manifest(format!("invalid label {}: {rule}", quoted(key)))
         })?;
         settings.labels.insert(key.clone(), value.clone());
+    }
+    for (key, value) in &edit.env {
+        node_env::check(key, value.as_deref().unwrap_or_default()).map_err(|rule| {
+            Rejection::Manifest(format!("invalid node value {}: {rule}", quoted(key)))
+        })?;
+        match value {
+            Some(value) => settings.env.insert(key.clone(), value.clone()),
+            None => settings.env.remove(key),
+        };
     }
     settings.pool = edit.pool.clone().unwrap_or(settings.pool);
     settings.bypass = edit.drain || edit.bypass.unwrap_or(settings.bypass);

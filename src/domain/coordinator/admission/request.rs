@@ -177,6 +177,8 @@ pub struct RunRequest {
 pub struct NodeEdit {
     /// The labels to set. A value of `None` removes the label.
     pub labels: BTreeMap<String, Option<String>>,
+    /// The values to set for `{nodeEnv: KEY}`. `None` removes the value.
+    pub env: BTreeMap<String, Option<String>>,
     /// The node's new pool. `Some(None)` takes the node out of its pool.
     pub pool: Option<Option<DnsLabel>>,
     /// Whether the node is cordoned.
