@@ -20,6 +20,10 @@ use super::http::connection::Connection;
 use super::http::head::{Initiator, RequestHead};
 use super::route::ui::ProxyId;
 use super::route::{InventoryRoute, Route, StreamingRoute, UnaryRoute};
+use crate::domain::cluster::api_token::{self, ApiToken};
+use crate::os::clock;
+use crate::util::rfc3339;
+use crate::util::text::hex;
 
 /// The listening socket on which an API connection arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -70,7 +74,14 @@ pub struct AccessControl {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The tokens from the token files.
     tokens: Vec<(Digest, Role)>,
+    /// The cluster's named tokens as last known, including expired ones. Empty on a node.
+    named_tokens: Vec<ApiToken>,
+    /// Why the coordinator cannot tell whether `named_tokens` is current.
+    named_tokens_error: Option<String>,
+    /// When the next named token expires, in Unix milliseconds.
+    next_expiry_ms: Option<u64>,
     /// The unused one-time codes of `bargee ui`, each with the access that it grants to a browser.
     login_codes: ExpiringTable<Principal>,
     sessions: ExpiringTable<Principal>,
@@ -97,10 +108,28 @@ impl AccessControl {
         let mut state = self.state.lock();
         state.tokens.retain(|(_, known)| *known != role);
         state.tokens.extend(tokens.iter().map(|token| (Sha256::digest(token).into(), role)));
-        let mut sessions = std::mem::take(&mut state.sessions);
-        sessions.retain(|session| state.has_valid_token(session));
-        state.sessions = sessions;
-        state.cancel_unauthorized();
+        state.revoke_invalid();
+    }
+
+    /// Replaces the cluster's named tokens, like [`Self::set_tokens`]. An error says why they are
+    /// unknown: new requests with a named token then fail, but open streams continue.
+    pub fn set_named_tokens(&self, tokens: Result<Vec<ApiToken>, String>) {
+        let mut state = self.state.lock();
+        state.named_tokens_error = tokens.as_ref().err().cloned();
+        if let Ok(tokens) = tokens {
+            state.named_tokens = tokens;
+            state.revoke_invalid();
+        }
+    }
+
+    /// Ends the requests and dashboard sessions whose token has expired. Returns the number of
+    /// milliseconds until the next token expires.
+    pub(super) fn expire_tokens(&self) -> Option<u64> {
+        let mut state = self.state.lock();
+        if state.next_expiry_ms? <= clock::wall_ms() {
+            state.revoke_invalid();
+        }
+        Some(state.next_expiry_ms?.saturating_sub(clock::wall_ms()))
     }
 
     /// Cancels all current and future requests, including streams. Used when the API shuts down.
@@ -149,7 +178,12 @@ impl AccessControl {
             check_proxied(route, remote_exec)?;
             return Ok(Principal::new(listener, Role::Proxy));
         }
-        self.check_host(head)?;
+        // A web page that uses DNS rebinding has no token, so the holder of a named one may use any
+        // of the cluster's addresses.
+        let digest = bearer_token(head).map(digest_of);
+        if digest.is_none_or(|digest| self.state.lock().named_token(&digest).is_none()) {
+            self.check_host(head)?;
+        }
         if let Some(Route::Streaming(StreamingRoute::Inventory(route))) = route
             && *route == (InventoryRoute::LoadImages { trust: true })
             && listener != Listener::Unix
@@ -170,8 +204,9 @@ impl AccessControl {
             let text = "requests from web pages are not allowed";
             return Err(ApiError::new(Code::Forbidden, text));
         }
-        let principal = self.authenticate(head.authorization.as_deref(), listener)?;
-        if principal.role >= route.map_or(Role::ReadOnly, |route| self.required_role(route)) {
+        let principal = self.authenticate(head, listener)?;
+        let required = route.map_or(Role::ReadOnly, |route| self.required_role(route));
+        if principal.role >= required {
             return Ok(principal);
         }
         if principal.role == Role::Anonymous {
@@ -179,8 +214,7 @@ impl AccessControl {
                         from the api.tokenFile or api.readTokenFile file on the device";
             return Err(ApiError::new(Code::Unauthenticated, text));
         }
-        let text = "this token is read-only; this request requires a token from api.tokenFile";
-        Err(ApiError::new(Code::Forbidden, text))
+        Err(forbidden(principal.role, required))
     }
 
     /// Checks the `Host` header, because in a DNS rebinding attack the browser sends the attacker's
@@ -205,23 +239,13 @@ impl AccessControl {
         Err(ApiError::new(Code::Forbidden, text))
     }
 
-    fn authenticate(
-        &self,
-        authorization: Option<&str>,
-        listener: Listener,
-    ) -> ApiResult<Principal> {
-        let Some(authorization) = authorization else {
+    fn authenticate(&self, head: &RequestHead, listener: Listener) -> ApiResult<Principal> {
+        if head.authorization.is_none() {
             let role = if listener == Listener::Unix { Role::Admin } else { Role::Anonymous };
             return Ok(Principal::new(listener, role));
-        };
-        let (scheme, token) = authorization.split_once(' ').unwrap_or_default();
-        let digest = Sha256::digest(token.trim()).into();
-        let role = self.state.lock().role_of(&digest);
-        let Some(role) = role.filter(|_| scheme.eq_ignore_ascii_case("bearer")) else {
-            let text = "unknown bearer token; it may have been rotated";
-            return Err(ApiError::new(Code::Unauthenticated, text));
-        };
-        Ok(Principal { token: Some(digest), ..Principal::new(listener, role) })
+        }
+        let token = bearer_token(head).ok_or_else(unknown_token)?;
+        self.state.lock().verify(token, listener)
     }
 
     /// Returns the lowest role that a client needs for `route`.
@@ -233,6 +257,27 @@ impl AccessControl {
             route => permissions::required_role(route),
         }
     }
+}
+
+fn bearer_token(head: &RequestHead) -> Option<&str> {
+    let (scheme, token) = head.authorization.as_deref()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then_some(token)
+}
+
+fn digest_of(token: &str) -> Digest {
+    Sha256::digest(token.trim()).into()
+}
+
+fn unknown_token() -> ApiError {
+    ApiError::new(Code::Unauthenticated, "unknown token; it may have been rotated or removed")
+}
+
+/// Returns the error for a client whose `role` is lower than the `required` one.
+fn forbidden(role: Role, required: Role) -> ApiError {
+    let role = if role == Role::Operator { "an operator" } else { "a read-only client" };
+    let required = if required == Role::Operator { "operator or admin" } else { "admin" };
+    let text = format!("{role} may not make this request; it requires the role {required}");
+    ApiError::new(Code::Forbidden, text)
 }
 
 /// Fails unless a coordinator may use `route` on this node. The handlers of these routes show a
@@ -253,11 +298,55 @@ fn check_proxied(route: Option<&Route>, remote_exec: bool) -> ApiResult<()> {
 }
 
 impl State {
-    /// Returns the access level of the API token with this hash. Compares every byte of every known
-    /// token, so timing reveals nothing. A token listed as both admin and read-only is read-only.
+    /// Returns the client that `token` authenticates.
+    fn verify(&self, token: &str, listener: Listener) -> ApiResult<Principal> {
+        let digest = digest_of(token);
+        if self.named_token(&digest).is_some() {
+            self.check_named_tokens_known()?;
+        } else if self.named_tokens_error.is_some() && token.trim().starts_with(api_token::PREFIX) {
+            // The cause is left out, because it may name the store, and anyone can send this.
+            let text = "failed to verify the token: the coordinator is not serving requests";
+            return Err(ApiError::unavailable(text));
+        }
+        match (self.role_of(&digest), self.named_token(&digest)) {
+            (Some(role), _) => {
+                Ok(Principal { token: Some(digest), ..Principal::new(listener, role) })
+            }
+            (None, Some(ApiToken { name, expires_ms, .. })) => {
+                let text = format!("token {name} expired at {}", rfc3339::utc(*expires_ms));
+                Err(ApiError::new(Code::Unauthenticated, text))
+            }
+            (None, None) => Err(unknown_token()),
+        }
+    }
+
+    fn check_named_tokens_known(&self) -> ApiResult<()> {
+        let Some(cause) = &self.named_tokens_error else { return Ok(()) };
+        Err(ApiError::unavailable(format!("failed to verify the token: {cause}")))
+    }
+
+    fn named_token(&self, digest: &Digest) -> Option<&ApiToken> {
+        let hash = hex(digest);
+        self.named_tokens.iter().find(|token| token.hash == hash)
+    }
+
+    /// Returns the role of the valid token with this hash. Compares every byte of every token from
+    /// a file, so timing reveals nothing about a weak one. A token in both files is read-only.
     fn role_of(&self, digest: &Digest) -> Option<Role> {
         let matching = self.tokens.iter().filter(|(known, _)| known.ct_eq(digest).into());
-        matching.map(|(_, role)| *role).min()
+        let named = self.named_token(digest).filter(|token| clock::wall_ms() < token.expires_ms);
+        matching.map(|(_, role)| *role).chain(named.map(|token| token.role.into())).min()
+    }
+
+    /// Ends the requests and dashboard sessions whose token is no longer valid.
+    fn revoke_invalid(&mut self) {
+        let now_ms = clock::wall_ms();
+        let expiries = self.named_tokens.iter().map(|token| token.expires_ms);
+        self.next_expiry_ms = expiries.filter(|at_ms| now_ms < *at_ms).min();
+        let mut sessions = std::mem::take(&mut self.sessions);
+        sessions.retain(|session| self.has_valid_token(session));
+        self.sessions = sessions;
+        self.cancel_unauthorized();
     }
 
     fn has_valid_token(&self, principal: &Principal) -> bool {

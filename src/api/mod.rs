@@ -84,6 +84,12 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
     let ServerOptions { local, network, tls, private_dir, access, debug, cluster, .. } = options;
     let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private_dir)?);
     let (quotas, sessions) = Default::default();
+    if let Some(coordinator) = cluster.as_ref().and_then(|it| it.coordinator.as_ref()) {
+        let access = Arc::clone(&access);
+        coordinator.watch_api_tokens(move |tokens| {
+            access.set_named_tokens(tokens.map_err(|reason| reason.to_string()));
+        });
+    }
     let state = Arc::new(ApiState {
         backend,
         access,

@@ -10,6 +10,10 @@ pub const CLUSTER_ADDRESSES: usize = 8;
 pub const JOIN_TOKEN_TTL_MS: u64 = 24 * 3_600_000;
 /// How long an expired join token is kept at least, so that a device is told why it cannot join.
 pub const JOIN_TOKEN_RETENTION_MS: u64 = 7 * 24 * 3_600_000;
+/// How long a named API token is valid by default.
+pub const API_TOKEN_TTL_MS: u64 = 90 * 24 * 3_600_000;
+/// Maximum number of named API tokens in a cluster.
+pub const MAX_API_TOKENS: usize = 256;
 /// Maximum number of labels of a join token.
 pub const JOIN_TOKEN_LABELS: usize = 64;
 /// Number of members, join tokens or revoked keys that one transaction changes.

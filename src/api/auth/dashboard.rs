@@ -58,13 +58,7 @@ impl AccessControl {
             (Login::Token(_), Listener::UiProxy(_)) => {
                 return Err(rejected(&format!("this port accepts no tokens; {NEW_URL_HINT}")));
             }
-            (Login::Token(token), _) => {
-                let token = Sha256::digest(token.trim()).into();
-                let role = state.role_of(&token);
-                let text = "unknown token; use one from api.tokenFile or api.readTokenFile";
-                let role = role.ok_or(rejected(text))?;
-                Principal { token: Some(token), ..Principal::new(listener, role) }
-            }
+            (Login::Token(token), _) => state.verify(token, listener)?,
         };
         let session = Principal { session: Some(key), ..principal };
         state.sessions.insert(key, session, now_ms + limits::SESSION_MS);
@@ -106,7 +100,7 @@ impl AccessControl {
                 forbidden("a dashboard session cannot use this route")
             }
             Some(route) if principal.role < self.required_role(route) => {
-                forbidden("this dashboard session is read-only")
+                Err(super::forbidden(principal.role, self.required_role(route)))
             }
             _ => Ok(principal),
         }
@@ -123,7 +117,11 @@ impl AccessControl {
             values.find_map(|value| state.sessions.get(&session_key(value, csrf_token), now_ms));
         // The lookup removes expired sessions, which may still have open log streams.
         state.cancel_unauthorized();
-        found.filter(|session| session.listener == listener).ok_or_else(|| {
+        let found = found.filter(|it| it.listener == listener && state.has_valid_token(it));
+        if found.and_then(|it| it.token).is_some_and(|token| state.named_token(&token).is_some()) {
+            state.check_named_tokens_known()?;
+        }
+        found.ok_or_else(|| {
             let hint = match listener {
                 Listener::UiProxy(_) => NEW_URL_HINT,
                 Listener::Unix | Listener::Tcp | Listener::Coordinator { .. } => {

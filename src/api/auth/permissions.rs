@@ -60,7 +60,7 @@ fn cluster(route: &ClusterRoute) -> Role {
         SetSecret(_) | RemoveSecret { .. } => Role::Operator,
         SetNode(..) | SetNodes(_) | Cordon(_) | Uncordon(_) | Drain(_) => Role::Admin,
         RemoveNode { .. } => Role::Admin,
-        Membership(_) | Confirm | PreviewConfirm => Role::Admin,
+        Membership(_) | ApiTokens(_) | Confirm | PreviewConfirm => Role::Admin,
     }
 }
 

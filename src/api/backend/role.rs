@@ -1,5 +1,7 @@
 //! The access levels of API clients.
 
+use crate::domain::cluster::api_token::TokenRole;
+
 /// The access level of an API client. Except for the routes that a coordinator proxies, each role
 /// includes the permissions of the roles before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -23,5 +25,15 @@ impl Role {
     /// as much of them as an admin.
     pub fn for_cluster_workloads(self) -> Self {
         if self == Self::Operator { Self::Admin } else { self }
+    }
+}
+
+impl From<TokenRole> for Role {
+    fn from(role: TokenRole) -> Self {
+        match role {
+            TokenRole::Admin => Self::Admin,
+            TokenRole::Operator => Self::Operator,
+            TokenRole::ReadOnly => Self::ReadOnly,
+        }
     }
 }

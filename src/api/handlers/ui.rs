@@ -100,7 +100,7 @@ fn log_in(context: &RequestContext, body: &[u8]) -> ApiResult<Reply> {
         ApiError::invalid(r#"the body must be {"token": "..."} or {"code": "..."}, sent as JSON"#)
     })?;
     let session = context.state.access.log_in(&login, context.principal.listener)?;
-    let read_only = session.role != Role::Admin;
+    let read_only = session.role < Role::Operator;
     let mut reply = Reply::ok(&wire::Session { csrf_token: session.csrf_token, read_only });
     reply.headers.push(("Set-Cookie", session_cookie(context, &session.cookie)));
     Ok(reply)

@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 
 use super::Route::{Streaming, Unary};
-use super::coordinator::{ClusterRoute::*, ClusterStream::*, MembershipRoute::*, Target};
+use super::coordinator::{
+    ClusterRoute::*, ClusterStream::*, MembershipRoute::*, Target, TokenRoute,
+};
 use super::{
     Route, SetupRoute, StreamingRoute, UnaryRoute, not_found, number, query as parameters,
 };
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
+use crate::domain::cluster::api_token::TokenRole;
 use crate::domain::cluster::desired::{Deletion, NodeSelector, Placement, check_label};
 use crate::domain::coordinator::admission::ClusterAction;
 use crate::domain::ids::{DnsLabel, NodeName};
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// The states that only the instances of cluster workloads have.
@@ -108,6 +112,8 @@ pub(super) fn route(
         ["tokens"] if method == "POST" => ("POST", unary(Membership(CreateToken))),
         ["tokens"] => ("GET, POST", unary(Membership(ListTokens))),
         ["tokens", id] => ("DELETE", unary(Membership(RemoveToken(id.into())))),
+        ["api-tokens"] => ("GET", unary(ApiTokens(TokenRoute::List))),
+        ["api-tokens", name] => ("POST, DELETE", unary(ApiTokens(token(method, name, query)?))),
         ["ca:rotate"] => ("POST", unary(Membership(RotateCa { force: query.flag("force")? }))),
         ["set"] => ("POST", unary(Membership(UpdateSettings))),
         ["pools"] => ("GET", unary(ListPools)),
@@ -123,6 +129,19 @@ pub(super) fn route(
         ["leave"] => setup(SetupRoute::Leave),
         _ => return Err(not_found(url)),
     })
+}
+
+fn token(method: &str, name: &str, query: &mut Query) -> ApiResult<TokenRoute> {
+    // The error leaves out the name, which may be a token that was given by mistake.
+    let name = DnsLabel::parse(name);
+    let name = name.map_err(|rule| ApiError::invalid(format!("the name of a token {rule}")))?;
+    if method != "POST" {
+        return Ok(TokenRoute::Remove(name));
+    }
+    let role = query.parse("role", TokenRole::NAMES, TokenRole::parse)?;
+    let role = role.unwrap_or(TokenRole::ReadOnly);
+    let ttl = query.duration("ttl")?.unwrap_or(Millis(limits::API_TOKEN_TTL_MS));
+    Ok(TokenRoute::Create { name, role, ttl })
 }
 
 fn setup(route: SetupRoute) -> (&'static str, Route) {

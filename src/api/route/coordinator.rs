@@ -2,10 +2,12 @@
 
 use super::query::{EventsQuery, Filter, LogsQuery};
 use crate::api::backend::ApplyOptions;
+use crate::domain::cluster::api_token::TokenRole;
 use crate::domain::cluster::desired::{NodeSelector, Placement};
 use crate::domain::coordinator::admission::ClusterAction;
 use crate::domain::ids::{DnsLabel, NodeName};
 use crate::domain::record::OneOffRun;
+use crate::domain::time::Millis;
 
 /// A route of a coordinator that has a single, buffered response.
 #[derive(Clone, PartialEq, Debug)]
@@ -69,6 +71,7 @@ pub enum ClusterRoute {
     },
     ListPools,
     Membership(MembershipRoute),
+    ApiTokens(TokenRoute),
     Export,
     Confirm,
     /// Show what `Confirm` would do.
@@ -87,6 +90,14 @@ pub enum MembershipRoute {
         force: bool,
     },
     UpdateSettings,
+}
+
+/// A route for the cluster's named API tokens.
+#[derive(Clone, PartialEq, Debug)]
+pub enum TokenRoute {
+    Create { name: DnsLabel, role: TokenRole, ttl: Millis },
+    List,
+    Remove(DnsLabel),
 }
 
 /// A route of a coordinator whose response is unbounded, or waits for a node.

@@ -34,6 +34,9 @@ use crate::os::{clock, tcp, thread};
 const UNIX_LISTENER_KEY: u64 = 1;
 const TCP_LISTENER_KEY: u64 = 2;
 
+/// The longest wait for a token to expire. Tokens follow the wall clock, which may be set forward.
+const MAX_EXPIRY_WAIT_MS: u64 = 3_600_000;
+
 /// The state of the thread that accepts connections and reads their request heads.
 struct Acceptor {
     local: UnixListener,
@@ -88,6 +91,8 @@ impl Acceptor {
         self.spare_fd = self.spare_fd.take().or_else(open_spare_fd);
         let deadline_ms = self.connections.values().map(|pending| pending.deadline_ms).min();
         let wait = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(clock::boot_ms()));
+        let expiry = self.guard.state.access.expire_tokens();
+        let wait = wait.into_iter().chain(expiry.map(|ms| ms.min(MAX_EXPIRY_WAIT_MS))).min();
         let wait = wait.and_then(|ms| ms.try_into().ok()).unwrap_or(EpollTimeout::NONE);
         let mut events = [EpollEvent::empty(); 64];
         // The epoll wait fails only when a signal interrupts it.

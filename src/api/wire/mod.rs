@@ -5,6 +5,7 @@
 //! The schemas in `docs/openapi.yaml` are generated from these types. Their doc comments are
 //! published there, so write them for clients of the API, and name fields as they appear in JSON.
 
+mod access;
 mod catalog;
 pub mod cluster;
 mod common;
@@ -34,6 +35,7 @@ mod ui;
 mod workload;
 
 pub use crate::domain::status::state::RuntimeState;
+pub use access::ApiTokenInfo;
 pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo,

@@ -16,7 +16,7 @@ pub struct LoginCode {
 pub enum Login {
     /// A one-time code from `bargee ui`.
     Code(String),
-    /// An admin or read-only API token.
+    /// An API token.
     Token(String),
 }
 

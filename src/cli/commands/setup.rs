@@ -29,7 +29,7 @@ Examples:
 
 const RESTORE_HELP: &str = "\
 Run this instead of 'bargee cluster init', on an agent whose cluster store is empty. Nodes connect \
-again once the cluster's address leads to this agent. Join tokens are not restored. Never run the \
+again once the cluster's address leads to this agent. Tokens are not restored. Never run the \
 original cluster and a restored copy at the same time.
 
 Nodes that were removed since the backup can be members again. Unless the backup was a recent \

@@ -22,7 +22,8 @@ use crate::limits::CLUSTER_FINAL_BACKUP_MS;
 /// The keys of a cluster store and their values.
 type Values = BTreeMap<String, Value>;
 
-/// The contents of a cluster store at one point in time, without leased keys and join tokens.
+/// The contents of a cluster store at one point in time, without leased keys and tokens. A restore
+/// would revive the tokens that were removed since.
 pub struct Backup {
     values: Values,
     /// When a final backup stopped the store, in milliseconds since the Unix epoch.
@@ -91,7 +92,9 @@ impl Backup {
             None => None,
         };
         values.retain(|key, _| {
-            !Key::parse(key).is_some_and(|key| is_live(&key) || matches!(key, Key::JoinToken(_)))
+            !Key::parse(key).is_some_and(|key| {
+                is_live(&key) || matches!(key, Key::JoinToken(_) | Key::ApiToken(_))
+            })
         });
         Ok(Some(Self { values, retired_ms, taken_ms: retired_ms.unwrap_or(now_ms) }))
     }

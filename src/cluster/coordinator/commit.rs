@@ -43,7 +43,9 @@ pub(super) fn execute(
         ClusterRequest::RepairNode(_) | ClusterRequest::RepairPool(_) => {
             shared.wait_for(|view| view.entries(REPAIRS_PREFIX).next().is_none());
         }
-        ClusterRequest::RotateCa(_) | ClusterRequest::RetireCa => trust::save(shared),
+        ClusterRequest::RotateCa(_)
+        | ClusterRequest::RetireCa
+        | ClusterRequest::RemoveApiToken(_) => trust::save(shared),
         ClusterRequest::RemoveNode { node, .. } => {
             trust::save(shared);
             delete_reports(shared, node).map_err(|error| {

@@ -106,6 +106,9 @@ impl CoordinatorLoop {
         }
         trust::save(shared);
         let mut state = shared.lock();
+        if state.token_listener.as_ref().is_some_and(|it| it.error != state.not_serving) {
+            state.publish_api_tokens();
+        }
         let role = (state.leader.is_some(), state.not_serving.is_none());
         if std::mem::replace(&mut self.announced_role, role) != role {
             state.notify_subscribers();

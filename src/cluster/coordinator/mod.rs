@@ -7,6 +7,7 @@
 //! [`Coordinator`] to read the cache and to commit changes. They share one lock, which is never
 //! held during a call to the store.
 
+mod access;
 mod commit;
 mod control_loop;
 mod error;

@@ -13,6 +13,7 @@ use super::tags::TagResolver;
 use super::trust::TrustFile;
 use crate::cluster::Platform;
 use crate::cluster::store::{ClusterStore, ClusterStoreError, StoreResult};
+use crate::domain::cluster::api_token::ApiToken;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::{Entry, Transaction};
@@ -72,9 +73,30 @@ pub(super) struct State {
     pub counters: Counters,
     /// The channels that [`State::notify_subscribers`] makes ready.
     pub subscribers: Vec<Sender<()>>,
+    pub token_listener: Option<TokenListener>,
+}
+
+/// The receiver of the cluster's named API tokens.
+pub(super) struct TokenListener {
+    pub notify: Box<dyn Fn(Result<Vec<ApiToken>, NotServing>) + Send>,
+    /// The error of the last notification.
+    pub error: Option<NotServing>,
 }
 
 impl State {
+    /// Passes the valid API tokens to the listener. A store that has lost data has none, because it
+    /// may have lost their removal.
+    pub fn publish_api_tokens(&mut self) {
+        let Some(listener) = &mut self.token_listener else { return };
+        listener.error = self.not_serving.clone();
+        let (trust, view) = (&self.trust, &self.view);
+        (listener.notify)(match self.not_serving.clone() {
+            Some(reason) => Err(reason),
+            None if trust.has_lost(view) || trust.is_foreign(view) => Ok(Vec::new()),
+            None => Ok(view.api_tokens().collect()),
+        });
+    }
+
     /// Announces a change of the cluster or of this coordinator's leadership.
     pub fn notify_subscribers(&mut self) {
         self.subscribers.retain(|to| !to.try_send(()).is_err_and(|error| error.is_disconnected()));
@@ -119,6 +141,7 @@ impl Shared {
             needs_replay: false,
             counters: Counters::default(),
             subscribers: Vec::new(),
+            token_listener: None,
         });
         let (view_changed, trust_file, joining, nodes) = Default::default();
         Self {
@@ -177,6 +200,9 @@ impl Shared {
         if changed.iter().any(Trust::depends_on) {
             Arc::make_mut(&mut state.trust).learn(&state.view, &changed);
             state.is_trust_due = true;
+        }
+        if changed.iter().any(|key| Trust::depends_on(key) || matches!(key, Key::ApiToken(_))) {
+            state.publish_api_tokens();
         }
         self.nodes.lock().observe(&state.view, &changed);
         state.events.observe(&state.view, &changed, self.platform.now().wall_ms);

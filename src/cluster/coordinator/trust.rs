@@ -106,7 +106,7 @@ pub(super) fn maintain(shared: &Shared) -> Result<(), NotServing> {
             ),
             true if has_lost => log::warn!(
                 "cluster: the cluster store has lost data; no replicas are placed until \
-                 `bargee cluster confirm`, and all join tokens are deleted"
+                 `bargee cluster confirm`, and all join tokens and API tokens are deleted"
             ),
             true if !is_repair => {
                 log::info!("cluster: every node has the new CA; retired the old one")

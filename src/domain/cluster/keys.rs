@@ -29,6 +29,8 @@ pub enum Key {
     Revoked(String),
     /// The [`StoredJoinToken`](super::membership::StoredJoinToken) with this ID.
     JoinToken(Token),
+    /// The [`ApiToken`](super::api_token::ApiToken) with this name.
+    ApiToken(DnsLabel),
     /// The leased [`Challenge`](super::membership::Challenge) to a node's heartbeat.
     Challenge(NodeName),
     /// When a node that is down was last seen, in milliseconds since the Unix epoch.
@@ -108,6 +110,8 @@ pub const MEMBERS_PREFIX: &str = "members/";
 pub const REVOKED_PREFIX: &str = "revoked/";
 /// The prefix of the join tokens.
 pub const JOIN_TOKENS_PREFIX: &str = "tokens/";
+/// The prefix of the named API tokens.
+pub const API_TOKENS_PREFIX: &str = "api-tokens/";
 /// The prefix of the challenges to nodes' heartbeats.
 pub const CHALLENGES_PREFIX: &str = "challenges/";
 
@@ -157,6 +161,7 @@ impl Key {
             ["enrolled", name] => Self::Enrolled(node(name)?),
             ["revoked", fingerprint] => Self::Revoked(fingerprint.to_owned()),
             ["tokens", id] => Self::JoinToken(Token::new(id)),
+            ["api-tokens", name] => Self::ApiToken(DnsLabel::parse(name).ok()?),
             ["challenges", name] => Self::Challenge(node(name)?),
             ["seen", name] => Self::LastSeen(node(name)?),
             ["services", at] => Self::Service(address(at)?),
@@ -244,6 +249,7 @@ impl fmt::Display for Key {
             Self::Enrolled(node) => write!(f, "enrolled/{node}"),
             Self::Revoked(fingerprint) => write!(f, "{REVOKED_PREFIX}{fingerprint}"),
             Self::JoinToken(id) => write!(f, "{JOIN_TOKENS_PREFIX}{id}"),
+            Self::ApiToken(name) => write!(f, "{API_TOKENS_PREFIX}{name}"),
             Self::Challenge(node) => write!(f, "{CHALLENGES_PREFIX}{node}"),
             Self::LastSeen(node) => write!(f, "seen/{node}"),
             Self::Service(address) => write!(f, "{SERVICES_PREFIX}{}", escape(address)),
@@ -292,7 +298,7 @@ mod tests {
         let keys = "meta services/https:%2F%2Fa:1 selfmon/active wal/a:1/00000000000000000007 \
             wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
             cluster/authority cluster/settings cluster/unconfirmed members/n enrolled/n revoked/ab \
-            cluster/halt tokens/t challenges/n seen/n \
+            cluster/halt tokens/t api-tokens/a challenges/n seen/n \
             secrets/shop/db secrets/shop/db/v assign/n/secrets/v \
             selfmon/write selfmon/probe rollouts/shop/web/revisions/2 rollouts/shop/web/batch \
             staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \

@@ -5,6 +5,7 @@
 //! its [`report`](super::report)s. Every value is JSON. Readers ignore unknown fields, so that
 //! versions can be mixed.
 
+pub mod api_token;
 pub mod assignment;
 pub mod coordination;
 pub mod desired;

@@ -137,6 +137,7 @@ impl Trust {
             }
             // These tokens may have been used up or removed in the changes that were lost.
             writes.extend(view.join_tokens().map(|(id, _)| (Key::JoinToken(id), None)));
+            writes.extend(view.api_tokens().map(|token| (Key::ApiToken(token.name), None)));
         }
         for (key, name) in &self.revoked {
             if view.member(name).is_some_and(|member| member.key == *key) {

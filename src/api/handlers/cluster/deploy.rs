@@ -21,7 +21,7 @@ use crate::domain::coordinator::admission::{
 use crate::domain::coordinator::secrets;
 use crate::domain::ids::{Source, Uid};
 use crate::domain::record::OneOffRun;
-use crate::domain::spec::RegistryKind;
+use crate::domain::spec::{Password, Registry, RegistryKind};
 use crate::manifest;
 use crate::os::random;
 
@@ -29,6 +29,7 @@ use crate::os::random;
 /// `spec.placement`.
 pub fn apply(
     coordinator: &Coordinator,
+    caller: Role,
     files: Vec<ManifestFile>,
     options: ApplyOptions,
     placement: Option<Placement>,
@@ -36,6 +37,7 @@ pub fn apply(
 ) -> ApiResult<Reply> {
     let ApplyOptions { dry_run, prune, start, .. } = options;
     let documents = parse(files, placement.as_ref())?;
+    check_permission(caller, &documents)?;
     let compared = match dry_run {
         true => coordinator.read(|view| secrets::preview(view, &documents))?,
         false => Vec::new(),
@@ -74,6 +76,22 @@ pub fn apply(
         }
     }
     Ok(Reply::ok(&response))
+}
+
+/// Fails if `documents` need the admin role and `caller` lacks it.
+fn check_permission(caller: Role, documents: &ClusterDocuments) -> ApiResult<()> {
+    // A coordinator would send any of its files, such as its admin token, to the registry.
+    let mut logins = documents.registries.iter().filter_map(|it| Registry::from(it).login);
+    let text = if caller == Role::Admin {
+        return Ok(());
+    } else if !documents.nodes.is_empty() {
+        "only an admin may change nodes; remove the `kind: Node` documents"
+    } else if logins.any(|login| matches!(login.password, Password::File(_))) {
+        "only an admin may read a registry's password from a file; use a secret instead"
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(Code::Forbidden, text))
 }
 
 /// Returns the details of the failure if any instance of the cluster workload `key` failed to

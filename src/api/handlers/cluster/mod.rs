@@ -1,6 +1,7 @@
 //! The handlers of the routes that only a coordinator serves. Reads come from the coordinator's
 //! copy of the cluster store, and changes are committed to that store before the response.
 
+mod api_tokens;
 mod backup;
 mod deploy;
 mod membership;
@@ -43,6 +44,7 @@ pub fn unary(
     use ClusterRoute::*;
     Feature::Cluster.require()?;
     let (options, coordinator) = require_coordinator(cluster)?;
+    let (caller, role) = (role, role.for_cluster_workloads());
     let files = |body| decode::parse_manifest_files(body, is_json);
     let submit = |request: ClusterRequest| -> ApiResult<Reply> {
         Ok(Reply::ok(&wire::MessageResponse::from(coordinator.execute(request)?)))
@@ -66,7 +68,7 @@ pub fn unary(
         ResumeRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Resume),
         UndoRollout { name, to } => rollouts::undo(coordinator, &name, to),
         Apply { options, placement, allow_removal } => {
-            deploy::apply(coordinator, files(body)?, options, placement, allow_removal)
+            deploy::apply(coordinator, caller, files(body)?, options, placement, allow_removal)
         }
         Run { one_off, id, placement } => {
             deploy::run(coordinator, files(body)?, one_off, id, placement)
@@ -97,6 +99,7 @@ pub fn unary(
         ShowDrain(name) => nodes::show_drain(coordinator, &name),
         RemoveNode { node, force } => submit(ClusterRequest::RemoveNode { node, force }),
         Membership(route) => membership::handle(coordinator, route, &body),
+        ApiTokens(route) => api_tokens::handle(coordinator, route),
         ListPools => Ok(Reply::list(coordinator.read(node::pools)?)),
         Export => {
             Ok(Reply::ok(&wire::ClusterExport { text: manifest::export(&coordinator.export()?) }))

@@ -38,12 +38,13 @@ pub fn list_all(
     filter: &Filter,
     node: Option<&NodeName>,
 ) -> ApiResult<()> {
+    let role = context.principal.role.for_cluster_workloads();
     let read_after = |previous: Option<&WorkloadKey>| {
         coordinator.read(|view| {
             let mut all = status::instances(view);
             all.retain(|one| node.is_none() || one.node == node);
             let page = page_after(&all, previous, limits::CLUSTER_LIST_PAGE_INSTANCES);
-            let items = page.iter().map(|one| instance(view, one, context.principal.role));
+            let items = page.iter().map(|one| instance(view, one, role));
             let items: Vec<_> = items.filter(|item| is_listed(filter, item)).collect();
             let last = page.last()?.workload;
             Some((items, (last != all.last()?.workload).then(|| last.clone())))

@@ -69,6 +69,11 @@ pub(super) fn rotate(
         let warning = "existing join tokens stop working when the old CA is retired";
         proposal.response.warnings.push(warning.to_owned());
     }
+    if view.api_tokens().any(|token| token.expires_ms > inputs.now_ms) {
+        let warning = "existing API tokens trust only the old CA; with api.clusterTls, create them \
+                       again and repeat `bargee login`";
+        proposal.response.warnings.push(warning.to_owned());
+    }
     let revision = next_revision(&stored, inputs.now_ms);
     let authority = Authority { revision, next: Some(next.clone()), ..stored };
     proposal.replace(view, &Key::Authority, Some(encode(&authority)));

@@ -15,6 +15,7 @@ use crate::domain::protocol::{Applied, Change, Rejection};
 use crate::limits;
 
 mod actions;
+mod api_tokens;
 mod apply;
 pub mod authority;
 mod impact;
@@ -178,6 +179,8 @@ fn plan(
         ClusterRequest::RemoveNode { node, force } => nodes::remove(view, node, *force, inputs),
         ClusterRequest::ApproveNodes(names) => nodes::approve(view, names),
         ClusterRequest::RemoveJoinToken(id) => tokens::remove(view, id),
+        ClusterRequest::CreateApiToken(token) => api_tokens::create(view, token),
+        ClusterRequest::RemoveApiToken(name) => api_tokens::remove(view, name),
         ClusterRequest::UpdateSettings(edit) => authority::update_settings(view, edit),
         ClusterRequest::RotateCa(next) => authority::rotate(view, next, inputs),
         ClusterRequest::RetireCa => authority::force_retirement(view, inputs),

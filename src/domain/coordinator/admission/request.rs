@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::domain::cluster::api_token::ApiToken;
 use crate::domain::cluster::desired::{
     ClusterDocuments, Deletion, NodeSelector, OneOff, Placement,
 };
@@ -61,6 +62,10 @@ pub enum ClusterRequest {
     ApproveNodes(Vec<NodeName>),
     /// Delete the join token with this ID.
     RemoveJoinToken(Token),
+    /// Store this named API token.
+    CreateApiToken(ApiToken),
+    /// Delete the API token with this name.
+    RemoveApiToken(DnsLabel),
     /// Change the settings of the whole cluster.
     UpdateSettings(SettingsEdit),
     /// Introduce this CA, unless a rotation is in progress already.

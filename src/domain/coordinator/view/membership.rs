@@ -1,7 +1,10 @@
-//! Reads the cluster's CAs, settings, members and join tokens from a [`ClusterView`].
+//! Reads the cluster's CAs, settings, members and tokens from a [`ClusterView`].
 
 use super::{ClusterView, decode};
-use crate::domain::cluster::keys::{JOIN_TOKENS_PREFIX, Key, MEMBERS_PREFIX, REVOKED_PREFIX};
+use crate::domain::cluster::api_token::ApiToken;
+use crate::domain::cluster::keys::{
+    API_TOKENS_PREFIX, JOIN_TOKENS_PREFIX, Key, MEMBERS_PREFIX, REVOKED_PREFIX,
+};
 use crate::domain::cluster::membership::{Authority, ClusterSettings, Member, StoredJoinToken};
 use crate::domain::cluster::transaction::{Entry, Value, encode};
 use crate::domain::ids::{NodeName, Token};
@@ -55,6 +58,11 @@ impl ClusterView {
         self.entries(JOIN_TOKENS_PREFIX).filter_map(|(key, value)| {
             Some((Token::new(key.strip_prefix(JOIN_TOKENS_PREFIX)?), decode(Some(value))?))
         })
+    }
+
+    /// Returns the named API tokens, sorted by name.
+    pub fn api_tokens(&self) -> impl Iterator<Item = ApiToken> {
+        self.entries(API_TOKENS_PREFIX).filter_map(|(_, value)| decode(Some(value)))
     }
 
     /// Returns true if the view has exactly this entry, for a key that coordinators write.
