@@ -28,6 +28,8 @@ pub struct AccessConfig {
     pub cert_file: Setting<Option<PathBuf>>,
     /// The PEM private key of `cert_file`. Either both are set or neither is.
     pub key_file: Setting<Option<PathBuf>>,
+    /// Whether the TCP address serves HTTPS with a certificate from the cluster's CA.
+    pub cluster_tls: Setting<bool>,
 }
 
 impl ConfigBuilder {
@@ -44,7 +46,11 @@ impl ConfigBuilder {
             read_token_file: self.resolve("api.readTokenFile", read_token, absolute_path),
             cert_file: self.resolve("api.certFile", None, |text| optional(text, tls_file)),
             key_file: self.resolve("api.keyFile", None, |text| optional(text, tls_file)),
+            cluster_tls: self.resolve("api.clusterTls", false, cluster_tls),
         };
+        if access.cluster_tls.value && access.cert_file.value.is_some() {
+            self.errors.push("set either api.clusterTls or api.certFile, not both".to_owned());
+        }
         if access.cert_file.value.is_some() != access.key_file.value.is_some() {
             self.errors.push("api.certFile and api.keyFile must be set together".to_owned());
         }
@@ -54,6 +60,14 @@ impl ConfigBuilder {
         }
         access
     }
+}
+
+fn cluster_tls(text: &str) -> Result<bool, String> {
+    let is_enabled: bool = text.parse().map_err(|_| must_be("true or false", text))?;
+    if is_enabled {
+        Feature::Cluster.require()?;
+    }
+    Ok(is_enabled)
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {

@@ -39,6 +39,7 @@ pub(super) const API: Schema = Schema {
         "readTokenFile",
         "certFile",
         "keyFile",
+        "clusterTls",
     ],
 };
 pub(super) const ENGINE_RECOVERY: Schema =
@@ -70,7 +71,8 @@ pub(super) const ALERTS: Schema =
 pub(super) const CONTROLLER: Schema = Schema { path: "controller", keys: &["rebootCommand"] };
 
 /// The environment variables that only the CLI reads.
-pub(super) const CLI_VARIABLES: [&str; 3] = ["BARGEE_HOST", "BARGEE_TOKEN", "BARGEE_CA_FILE"];
+pub(super) const CLI_VARIABLES: [&str; 4] =
+    ["BARGEE_CONTEXT", "BARGEE_HOST", "BARGEE_TOKEN", "BARGEE_CA_FILE"];
 
 pub(super) const CLUSTER: Schema = Schema {
     path: "cluster",
@@ -103,7 +105,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 53] = [
+pub(super) const KEYS: [&Key; 54] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -120,6 +122,7 @@ pub(super) const KEYS: [&Key; 53] = [
     &key("api.readTokenFile", "BARGEE_API_READ_TOKEN_FILE", ""),
     &key("api.certFile", "BARGEE_API_CERT_FILE", ""),
     &key("api.keyFile", "BARGEE_API_KEY_FILE", ""),
+    &key("api.clusterTls", "BARGEE_API_CLUSTER_TLS", ""),
     &key("workers", "BARGEE_WORKERS", "--workers"),
     &key("log.level", "BARGEE_LOG_LEVEL", "--log-level"),
     &key("log.file", "BARGEE_LOG_FILE", "--log-file"),

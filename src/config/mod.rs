@@ -285,6 +285,7 @@ impl Config {
             access
                 .key_file
                 .entry("api.keyFile", |file| or_none(file.as_ref().map(path).as_slice())),
+            access.cluster_tls.entry("api.clusterTls", bool::to_string),
             self.workers.entry("workers", usize::to_string),
             self.log_level.entry("log.level", |level| level.as_str().to_ascii_lowercase()),
             self.log_file.entry("log.file", |file| file.as_ref().map_or(STDERR.to_owned(), path)),

@@ -60,6 +60,7 @@ fn empty_config_uses_defaults() {
             "api.readTokenFile=/var/lib/bargee/read-token",
             "api.certFile=none",
             "api.keyFile=none",
+            "api.clusterTls=false",
             "workers=4",
             "log.level=info",
             "log.file=stderr",
@@ -108,7 +109,7 @@ fn every_key_is_read_from_the_file() {
     let file = "node: n-1\nengine: docker\nengineUrl: unix:///d.sock\ndataDir: /d\n\
                 manifestsDir: /m\napi: {socket: /a.sock, group: g, listen: '[::]:1', \
                 hosts: 'a.b,c.d', public: health, tokenFile: /t, readTokenFile: /r, \
-                certFile: /c, keyFile: /k}\n\
+                certFile: /c, keyFile: /k, clusterTls: false}\n\
                 workers: 8\n\
                 memory: 512Mi\nlog:\n  level: debug\n\
                 \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
@@ -145,6 +146,7 @@ fn every_key_is_read_from_the_file() {
             "api.readTokenFile=/r",
             "api.certFile=/c",
             "api.keyFile=/k",
+            "api.clusterTls=false",
             "workers=8",
             "log.level=debug",
             "log.file=/l",
@@ -188,7 +190,7 @@ fn every_key_is_read_from_the_file() {
     let lines: Vec<_> = config.entries().iter().map(|(_, _, origin)| line(origin)).collect();
     assert_eq!(
         lines.join(" "),
-        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 \
+        "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 \
          27 27 27 27 27 27 27 18 19 20 21 26 26 26 26 22 25 24 24 24 24 24 24 24 24 24 24 24 24"
     );
 }
@@ -274,7 +276,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "cluster.store" => "etcds://x:1",
         "cluster.roles" => "node",
         "cluster.listen" | "cluster.advertise" => "[::1]:2",
-        "cluster.remoteExec" => "false",
+        "api.clusterTls" | "cluster.remoteExec" => "false",
         "cluster.streamDrainTimeout" => "1s",
         _ => "/x",
     };
@@ -337,7 +339,7 @@ fn file_errors_include_line_number() {
         "api:\n  sockt: x\n  listen: y\n",
         &[
             "c.yaml:2: api.sockt: is unknown; did you mean socket? Allowed keys: socket, group, \
-             listen, hosts, public, tokenFile, readTokenFile, certFile, keyFile",
+             listen, hosts, public, tokenFile, readTokenFile, certFile, keyFile, clusterTls",
             "c.yaml:3: api.listen: must be an address and a port, such as 127.0.0.1:7373, \
              0.0.0.0:7373 or [::]:7373, found \"y\"",
         ],
@@ -471,6 +473,12 @@ fn reports_errors_from_every_source() {
 fn api_certificate_requires_its_key() {
     let errors = load_from("api: {certFile: /c}", &[], &Flags::default()).unwrap_err();
     assert_eq!(errors, ["api.certFile and api.keyFile must be set together"]);
+}
+
+#[test]
+fn api_has_one_source_of_its_certificate() {
+    let file = "api: {certFile: /c, keyFile: /k, clusterTls: true}";
+    assert_eq!(load_from(file, &[], &Flags::default()).unwrap_err().len(), 1);
 }
 
 #[test]

@@ -136,9 +136,9 @@ pub fn store_options(cluster: &ClusterConfig) -> Result<Option<StoreOptions>, Co
         credentials: credentials.transpose()?,
         tls: tls::ClientOptions {
             ca_file: cluster.ca_file.value.clone(),
-            ca_pem: None,
             cert_file: cluster.cert_file.value.clone(),
             key_file: cluster.key_file.value.clone(),
+            ..Default::default()
         },
     }))
 }

@@ -20,7 +20,7 @@ use super::{AgentContext, AgentError};
 use crate::api::{ClusterOptions, ServerOptions};
 use crate::cluster::coordinator::CoordinatorLoop;
 use crate::cluster::identity::IdentityFile;
-use crate::cluster::net::NodeDialer;
+use crate::cluster::net::{NodeDialer, api_server_config};
 use crate::cluster::{Platform, store};
 use crate::config::{Config, ConfigLoader};
 use crate::domain::cluster::timing::ClusterTiming;
@@ -112,6 +112,14 @@ impl Roles {
                 }
                 Err(cause) => return Err(config_error(cause)),
             }
+        }
+        if config.access.cluster_tls.value && server.network.is_some() {
+            if !is_coordinator(config) {
+                log::warn!(
+                    "api.clusterTls: TCP clients cannot connect until `bargee cluster init`"
+                );
+            }
+            server.tls = Some(api_server_config(options.coordinator.clone())?);
         }
         let node = NodeRole::prepare(config, &current.identity, local, server)?;
         let coordinator_error = options.coordinator_error.clone();

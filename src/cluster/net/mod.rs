@@ -4,6 +4,7 @@
 //! frames. This module authenticates the peers and bounds their traffic. The meaning of a node's
 //! messages is left to `cluster::node` and `cluster::session`.
 
+mod api_certificate;
 mod channel;
 mod dial;
 mod proxy;
@@ -13,6 +14,7 @@ pub mod streams;
 mod tests;
 mod tls;
 
+pub use api_certificate::api_server_config;
 pub use dial::{DialError, DialErrorKind, NodeDialer, dial_coordinator, join};
 pub use server::{Peer, Server, ServerHandle, StreamHandler};
 

@@ -35,7 +35,7 @@ impl Credentials {
         Ok(Self { chain: vec![certificate, ca.certificate.clone()], key })
     }
 
-    fn into_rustls(self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
+    pub fn into_rustls(self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
         let chain = self.chain.into_iter().map(|der| CertificateDer::from(der.0));
         (chain.collect(), PrivateKeyDer::Pkcs8(self.key.0.into()))
     }

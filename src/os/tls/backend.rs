@@ -15,6 +15,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConnection, RootCertStore, ServerConnection};
 pub use rustls::{ClientConfig, ServerConfig};
 
+use super::pinned::PinnedCa;
 use super::relay::RelayThread;
 use super::{CertificateProblem, ClientOptions, TlsError, explain};
 use crate::limits::PEM_FILE_BYTES;
@@ -54,8 +55,15 @@ pub fn client_config(options: &ClientOptions) -> Result<Arc<ClientConfig>, TlsEr
     roots.add_parsable_certificates(options.trusted_certificates()?);
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .expect("ring supports the default TLS versions")
-        .with_root_certificates(roots);
+        .expect("ring supports the default TLS versions");
+    let builder = if options.ca_fingerprints.is_empty() {
+        builder.with_root_certificates(roots)
+    } else {
+        let algorithms = provider().signature_verification_algorithms;
+        let verifier =
+            PinnedCa { fingerprints: options.ca_fingerprints.clone(), roots, algorithms };
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+    };
     Ok(Arc::new(match options.identity()? {
         Some(identity) => builder.with_client_cert_resolver(identity.into_resolver()),
         None => builder.with_no_client_auth(),

@@ -3,6 +3,8 @@
 #[cfg_attr(not(feature = "tls"), path = "disabled.rs")]
 mod backend;
 #[cfg(feature = "tls")]
+mod pinned;
+#[cfg(feature = "tls")]
 pub mod relay;
 
 use std::fmt::Display;
@@ -17,6 +19,9 @@ pub struct ClientOptions {
     pub ca_file: Option<PathBuf>,
     /// Further trusted CA certificates, as PEM text.
     pub ca_pem: Option<String>,
+    /// The SHA-256 hashes, in hex, of CAs that the server sends itself, and whose certificates are
+    /// trusted for any host name. Only `client_config` uses them.
+    pub ca_fingerprints: Vec<String>,
     /// The client's certificate, followed by any intermediate certificates. Requires `key_file`.
     pub cert_file: Option<PathBuf>,
     /// The unencrypted private key of the client's certificate.

@@ -61,6 +61,7 @@ impl Certificates {
     /// Returns the options of a client that trusts the CA and has the client certificate.
     pub fn client_options(&self) -> ClientOptions {
         ClientOptions {
+            ca_fingerprints: Vec::new(),
             ca_file: Some(self.ca.clone()),
             ca_pem: None,
             cert_file: Some(self.client_cert.clone()),
