@@ -9,8 +9,8 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use super::commands::{
     adopt, agent, alerts, catalog, cluster, completion, config, confirm, controlplane, debug,
     deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
-    lifecycle, logs, node, pool, provision, ps, quiesce, registry, rollout, run, set, setup, stats,
-    status, token, ui, validate, version, volume,
+    lifecycle, login, logs, node, pool, provision, ps, quiesce, registry, rollout, run, set, setup,
+    stats, status, token, ui, validate, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -66,6 +66,9 @@ enum PrefixedCommand {
 pub(crate) enum Command {
     #[command(flatten)]
     Client(ClientCommand),
+    Login(login::Args),
+    #[command(subcommand)]
+    Context(login::ContextCommand),
     #[command(flatten)]
     Validate(validate::Command),
     #[command(subcommand)]
@@ -240,6 +243,7 @@ fn equivalent_command(first: &str, second: &str) -> Option<&'static str> {
     match (first, second) {
         ("up", _) => Some("deploy"),
         ("down", _) => Some("delete"),
+        ("logout", _) => Some("bargee context rm"),
         ("cluster" | "node", "join") => Some("bargee join"),
         ("cluster", "token") => Some("bargee node token"),
         ("leave", _) | ("node", "leave") => Some("bargee cluster leave"),
@@ -279,6 +283,8 @@ fn supported_formats(command: &Command) -> &'static [Format] {
         Command::Agent(_)
         | Command::Alerts(_)
         | Command::Completion(_)
+        | Command::Login(_)
+        | Command::Context(login::ContextCommand::Use { .. } | login::ContextCommand::Rm { .. })
         | Command::Validate(validate::Command::Convert { .. })
         | Command::Config(config::Command::Check)
         | Command::Client(ClientCommand::Logs(_) | ClientCommand::Run(_))

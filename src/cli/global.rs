@@ -4,11 +4,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::client::Client;
+use super::contexts::{Contexts, LOCAL, SavedContext};
 use super::error::{CliError, Exit};
 use super::io::{Io, LoadedConfig};
 use super::output::Format;
+use crate::domain::cluster::api_token;
 use crate::domain::time::Millis;
-use crate::limits::TOKEN_FILE_BYTES;
+use crate::limits::{PEM_FILE_BYTES, TOKEN_FILE_BYTES};
 use crate::os::http::remote::{Remote, RemoteUrl};
 use crate::os::open;
 use crate::os::tls::ClientOptions;
@@ -22,6 +24,10 @@ pub(crate) struct GlobalArgs {
     /// /run/bargee/bargee.sock]
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<String>,
+    /// Agent that 'bargee login' has saved, or 'local' [default: $BARGEE_CONTEXT, then the current
+    /// context]
+    #[arg(long, global = true, value_name = "NAME")]
+    context: Option<String>,
     /// Remote agent, or a comma-separated list to try in order [default: $BARGEE_HOST]
     #[arg(long, global = true, value_name = "URL")]
     host: Option<String>,
@@ -48,42 +54,74 @@ impl GlobalArgs {
         (io.load_config)(self.config.as_deref())
     }
 
-    /// Returns the client for the agent that the options and the environment select. A flag
-    /// overrides the environment, and `BARGEE_HOST` overrides `BARGEE_API_SOCKET`.
+    /// Returns the client for the agent that the options, the environment or the current context
+    /// select, in this order. `BARGEE_HOST` overrides the other variables.
     pub(crate) fn client(&self, io: &mut Io) -> Result<Client, CliError> {
-        let hosts = self.host.as_deref().or(io.env_var("BARGEE_HOST"));
-        let Some(hosts) = hosts.filter(|_| self.socket.is_none()) else {
-            let is_socket = self.socket.is_some();
-            let reason =
-                if is_socket { "cannot be used with '--socket'" } else { "requires '--host'" };
-            self.reject_remote_options(reason)?;
+        if self.socket.is_some() {
+            self.reject_remote_options("cannot be used with '--socket'")?;
             return Ok(Client::local(self.resolve_socket(io)));
+        }
+        let hosts = self.host.as_deref().or(io.env_var("BARGEE_HOST"));
+        let Some(hosts) = hosts.filter(|_| self.context.is_none()) else {
+            let is_context = self.context.is_some();
+            let reason =
+                if is_context { "cannot be used with '--context'" } else { "requires '--host'" };
+            reject(&self.host_options(), reason)?;
+            return match self.saved_context(io)? {
+                Some(context) => saved_client(&context),
+                None => Ok(Client::local(self.resolve_socket(io))),
+            };
         };
         let token = self.token_file.as_deref().map(read_token).transpose()?;
         let token = token.as_deref().or(io.env_var("BARGEE_TOKEN"));
         let ca_file = self.ca_file.clone().or(io.env_var("BARGEE_CA_FILE").map(PathBuf::from));
-        let tls = ClientOptions { ca_file, ..ClientOptions::default() };
         let source = if self.host.is_some() { "--host" } else { "BARGEE_HOST" };
-        let remote = |text: &str| {
-            let url = RemoteUrl::parse(text.trim()).map_err(|rule| {
-                CliError::new(Exit::Usage, format!("each address in {source} {rule}"))
-            })?;
-            Remote::new(url, token, &tls).map_err(|error| CliError::failed(error.to_string()))
+        remote_client(hosts, source, token, ClientOptions { ca_file, ..ClientOptions::default() })
+    }
+
+    /// Returns the selected context, or `None` for this device.
+    fn saved_context(&self, io: &Io) -> Result<Option<SavedContext>, CliError> {
+        let from_variable = io.env_var("BARGEE_CONTEXT").filter(|_| self.config.is_none());
+        let named = self.context.as_deref().or(from_variable);
+        let names_socket = self.config.is_some() || io.env_var("BARGEE_API_SOCKET").is_some();
+        if named.map_or(names_socket, |name| name == LOCAL) {
+            return Ok(None);
+        }
+        let saved = Contexts::load(io)?;
+        named.or(saved.current.as_deref()).map(|name| saved.get(name).cloned()).transpose()
+    }
+
+    /// Returns the token in `--token-file` and the text of `--ca-file`, for `bargee login`.
+    pub(crate) fn login_files(&self) -> Result<(Option<String>, Option<String>), CliError> {
+        let others = [
+            ("--socket", self.socket.is_some()),
+            ("--context", self.context.is_some()),
+            ("--host", self.host.is_some()),
+        ];
+        reject(&others, "does not apply to this command")?;
+        let read_ca = |path: &Path| {
+            let text = File::open(path).and_then(|file| open::read_text(file, PEM_FILE_BYTES));
+            text.map_err(|error| {
+                CliError::failed(format!("failed to read {}: {error}", path.display()))
+            })
         };
-        Ok(Client::remote(hosts.split(',').map(remote).collect::<Result<_, _>>()?))
+        let token = self.token_file.as_deref().map(read_token).transpose()?;
+        Ok((token, self.ca_file.as_deref().map(read_ca).transpose()?))
     }
 
     /// Fails with a usage error that ends in `reason` if any option for a remote agent is given.
     pub(crate) fn reject_remote_options(&self, reason: &str) -> Result<(), CliError> {
-        let options = [
+        let is_remote = self.context.as_deref().is_some_and(|name| name != LOCAL);
+        reject(&[("--context", is_remote)], reason)?;
+        reject(&self.host_options(), reason)
+    }
+
+    fn host_options(&self) -> [(&'static str, bool); 3] {
+        [
             ("--host", self.host.is_some()),
             ("--token-file", self.token_file.is_some()),
             ("--ca-file", self.ca_file.is_some()),
-        ];
-        match options.iter().find(|(_, is_given)| *is_given) {
-            Some((name, _)) => Err(CliError::new(Exit::Usage, format!("'{name}' {reason}"))),
-            None => Ok(()),
-        }
+        ]
     }
 
     /// Returns the path of the agent's socket. An invalid configuration is only a warning, so that
@@ -101,6 +139,37 @@ impl GlobalArgs {
             }
         }
     }
+}
+
+/// Fails with a usage error that ends in `reason` if any of `options` is given.
+fn reject(options: &[(&str, bool)], reason: &str) -> Result<(), CliError> {
+    match options.iter().find(|(_, is_given)| *is_given) {
+        Some((name, _)) => Err(CliError::new(Exit::Usage, format!("'{name}' {reason}"))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the client for a context of `bargee login`.
+pub(crate) fn saved_client(context: &SavedContext) -> Result<Client, CliError> {
+    let tls = ClientOptions { ca_pem: context.ca.clone(), ..ClientOptions::default() };
+    remote_client(&context.host, "the context", Some(&context.token), tls)
+}
+
+/// Returns the client for the comma-separated `hosts`, which errors attribute to `source`.
+fn remote_client(
+    hosts: &str,
+    source: &str,
+    token: Option<&str>,
+    mut tls: ClientOptions,
+) -> Result<Client, CliError> {
+    tls.ca_fingerprints = api_token::fingerprints(token.unwrap_or_default());
+    let remote = |text: &str| {
+        let url = RemoteUrl::parse(text.trim()).map_err(|rule| {
+            CliError::new(Exit::Usage, format!("each address in {source} {rule}"))
+        })?;
+        Remote::new(url, token, &tls).map_err(|error| CliError::failed(error.to_string()))
+    };
+    Ok(Client::remote(hosts.split(',').map(remote).collect::<Result<_, _>>()?))
 }
 
 /// Returns the first token in a file that has the format of the agent's token files.

@@ -5,8 +5,8 @@
 //! in-process.
 //!
 //! Each module imports only from those to its left:
-//! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files` < `global` < `context`
-//! < `scope`, `application` < `input`, `volumes`, `wait` < `commands` < `args`.
+//! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files`, `contexts` < `global`
+//! < `context` < `scope`, `application` < `input`, `volumes`, `wait` < `commands` < `args`.
 
 mod application;
 mod args;
@@ -14,6 +14,7 @@ mod client;
 mod commands;
 mod compose_checks;
 mod context;
+mod contexts;
 mod error;
 mod global;
 mod input;
@@ -72,7 +73,7 @@ pub fn run(args: Vec<OsString>, io: &mut Io) -> Outcome {
 }
 
 fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcome> {
-    if !matches!(command, Command::Client(_) | Command::Doctor(_)) {
+    if !matches!(command, Command::Client(_) | Command::Doctor(_) | Command::Login(_)) {
         global.reject_remote_options("does not apply to this command")?;
     }
     match command {
@@ -81,6 +82,8 @@ fn dispatch(global: &GlobalArgs, command: Command, io: &mut Io) -> Result<Outcom
         Command::Config(command) => command.run(global, io)?,
         Command::Alerts(command) => command.run(global, io)?,
         Command::Doctor(args) => args.run(global, io)?,
+        Command::Login(args) => args.run(global, io)?,
+        Command::Context(command) => command.run(global.format(), io)?,
         Command::Completion(args) => args.run(definition(), io)?,
         Command::Client(command) => run_client_command(global, command, io)?,
     }

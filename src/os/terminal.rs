@@ -1,9 +1,9 @@
-//! Queries the size of the user's terminal and switches it to raw mode.
+//! Queries the size of the user's terminal and switches its mode.
 
 use std::io;
 use std::os::fd::AsFd;
 
-use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
+use nix::sys::termios::{LocalFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 
 use super::ffi;
 
@@ -15,23 +15,32 @@ pub fn size() -> Option<(u16, u16)> {
     size.filter(|(columns, rows)| *columns > 0 && *rows > 0)
 }
 
-/// A guard that keeps the terminal in raw mode, in which every key, including Ctrl-C, is passed on
-/// as it is typed. Dropping the guard restores the previous settings.
+/// A guard that keeps the terminal in another mode. Dropping it restores the previous settings. The
+/// constructors return `None` if standard input is not a terminal.
 #[derive(Debug)]
-pub struct RawMode(Termios);
+pub struct TerminalMode(Termios);
 
-impl RawMode {
-    /// Switches the terminal to raw mode. Returns `None` if standard input is not a terminal.
-    pub fn enable() -> Option<Self> {
+impl TerminalMode {
+    /// Switches to raw mode, in which every key, including Ctrl-C, is passed on as it is typed.
+    pub fn raw() -> Option<Self> {
+        Self::change(cfmakeraw)
+    }
+
+    /// Hides what the user types.
+    pub fn without_echo() -> Option<Self> {
+        Self::change(|settings| settings.local_flags.remove(LocalFlags::ECHO))
+    }
+
+    fn change(edit: impl FnOnce(&mut Termios)) -> Option<Self> {
         let original = tcgetattr(io::stdin()).ok()?;
-        let mut raw = original.clone();
-        cfmakeraw(&mut raw);
-        tcsetattr(io::stdin(), SetArg::TCSADRAIN, &raw).ok()?;
+        let mut changed = original.clone();
+        edit(&mut changed);
+        tcsetattr(io::stdin(), SetArg::TCSADRAIN, &changed).ok()?;
         Some(Self(original))
     }
 }
 
-impl Drop for RawMode {
+impl Drop for TerminalMode {
     fn drop(&mut self) {
         // Restoring the terminal settings fails only if the terminal is gone.
         let _ = tcsetattr(io::stdin(), SetArg::TCSADRAIN, &self.0);

@@ -11,9 +11,10 @@ use crate::os::http::remote::RemoteUrl;
 use crate::os::tls;
 
 const START_HINT: &str = "start the agent with `systemctl start bargee` or `bargee agent`";
-const CA_HINT: &str = "pass the CA of the agent's certificate with --ca-file or BARGEE_CA_FILE";
+const CA_HINT: &str = "pass the CA of the agent's certificate with --ca-file; with \
+     api.clusterTls, use a named token that was created since the last `cluster rotate-ca`";
 const REMOTE_HINT: &str = "check that the agent is running with api.listen set, and that the URL \
-     uses https:// if the agent has api.certFile and http:// otherwise";
+     uses https:// if the agent has api.certFile or api.clusterTls, and http:// otherwise";
 
 /// Where the CLI reaches the agent.
 #[derive(Clone)]
@@ -102,7 +103,7 @@ impl From<ApiError> for CliError {
         };
         let is_ambiguous = detail.read::<Vec<NameMatch>>().is_some();
         let hint = match status {
-            401 => Some("pass a valid token with --token-file or BARGEE_TOKEN"),
+            401 => Some("run `bargee login` with a valid token, or pass --token-file"),
             404 if detail.read::<RejectedMicroservice>().is_some() => {
                 Some("run `bargee status` to list all rejected microservices")
             }

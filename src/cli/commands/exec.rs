@@ -17,7 +17,7 @@ use crate::cli::scope::Scope;
 use crate::limits;
 use crate::os::http::stdcopy::{self, Frames};
 use crate::os::signal::{self, SIGHUP, SIGINT, SIGTERM, SIGWINCH};
-use crate::os::terminal::{self, RawMode};
+use crate::os::terminal::{self, TerminalMode};
 use crate::os::thread;
 
 const USAGE: &str = "\
@@ -147,7 +147,7 @@ impl Session {
         }
         let mut output = io::Cursor::new(buffered).chain(stream);
         let result = await_start(&mut output, io).and_then(|()| {
-            let _raw_mode = if interactive && tty { RawMode::enable() } else { None };
+            let _raw_mode = if interactive && tty { TerminalMode::raw() } else { None };
             if interactive {
                 thread::spawn("input", move || input.forward_stdin()).map_err(attach_error)?;
             }

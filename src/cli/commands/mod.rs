@@ -24,6 +24,7 @@ mod image_delta;
 pub(crate) mod inspect;
 pub(crate) mod journal;
 pub(crate) mod lifecycle;
+pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod node;
 pub(crate) mod pool;
