@@ -217,6 +217,35 @@ impl AccessControl {
         Err(forbidden(principal.role, required))
     }
 
+    /// Returns the name of a client in the audit log, or `None` if it is anonymous.
+    pub(super) fn user(&self, principal: &Principal, connection: &Connection) -> Option<String> {
+        match (principal.token, principal.listener) {
+            (Some(digest), _) => self.state.lock().token_name(&digest),
+            (None, Listener::Coordinator { .. }) => Some("coordinator".to_owned()),
+            (None, _) if principal.role == Role::Anonymous => None,
+            (None, _) => Some(format!("uid:{}", connection.peer_uid().ok()?)),
+        }
+    }
+
+    /// Like [`Self::user`], for a request that [`Self::authorize`] has denied. Also names a token
+    /// that has expired.
+    pub(super) fn denied_user(
+        &self,
+        head: &RequestHead,
+        listener: Listener,
+        connection: &Connection,
+    ) -> Option<String> {
+        let principal = match listener {
+            Listener::Coordinator { .. } => Principal::new(listener, Role::Proxy),
+            _ if head.csrf_token.is_some() => self.find_session(head, listener).ok()?,
+            _ => {
+                let token = Some(digest_of(bearer_token(head)?));
+                Principal { token, ..Principal::new(listener, Role::Anonymous) }
+            }
+        };
+        self.user(&principal, connection)
+    }
+
     /// Checks the `Host` header, because in a DNS rebinding attack the browser sends the attacker's
     /// domain name there.
     fn check_host(&self, head: &RequestHead) -> ApiResult<()> {
@@ -328,6 +357,11 @@ impl State {
     fn named_token(&self, digest: &Digest) -> Option<&ApiToken> {
         let hash = hex(digest);
         self.named_tokens.iter().find(|token| token.hash == hash)
+    }
+
+    fn token_name(&self, digest: &Digest) -> Option<String> {
+        let named = self.named_token(digest).map(|token| format!("token:{}", token.name));
+        named.or_else(|| self.role_of(digest).map(|_| format!("file:{}", hex(&digest[..4]))))
     }
 
     /// Returns the role of the valid token with this hash. Compares every byte of every token from

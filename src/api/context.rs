@@ -7,6 +7,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, select};
 use parking_lot::Mutex;
 
+use super::audit::Recorder;
 use super::auth::{Listener, Principal};
 use super::backend::Backend;
 use super::http::connection::Connection;
@@ -43,6 +44,7 @@ pub struct RequestContext<'a> {
     pub number: u64,
     pub principal: Principal,
     pub permits: &'a Permits,
+    pub audit: &'a Recorder<'a>,
 }
 
 impl RequestContext<'_> {
@@ -59,6 +61,7 @@ impl RequestContext<'_> {
     /// Sends a buffered response. A failure is ignored, because it means that the client has
     /// disconnected.
     pub fn send_reply(&self, reply: Reply) {
+        self.audit.finish(reply.status, &reply.body);
         let _ = self.connection.send(&reply.into_final_bytes());
     }
 
@@ -70,6 +73,7 @@ impl RequestContext<'_> {
         content_type: &str,
         write_body: impl FnOnce(&BodyWriter) -> io::Result<()>,
     ) {
+        self.audit.finish(200, &[]);
         let is_chunked = !self.head.is_http_1_0 && !self.head.wants_upgrade;
         let mut headers = vec![("Content-Type", content_type.to_owned())];
         headers.extend(is_chunked.then(|| ("Transfer-Encoding", "chunked".to_owned())));

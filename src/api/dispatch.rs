@@ -5,8 +5,8 @@ use super::context::RequestContext;
 use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
-    attach, catalog, cluster, control_plane, debug, deploy, events, exec, history, inventory,
-    journal, logs, node, output, provision, registries, setup, system, workloads,
+    attach, audit, catalog, cluster, control_plane, debug, deploy, events, exec, history,
+    inventory, journal, logs, node, output, provision, registries, setup, system, workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -59,6 +59,7 @@ pub fn unary(
         Config => Reply::ok(&backend.config()),
         Adopt(name) => system::adopt(backend, name.as_deref())?,
         RotateToken(role) => system::rotate_token(backend, role)?,
+        Audit => audit::list(&state.audit)?,
         Submit(request) => Reply::ok(&backend.submit(request)?),
         Coordinator(route) => cluster::unary(membership, route, role, body, is_json)?,
     })

@@ -6,6 +6,7 @@
 //! the front end's thread, because tiny_http can neither detect a client disconnect nor read while
 //! it writes.
 
+mod audit;
 pub mod auth;
 pub mod backend;
 mod cluster;
@@ -35,6 +36,7 @@ use std::time::Duration;
 
 use crossbeam_channel::Receiver;
 
+use self::audit::AuditLog;
 use self::auth::AccessControl;
 use self::backend::Backend;
 pub use self::cluster::ClusterOptions;
@@ -57,7 +59,8 @@ pub struct ServerOptions {
     pub network: Option<TcpListener>,
     /// If set, the TCP listener serves HTTPS instead of HTTP.
     pub tls: Option<Arc<ServerConfig>>,
-    /// A directory that only the agent can access, for the socket of the internal tiny_http server.
+    /// A directory that only the agent can access, for the audit log and the socket of the
+    /// internal tiny_http server.
     pub private_dir: PathBuf,
     /// The tokens and host names that clients may use.
     pub access: Arc<AccessControl>,
@@ -84,7 +87,8 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
     let ServerOptions { local, network, tls, private_dir, access, debug, cluster, .. } = options;
     let (acceptor, http_server) = (AcceptorHandle::new()?, TinyHttpServer::new(&private_dir)?);
     let (quotas, sessions) = Default::default();
-    if let Some(coordinator) = cluster.as_ref().and_then(|it| it.coordinator.as_ref()) {
+    let coordinator = cluster.as_ref().and_then(|it| it.coordinator.clone());
+    if let Some(coordinator) = &coordinator {
         let access = Arc::clone(&access);
         coordinator.watch_api_tokens(move |tokens| {
             access.set_named_tokens(tokens.map_err(|reason| reason.to_string()));
@@ -93,6 +97,7 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
     let state = Arc::new(ApiState {
         backend,
         access,
+        audit: AuditLog::new(&private_dir, coordinator),
         debug,
         has_tls: tls.is_some(),
         cluster,

@@ -92,6 +92,7 @@ pub enum UnaryRoute {
     /// store's ID. Applies to the named workload or, if `None`, to all workloads.
     Adopt(Option<String>),
     RotateToken(Role),
+    Audit,
     /// An API request that is passed to the reconciler unchanged, such as pausing or resuming
     /// reconciliation.
     Submit(Request),
@@ -174,7 +175,7 @@ impl Route {
         matches!(
             self,
             Unary(Live | Ready | Metrics | Status | Version | ListJournal | ShowJournalEntry(_))
-                | Unary(Coordinator(_))
+                | Unary(Audit | Coordinator(_))
                 | Ui(_)
                 | Streaming(Threads | Profile { .. } | CoordinatorStream(_))
         )
@@ -186,7 +187,7 @@ impl Route {
         !matches!(
             self,
             Unary(Live | Ready | Metrics | Status | Version | Config | RotateToken(_))
-                | Unary(Coordinator(_))
+                | Unary(Audit | Coordinator(_))
                 | Ui(_)
                 | Streaming(Threads | Profile { .. } | CoordinatorStream(_) | Setup(_))
         )
@@ -254,6 +255,7 @@ fn local_route(
         }
         ["v1", "logs", names] => ("GET", Streaming(CombinedLogs(query::log_lines(names, query)?))),
         ["v1", "events"] => ("GET", Streaming(Events(query::events(query)?))),
+        ["v1", "audit"] => ("GET", Unary(Audit)),
         ["v1", "journal"] => ("GET", Unary(ListJournal)),
         ["v1", "journal", "replay"] => ("POST", submit(Request::Replay(None))),
         ["v1", "journal", entry] => match method {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crossbeam_channel::Sender;
 
+use super::audit::AuditLog;
 use super::auth::AccessControl;
 use super::backend::Backend;
 use super::cluster::ClusterOptions;
@@ -16,6 +17,7 @@ use super::server::tiny_http::TinyHttpServer;
 pub(crate) struct ApiState {
     pub backend: Arc<dyn Backend>,
     pub access: Arc<AccessControl>,
+    pub audit: AuditLog,
     /// Whether the thread dump and profiling endpoints are enabled.
     pub debug: bool,
     /// Whether the TCP listener serves HTTPS.

@@ -7,8 +7,8 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
-    adopt, agent, alerts, catalog, cluster, completion, config, confirm, controlplane, debug,
-    deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
+    adopt, agent, alerts, audit, catalog, cluster, completion, config, confirm, controlplane,
+    debug, deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
     lifecycle, login, logs, node, pool, provision, ps, quiesce, registry, rollout, run, set, setup,
     stats, status, token, ui, validate, version, volume,
 };
@@ -104,6 +104,7 @@ pub(crate) enum ClientCommand {
     #[command(visible_alias = "update")]
     Set(set::Args),
     Events(events::Args),
+    Audit(audit::Args),
     Status(status::Args),
     Ui(ui::Args),
     #[command(subcommand)]
@@ -165,6 +166,7 @@ impl ClientCommand {
             Self::Lifecycle(command) => command.run_and_report_volumes(cx),
             Self::Set(args) => args.run(cx),
             Self::Events(args) => args.run(cx),
+            Self::Audit(args) => args.run(cx),
             Self::Status(args) => args.run(cx),
             Self::Ui(args) => {
                 Feature::Dashboard.require()?;

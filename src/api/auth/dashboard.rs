@@ -106,7 +106,11 @@ impl AccessControl {
         }
     }
 
-    fn find_session(&self, head: &RequestHead, listener: Listener) -> ApiResult<Principal> {
+    pub(super) fn find_session(
+        &self,
+        head: &RequestHead,
+        listener: Listener,
+    ) -> ApiResult<Principal> {
         let (name, now_ms) = (cookie_name(head), clock::boot_ms());
         let csrf_token = head.csrf_token.as_deref().unwrap_or_default();
         let cookies = head.cookies.split(';').filter_map(|cookie| cookie.trim().split_once('='));

@@ -31,7 +31,7 @@ fn unary(route: &UnaryRoute) -> Role {
         Apply(_) | Run { .. } | ListSessions(_) | EndSession { .. } => Role::Admin,
         PullImage(_) | RemoveRegistry(_) | Catalog(..) | FixNodeResources => Role::Admin,
         ShowControlPlaneManifest | ChangeControlPlane(_) => Role::Admin,
-        Config | Adopt(_) | RotateToken(_) | Submit(_) => Role::Admin,
+        Config | Adopt(_) | RotateToken(_) | Audit | Submit(_) => Role::Admin,
     }
 }
 
@@ -60,7 +60,7 @@ fn cluster(route: &ClusterRoute) -> Role {
         SetSecret(_) | RemoveSecret { .. } => Role::Operator,
         SetNode(..) | SetNodes(_) | Cordon(_) | Uncordon(_) | Drain(_) => Role::Admin,
         RemoveNode { .. } => Role::Admin,
-        Membership(_) | ApiTokens(_) | Confirm | PreviewConfirm => Role::Admin,
+        Membership(_) | ApiTokens(_) | Audit | Confirm | PreviewConfirm => Role::Admin,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Request handlers, one module per resource.
 
 pub mod attach;
+pub mod audit;
 pub mod catalog;
 pub mod cluster;
 pub mod control_plane;

@@ -72,6 +72,11 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns the user ID of the client, which must be on the Unix socket.
+    pub fn peer_uid(&self) -> io::Result<u32> {
+        Ok(socket::getsockopt(&self.socket, socket::sockopt::PeerCredentials)?.uid())
+    }
+
     /// Shuts down the write side of the socket, so that the client sees end of stream.
     pub fn shutdown_write(&self) {
         // Shutting down the socket's write side fails only if the connection is already closed.

@@ -114,6 +114,7 @@ pub(super) fn route(
         ["tokens", id] => ("DELETE", unary(Membership(RemoveToken(id.into())))),
         ["api-tokens"] => ("GET", unary(ApiTokens(TokenRoute::List))),
         ["api-tokens", name] => ("POST, DELETE", unary(ApiTokens(token(method, name, query)?))),
+        ["audit"] => ("GET", unary(Audit)),
         ["ca:rotate"] => ("POST", unary(Membership(RotateCa { force: query.flag("force")? }))),
         ["set"] => ("POST", unary(Membership(UpdateSettings))),
         ["pools"] => ("GET", unary(ListPools)),

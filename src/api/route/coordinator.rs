@@ -72,6 +72,7 @@ pub enum ClusterRoute {
     ListPools,
     Membership(MembershipRoute),
     ApiTokens(TokenRoute),
+    Audit,
     Export,
     Confirm,
     /// Show what `Confirm` would do.

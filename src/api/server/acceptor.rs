@@ -261,7 +261,7 @@ impl Acceptor {
         let Some(mut pending) = self.remove(number) else { return };
         let admitted = parsed.and_then(|(head, length)| {
             pending.unread.drain(..length);
-            AdmittedRequest::new(&self.guard.state, number, head, pending.listener)
+            AdmittedRequest::new(&self.guard, number, head, &pending)
         });
         match admitted {
             Ok(request) => self.spawn_request_thread(pending, request),

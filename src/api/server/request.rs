@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::handoff::{PendingConnection, Phase};
 use super::tiny_http::Caller;
-use crate::api::auth::{Listener, Principal};
+use crate::api::audit::{Attempt, Recorder};
+use crate::api::auth::Principal;
 use crate::api::cluster::has_node_role;
 use crate::api::context::RequestContext;
 use crate::api::dispatch;
-use crate::api::error::{ApiError, ApiResult, catch_panic};
+use crate::api::error::{ApiError, ApiResult, Code, catch_panic};
 #[cfg(feature = "dashboard")]
 use crate::api::handlers::ui::{self, Outcome};
 use crate::api::http::body::{BodyReader, TimedReader};
@@ -19,10 +20,10 @@ use crate::api::http::response::{self, Reply};
 use crate::api::quota::Permits;
 use crate::api::route::parse::parse_route;
 use crate::api::route::{Route, UnaryRoute};
-use crate::api::state::ApiState;
+use crate::api::state::{ApiState, ThreadGuard};
 use crate::domain::status::ReplayProgress;
 use crate::limits;
-use crate::os::log_context;
+use crate::os::{log_context, thread};
 #[cfg(not(feature = "dashboard"))]
 use crate::util::feature::{Feature, NotCompiledIn};
 
@@ -40,13 +41,15 @@ pub struct AdmittedRequest {
 impl AdmittedRequest {
     /// Routes and authorizes a request. Never blocks, because it runs on the acceptor thread.
     pub fn new(
-        state: &ApiState,
+        guard: &ThreadGuard,
         number: u64,
         head: RequestHead,
-        listener: Listener,
+        client: &PendingConnection,
     ) -> ApiResult<Self> {
-        let route = parse_route(&head.method, &head.target);
-        let principal = state.access.authorize(&head, listener, route.as_ref().ok())?;
+        let (state, route) = (&guard.state, parse_route(&head.method, &head.target));
+        let authorized = state.access.authorize(&head, client.listener, route.as_ref().ok());
+        let principal = authorized
+            .inspect_err(|error| audit_denial(guard, &head, route.as_ref().ok(), client, error))?;
         let is_too_large =
             matches!(head.length, BodyLength::Fixed(n) if n > limits::BODY_BYTES as u64);
         if is_too_large && !route.as_ref().is_ok_and(Route::has_unlimited_body) {
@@ -64,12 +67,17 @@ impl AdmittedRequest {
     pub fn serve(self, state: &ApiState, mut pending: PendingConnection) {
         log_context::set(&pending.peer, format!("request {}", self.number));
         let connection = Arc::clone(&pending.connection);
+        let user = state.access.user(&self.principal, &connection);
+        let attempt = Attempt::new(&self.head, self.route.as_ref().ok(), &pending.peer, user);
+        let audit = Recorder::new(&state.audit, attempt);
         let active = state.access.register_request(self.number, self.principal, &connection);
         let RequestHead { method, target, .. } = &self.head;
-        pending.phase = match catch_panic(method, target, || self.respond(state, &mut pending)) {
+        let result = catch_panic(method, target, || self.respond(state, &mut pending, &audit));
+        pending.phase = match result {
             Ok(phase) if !connection.cancel.is_cancelled() => phase,
             Ok(_) => Phase::CLOSING,
             Err(error) => {
+                audit.finish(error.code.status(), &[]);
                 // Ignore a failure to send the error response, because it means that the client has
                 // disconnected.
                 let _ = connection.send(&Reply::from(error).into_final_bytes());
@@ -84,12 +92,17 @@ impl AdmittedRequest {
 
     /// Sends the response to an API request, and returns whether the connection stays open or
     /// closes. On error, nothing has been sent.
-    fn respond(&self, state: &ApiState, client: &mut PendingConnection) -> ApiResult<Phase> {
+    fn respond(
+        &self,
+        state: &ApiState,
+        client: &mut PendingConnection,
+        audit: &Recorder,
+    ) -> ApiResult<Phase> {
         let &Self { number, ref head, principal, ref route, ref permits } = self;
         let connection = &Arc::clone(&client.connection);
         let reader = TimedReader::new(connection, &mut client.unread, head, route.as_ref().ok());
         let mut body = BodyReader::new(reader, head.length);
-        let context = RequestContext { state, connection, head, number, principal, permits };
+        let context = RequestContext { state, connection, head, number, principal, permits, audit };
         let response = match route {
             Ok(route @ Route::Streaming(stream)) => {
                 require_available(state, route)?;
@@ -110,8 +123,35 @@ impl AdmittedRequest {
                 state.http_server.forward(caller, head, &decode::read(&mut body)?)?
             }
         };
+        audit.finish_raw(&response);
         let stays_open = connection.send(&response).is_ok() && !head.closes_connection;
         Ok(if stays_open { Phase::Idle } else { Phase::CLOSING })
+    }
+}
+
+/// Records a denied request on its own thread, because the acceptor must not wait for the disk.
+fn audit_denial(
+    guard: &ThreadGuard,
+    head: &RequestHead,
+    route: Option<&Route>,
+    client: &PendingConnection,
+    error: &ApiError,
+) {
+    // A token that cannot be verified at the moment is no denial, and has no limit on its rate.
+    if !matches!(error.code, Code::Unauthenticated | Code::Forbidden) {
+        return;
+    }
+    let state = &guard.state;
+    let user = state.access.denied_user(head, client.listener, &client.connection);
+    let attempt = Attempt::new(head, route, &client.peer, user);
+    let Some(record) = state.audit.record_of(attempt, error.code.status(), &[]) else { return };
+    let guard = guard.clone();
+    let write = move || {
+        guard.state.audit.write(record);
+        drop(guard);
+    };
+    if let Err(error) = thread::spawn("api-audit", write) {
+        log::warn!("failed to add to the audit log: {error}");
     }
 }
 

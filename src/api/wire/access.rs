@@ -1,4 +1,4 @@
-//! JSON types for named API tokens.
+//! JSON types for named API tokens and the audit log.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,4 +20,31 @@ pub struct ApiTokenInfo {
     /// Whether the token has expired, according to the coordinator's clock.
     #[serde(skip_serializing_if = "is_zero")]
     pub expired: bool,
+}
+
+/// One request in the audit log.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct AuditEntry {
+    /// When the request arrived, in Unix milliseconds.
+    pub at: u64,
+    /// Who made the request: `token:NAME`, `file:` and the start of the SHA-256 of a token from a
+    /// token file, `uid:` and the user ID of a client of the socket, `coordinator`, or `anonymous`.
+    pub user: String,
+    /// The client's address, `socket`, `bargee ui` or `coordinator`.
+    pub client: String,
+    /// The request's method and URL, truncated to 256 bytes. Its body is never recorded.
+    pub request: String,
+    /// The HTTP status of the response. 401 and 403 mean that the request was denied.
+    pub status: u16,
+    /// The first objects that a deploy has changed, such as `shop/web replaced`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
+    /// How many denied requests of this user were not recorded before this one.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub skipped: u64,
+    /// In the cluster's log, the address of the coordinator that served the request.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub coordinator: String,
 }

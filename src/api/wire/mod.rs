@@ -35,7 +35,7 @@ mod ui;
 mod workload;
 
 pub use crate::domain::status::state::RuntimeState;
-pub use access::ApiTokenInfo;
+pub use access::{ApiTokenInfo, AuditEntry};
 pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo,

@@ -33,7 +33,7 @@ fn schemas() -> BTreeMap<String, Schema> {
         InitBody JoinBody
     }
     add! { settings.for_serialize() =>
-        ApiTokenInfo CreatedJoinToken JoinTokenInfo
+        ApiTokenInfo AuditEntry CreatedJoinToken JoinTokenInfo
         Accepted Applied CatalogItem ClusterAccepted ClusterExport ClusterInfo ClusterNode
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
         Image JournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool

@@ -31,6 +31,9 @@ pub enum Key {
     JoinToken(Token),
     /// The [`ApiToken`](super::api_token::ApiToken) with this name.
     ApiToken(DnsLabel),
+    /// An entry of the audit log, in the JSON of the API: its section, a number that orders the
+    /// section, and a random ID.
+    Audit(String, u64, Token),
     /// The leased [`Challenge`](super::membership::Challenge) to a node's heartbeat.
     Challenge(NodeName),
     /// When a node that is down was last seen, in milliseconds since the Unix epoch.
@@ -112,6 +115,8 @@ pub const REVOKED_PREFIX: &str = "revoked/";
 pub const JOIN_TOKENS_PREFIX: &str = "tokens/";
 /// The prefix of the named API tokens.
 pub const API_TOKENS_PREFIX: &str = "api-tokens/";
+/// The prefix of the audit log.
+pub const AUDIT_PREFIX: &str = "audit/";
 /// The prefix of the challenges to nodes' heartbeats.
 pub const CHALLENGES_PREFIX: &str = "challenges/";
 
@@ -162,6 +167,9 @@ impl Key {
             ["revoked", fingerprint] => Self::Revoked(fingerprint.to_owned()),
             ["tokens", id] => Self::JoinToken(Token::new(id)),
             ["api-tokens", name] => Self::ApiToken(DnsLabel::parse(name).ok()?),
+            ["audit", section, number, id] => {
+                Self::Audit(section.to_owned(), number.parse().ok()?, Token::new(id))
+            }
             ["challenges", name] => Self::Challenge(node(name)?),
             ["seen", name] => Self::LastSeen(node(name)?),
             ["services", at] => Self::Service(address(at)?),
@@ -250,6 +258,9 @@ impl fmt::Display for Key {
             Self::Revoked(fingerprint) => write!(f, "{REVOKED_PREFIX}{fingerprint}"),
             Self::JoinToken(id) => write!(f, "{JOIN_TOKENS_PREFIX}{id}"),
             Self::ApiToken(name) => write!(f, "{API_TOKENS_PREFIX}{name}"),
+            Self::Audit(section, number, id) => {
+                write!(f, "{AUDIT_PREFIX}{section}/{number:020}/{id}")
+            }
             Self::Challenge(node) => write!(f, "{CHALLENGES_PREFIX}{node}"),
             Self::LastSeen(node) => write!(f, "seen/{node}"),
             Self::Service(address) => write!(f, "{SERVICES_PREFIX}{}", escape(address)),
@@ -298,7 +309,8 @@ mod tests {
         let keys = "meta services/https:%2F%2Fa:1 selfmon/active wal/a:1/00000000000000000007 \
             wal-replay/a apply/head workloads/shop/web registries/hub nodes/n.1 \
             cluster/authority cluster/settings cluster/unconfirmed members/n enrolled/n revoked/ab \
-            cluster/halt tokens/t api-tokens/a challenges/n seen/n \
+            cluster/halt tokens/t api-tokens/a audit/s/00000000000000000007/t \
+            challenges/n seen/n \
             secrets/shop/db secrets/shop/db/v assign/n/secrets/v \
             selfmon/write selfmon/probe rollouts/shop/web/revisions/2 rollouts/shop/web/batch \
             staged/t/workloads/shop/web processing/t repair/n assign/n/head assign/n/instances/i \

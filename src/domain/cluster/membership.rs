@@ -210,7 +210,7 @@ pub struct JoinToken {
 }
 
 /// The start of every join token, which names the version of its format.
-const TOKEN_PREFIX: &str = "bargee1-";
+pub const TOKEN_PREFIX: &str = "bargee1-";
 
 /// Returns the bytes that follow a token's text, so that a token that was copied wrongly is noticed
 /// before it is used.

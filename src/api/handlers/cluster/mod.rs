@@ -17,7 +17,7 @@ mod workloads;
 
 use std::time::Duration;
 
-use super::{events, registries};
+use super::{audit, events, registries};
 use crate::api::backend::role::Role;
 use crate::api::cluster::ClusterOptions;
 use crate::api::context::RequestContext;
@@ -100,6 +100,7 @@ pub fn unary(
         RemoveNode { node, force } => submit(ClusterRequest::RemoveNode { node, force }),
         Membership(route) => membership::handle(coordinator, route, &body),
         ApiTokens(route) => api_tokens::handle(coordinator, route),
+        Audit => audit::list_cluster(coordinator),
         ListPools => Ok(Reply::list(coordinator.read(node::pools)?)),
         Export => {
             Ok(Reply::ok(&wire::ClusterExport { text: manifest::export(&coordinator.export()?) }))
