@@ -2671,6 +2671,84 @@ paths:
         "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/secrets:
+    get:
+      description: Lists the cluster's secrets, without their values.
+      responses:
+        "200":
+          description: The secrets.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Secret"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/secrets/{name}:
+    put:
+      description: Sets a secret of the cluster, and starts a rollout of the workloads that use it if its value has changed.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: The secret's `application/name`, with `/` encoded as `%2F`, or its name in the application `default`.
+          schema: {type: string, minLength: 1}
+      requestBody:
+        description: The value, at most 64 KiB.
+        content: {application/octet-stream: {schema: {type: string, format: binary}}}
+      responses:
+        "200":
+          description: The changes to the secret and its users.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    delete:
+      description: Removes a secret and all of its versions from the cluster.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: The secret's `application/name`, with `/` encoded as `%2F`, or its name in the application `default`.
+          schema: {type: string, minLength: 1}
+        - name: force
+          in: query
+          description: Removes the secret even if it is in use. Nodes keep the value while their assignments refer to it.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The secret was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/cluster/nodes:
     get:
       description: Lists the nodes.
