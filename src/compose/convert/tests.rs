@@ -270,6 +270,51 @@ services:
 }
 
 #[test]
+fn secrets_and_env_files_become_secrets_in_a_cluster() {
+    let text = "name: shop\nservices:\n  \
+        web: {image: app, env_file: web.env, environment: {B: own}, secrets: [tls_key, token, db]}\n  \
+        api: {image: app, secrets: [tls_key]}\n\
+        secrets: {tls_key: {file: key}, token: {environment: TOKEN}, unused: {file: none}, \
+        db: {external: true, name: db_password}}";
+    let input = crate::compose::Input {
+        files: vec![("compose.yaml".to_owned(), text.to_owned())],
+        directory: "/app".into(),
+        environment: [("TOKEN".to_owned(), "hunter2".to_owned())].into(),
+        is_cluster: true,
+        ..Default::default()
+    };
+    let mut read_file = |path: &std::path::Path| -> std::io::Result<Vec<u8>> {
+        match path.to_str() {
+            Some("/app/key") => Ok(vec![0, 255]),
+            Some("/app/web.env") => Ok(b"A=${TOKEN}\nB=overridden".to_vec()),
+            _ => Err(std::io::ErrorKind::NotFound.into()),
+        }
+    };
+    let project = crate::compose::read_with(&input, &mut read_file).unwrap();
+    assert!(!project.has_local_paths);
+    let all = manifest::parse_for_cluster(&[(String::new(), project.manifests)], None).unwrap();
+    let secrets = all.secrets.iter().map(|it| (it.key.name.as_str(), it.value.reveal()));
+    let expected: [(&str, &[u8]); 3] =
+        [("tls-key", &[0, 255]), ("token", b"hunter2"), ("web-env-file", b"A=\"hunter2\"\n")];
+    assert_eq!(secrets.collect::<Vec<_>>(), expected);
+    let web = &all.workloads[0].manifest;
+    let used: Vec<_> = web.spec.secret_refs().map(|secret| secret.name.as_str()).collect();
+    assert_eq!(used, ["web-env-file", "tls-key", "token", "db-password"]);
+    assert!(web.spec.mounts.is_empty() && !web.json.contains("hunter2"), "{}", web.json);
+}
+
+#[test]
+fn external_secret_refers_to_a_secret_of_the_device() {
+    let convert = |definition: &str| {
+        try_convert(&format!("{}secrets: {{db_pw: {definition}}}", project("secrets: [db_pw]")))
+    };
+    let spec = decode(&convert("{external: true}").unwrap().0).workloads.remove(0).spec;
+    assert_eq!(spec.configs[0].target, "/run/secrets/db_pw");
+    assert_eq!(spec.secret_refs().next().unwrap().name.as_str(), "db-pw");
+    assert_eq!(convert("{external: true, file: /a}").err().unwrap(), ["secrets.db_pw"]);
+}
+
+#[test]
 fn any_string_survives_quoting() {
     let parts = ["", "a", " ", "\n", "\t", "\r", "#", ":", "-", "\"", "\\", "null", "\u{85}", "é"];
     let pairs = parts.iter().flat_map(|a| parts.map(|b| format!("{a}{b}")));

@@ -97,6 +97,18 @@ fn node_has_labels_and_settings_and_is_defined_once() {
 }
 
 #[test]
+fn node_value_is_substituted_on_the_node_and_rejected_outside_a_cluster() {
+    let text = workload("  env: {A: {nodeEnv: ID}}\n");
+    let errors = parse(&[(String::new(), text.clone())], None).unwrap_err();
+    assert_eq!(errors[0].field, "spec.env.A");
+    let json = for_cluster(&text, None).unwrap().workloads.remove(0).manifest.json;
+    let assigned = parse_stored(&json).unwrap();
+    assert!(with_node_env(assigned.clone(), &Default::default()).is_err());
+    let values = [("ID".to_owned(), "17".to_owned())].into();
+    assert_eq!(with_node_env(assigned, &values), parse_stored(&workload("  env: {A: '17'}\n")));
+}
+
+#[test]
 fn inline_registry_password_is_rejected() {
     let text = format!("{REGISTRY}  username: me\n  password: hunter2");
     let errors = for_cluster(&text, None).unwrap_err().join("\n");

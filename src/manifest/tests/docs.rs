@@ -105,7 +105,13 @@ fn docs_list_the_catalog_item_fields() {
 #[test]
 fn docs_list_the_cluster_fields() {
     let section = PAGE.split("\n## Clusters\n").nth(1).unwrap();
-    let shapes = [&schema::PLACEMENT, &schema::ROLLOUT, &schema::NODE_METADATA, &schema::NODE];
+    let shapes = [
+        &schema::PLACEMENT,
+        &schema::ROLLOUT,
+        &schema::NODE_ENV_VALUE,
+        &schema::NODE_METADATA,
+        &schema::NODE,
+    ];
     let keys =
         |schema: &'static Schema| schema.keys.iter().map(|key| format!("{}.{key}", schema.path));
     let known: Vec<String> = shapes.into_iter().flat_map(keys).collect();

@@ -30,8 +30,11 @@ fn collect_fields(node: &Value, path: &str, fields: &mut BTreeSet<String>) {
 fn json_schema_has_the_same_fields_as_the_parser() {
     let text = include_str!("../../../docs/manifest.schema.json");
     let root: Value = serde_json::from_str(text).unwrap();
-    let workload =
-        [schema::ALL, &[&schema::CLUSTER_SPEC, &schema::PLACEMENT, &schema::ROLLOUT]].concat();
+    let workload = [
+        schema::ALL,
+        &[&schema::CLUSTER_SPEC, &schema::NODE_ENV_VALUE, &schema::PLACEMENT, &schema::ROLLOUT],
+    ]
+    .concat();
     let kinds: [(&str, &[&Schema]); 4] = [
         ("Workload", &workload),
         ("Registry", &[&schema::REGISTRY_METADATA, &schema::REGISTRY, &schema::PASSWORD]),

@@ -16,6 +16,7 @@ mod nodes;
 mod partition;
 mod replicas;
 mod rollouts;
+mod secrets;
 mod setup;
 mod store_faults;
 mod streams;

@@ -147,3 +147,19 @@ fn locked_or_damaged_file_is_unreachable_instead_of_empty() {
     assert_unreachable(commit(&*store, &[], &[put("b", "1")]));
     assert!(fs::read(embedded.file("store.db")).unwrap().starts_with(b"damaged"));
 }
+
+#[test]
+fn deleted_secret_leaves_no_trace_in_the_files() {
+    let embedded = Embedded::new();
+    let store = &*embedded.open();
+    let has_trace = || embedded.bytes().concat().windows(7).any(|bytes| bytes == b"hunter2");
+    for key in ["secrets/shop/db/v1", "assign/n/secrets/v1"] {
+        // The longer value does not fit in one page.
+        for text in ["hunter2".to_owned(), "hunter2".repeat(5_000)] {
+            write(store, &[put(key, &text)]);
+            assert!(has_trace());
+            write(store, &[absent(key)]);
+            assert!(!has_trace(), "{key}");
+        }
+    }
+}

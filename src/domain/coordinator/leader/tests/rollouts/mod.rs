@@ -14,6 +14,7 @@ mod dependents;
 mod history;
 mod restore;
 mod tags;
+mod values;
 
 const NODES: [&str; 4] = ["a", "b", "c", "d"];
 const ONE_BY_ONE: &str = "placement: {selector: {}}, rollout: {batch: 1}";
