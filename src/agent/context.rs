@@ -19,6 +19,7 @@ use super::images::origins::Origins;
 use super::images::staging::Downloads;
 use super::monitor::message::Message;
 use super::own_files::OwnFiles;
+use super::policy::Policy;
 use super::pools::PoolActivity;
 use super::snapshots::journal::SnapshotJournal;
 use super::status_cache::StatusCache;
@@ -51,6 +52,7 @@ pub struct AgentContext {
     pub store: StoreId,
     pub pools: Arc<PoolActivity>,
     pub own_files: Arc<Mutex<OwnFiles>>,
+    pub policy: Arc<Policy>,
     pub waiting_clients: Arc<WaitingClients>,
     pub secrets: Arc<Secrets>,
     pub secret_store: Arc<SecretStore>,

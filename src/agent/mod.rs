@@ -43,6 +43,7 @@ mod monitor;
 mod other_writers;
 mod own_files;
 mod panic;
+mod policy;
 mod pools;
 mod reload;
 mod server;

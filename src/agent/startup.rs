@@ -27,6 +27,7 @@ use super::iofog::ControllerLink;
 use super::monitor::message::Message;
 use super::monitor::{self, EffectSenders};
 use super::own_files::OwnFiles;
+use super::policy::Policy;
 use super::pools::PoolActivity;
 use super::server::backend::AgentBackend;
 use super::server::tokens::Tokens;
@@ -205,16 +206,23 @@ fn create_context(
     let catalog =
         Catalog::new(config.data_dir.value.join("catalog")).with_meter(Arc::clone(&meter));
     let secret_store = Arc::new(SecretStore::new(&config.data_dir.value));
+    let status_cache = Arc::new(status_cache);
+    let policy = Arc::new(Policy::new(config, Arc::clone(&status_cache)));
     let context = AgentContext {
         engine: Arc::new(engine),
-        status_cache: Arc::new(status_cache),
+        status_cache,
+        policy: Arc::clone(&policy),
         inbox,
         store,
         pools: Arc::new(PoolActivity::new(config.workers.value)),
         own_files: Arc::new(OwnFiles::new(config).into()),
         waiting_clients: Arc::default(),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
-        credentials: Arc::new(RegistryCredentials::new(&config.data_dir.value, &secret_store)),
+        credentials: Arc::new(RegistryCredentials::new(
+            &config.data_dir.value,
+            policy,
+            &secret_store,
+        )),
         catalog: Arc::new(catalog),
         inline_configs: Arc::new(InlineConfigs::new(&config.data_dir.value, &secret_store)),
         secret_store,

@@ -25,6 +25,8 @@ pub enum Code {
     InvalidArgument,
     /// The request is well formed, but its manifests are invalid.
     InvalidManifest,
+    /// The device's `policy` forbids the access to the host that the request needs.
+    PolicyViolation,
     /// The bearer token is missing or unknown.
     Unauthenticated,
     /// The client is not allowed to make this request.
@@ -83,6 +85,7 @@ impl Code {
             Self::RemovalNotAllowed => (409, "REMOVAL_NOT_ALLOWED"),
             Self::TooLarge => (413, "TOO_LARGE"),
             Self::InvalidManifest => (422, "INVALID_ARGUMENT"),
+            Self::PolicyViolation => (422, "POLICY_VIOLATION"),
             Self::Busy => (429, "BUSY"),
             Self::HeadTooLarge => (431, "TOO_LARGE"),
             Self::Internal => (500, "INTERNAL"),
@@ -226,6 +229,7 @@ impl From<Rejection> for ApiError {
         match rejection {
             Rejection::NotFound(text) => Self::not_found(text),
             Rejection::Manifest(text) => Self::new(Code::InvalidManifest, text),
+            Rejection::Policy(text) => Self::new(Code::PolicyViolation, text),
             Rejection::Conflict(text) => Self::conflict(text),
             Rejection::Removal(text) => Self::new(Code::RemovalNotAllowed, text),
             Rejection::Busy(text) => Self::new(Code::Busy, text),
@@ -262,6 +266,7 @@ impl From<EngineError> for ApiError {
             EngineErrorKind::ContainerNotFound => Code::NotFound,
             EngineErrorKind::Conflict => Code::Conflict,
             EngineErrorKind::InvalidSpec => Code::InvalidArgument,
+            EngineErrorKind::PolicyViolation => Code::PolicyViolation,
             EngineErrorKind::Timeout => Code::DeadlineExceeded,
             _ => Code::Unavailable,
         };

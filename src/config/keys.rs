@@ -25,6 +25,7 @@ pub(super) const ROOT: Schema = Schema {
         "debug",
         "controller",
         "cluster",
+        "policy",
     ],
 };
 pub(super) const API: Schema = Schema {
@@ -92,6 +93,17 @@ pub(super) const CLUSTER: Schema = Schema {
     ],
 };
 
+pub(super) const POLICY: Schema = Schema {
+    path: "policy",
+    keys: &[
+        "allowPrivileged",
+        "allowedHostNamespaces",
+        "allowedCapabilities",
+        "allowedDevices",
+        "allowedHostPaths",
+    ],
+};
+
 /// A configuration key, with the environment variable and the flag that can also set it.
 pub(super) struct Key {
     pub name: &'static str,
@@ -105,7 +117,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 54] = [
+pub(super) const KEYS: [&Key; 59] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -160,4 +172,9 @@ pub(super) const KEYS: [&Key; 54] = [
     &key("cluster.caFile", "BARGEE_CLUSTER_CA_FILE", ""),
     &key("cluster.certFile", "BARGEE_CLUSTER_CERT_FILE", ""),
     &key("cluster.keyFile", "BARGEE_CLUSTER_KEY_FILE", ""),
+    &key("policy.allowPrivileged", "BARGEE_POLICY_ALLOW_PRIVILEGED", ""),
+    &key("policy.allowedHostNamespaces", "BARGEE_POLICY_ALLOWED_HOST_NAMESPACES", ""),
+    &key("policy.allowedCapabilities", "BARGEE_POLICY_ALLOWED_CAPABILITIES", ""),
+    &key("policy.allowedDevices", "BARGEE_POLICY_ALLOWED_DEVICES", ""),
+    &key("policy.allowedHostPaths", "BARGEE_POLICY_ALLOWED_HOST_PATHS", ""),
 ];

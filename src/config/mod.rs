@@ -31,6 +31,7 @@ mod cluster;
 mod engine_recovery;
 mod images;
 mod keys;
+mod policy;
 mod telemetry;
 mod trust;
 mod values;
@@ -41,9 +42,10 @@ pub use cluster::{ClusterConfig, ClusterRoles};
 pub use engine_recovery::EngineRecoveryConfig;
 pub use images::ImagesConfig;
 use keys::{
-    ALERTS, API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, IMAGES, KEYS, Key, LOG, ROOT,
-    SHUTDOWN,
+    ALERTS, API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, IMAGES, KEYS, Key, LOG, POLICY,
+    ROOT, SHUTDOWN,
 };
+pub use policy::PolicyConfig;
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
 
@@ -132,6 +134,8 @@ pub struct Config {
     pub reboot_command: Setting<Vec<String>>,
     /// The settings of cluster mode.
     pub cluster: ClusterConfig,
+    /// The access to the host that workloads may have.
+    pub policy: PolicyConfig,
     /// The number of worker threads that make engine calls.
     pub workers: Setting<usize>,
     /// The lowest severity that is logged.
@@ -310,6 +314,7 @@ impl Config {
                 .entry(REBOOT_COMMAND_KEY, |words| engine_recovery::format_command(words)),
         ]);
         entries.extend(self.cluster.entries());
+        entries.extend(self.policy.entries());
         entries
     }
 }
@@ -408,6 +413,7 @@ impl ConfigBuilder {
                 &ALERTS,
                 &CONTROLLER,
                 &CLUSTER,
+                &POLICY,
             ]
             .into_iter()
             .find(|inner| inner.path == name);
@@ -424,6 +430,9 @@ impl ConfigBuilder {
                 cluster::ROLES_KEY if value.is_list() => cluster::roles_text(&value),
                 images::HELPERS_KEY if value.is_mapping() => images::helpers_text(&value),
                 trust::KEY if value.is_mapping() => trust::text(&value),
+                name if name.starts_with(policy::LIST_KEY_PREFIX) && value.is_list() => {
+                    policy::list_text(&value)
+                }
                 _ => value.text("a value").map(str::to_owned),
             };
             if let Some(text) = text {
@@ -501,6 +510,7 @@ impl ConfigBuilder {
                 Ok(command)
             }),
             cluster: self.cluster(access.listen.value),
+            policy: self.policy(),
             access,
             data_dir,
         };

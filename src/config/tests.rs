@@ -98,6 +98,11 @@ fn empty_config_uses_defaults() {
             "cluster.caFile=none",
             "cluster.certFile=none",
             "cluster.keyFile=none",
+            "policy.allowPrivileged=true",
+            "policy.allowedHostNamespaces=any",
+            "policy.allowedCapabilities=any",
+            "policy.allowedDevices=any",
+            "policy.allowedHostPaths=any",
         ]
     );
     assert!(config.entries().iter().all(|(_, _, origin)| origin == "default"));
@@ -125,7 +130,11 @@ fn every_key_is_read_from_the_file() {
                 tokenFile: /t, caFile: /ca}\n\
                 images: {download: agent, maxDownloadRate: 2Mi/s, deltas: never, \
                 maxDeltaWriteRatio: 7, authFile: /a, credentialHelpers: {'a.b:1': x, c.d: /y}, \
-                trust: {default: reject, A.b/c/: /k, d.e: [/l, /m], f.g: allow}}\n";
+                trust: {default: reject, A.b/c/: /k, d.e: [/l, /m], f.g: allow}}\n\
+                policy: {allowPrivileged: false, allowedHostNamespaces: [], \
+                allowedCapabilities: 'cap_net_raw,CHOWN', \
+                allowedDevices: [/dev/snd, 'c 189:* rwm'], \
+                allowedHostPaths: [/srv, '/etc/ssl:ro']}\n";
     let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
@@ -184,6 +193,11 @@ fn every_key_is_read_from_the_file() {
             "cluster.caFile=/ca",
             "cluster.certFile=/c",
             "cluster.keyFile=/k",
+            "policy.allowPrivileged=false",
+            "policy.allowedHostNamespaces=none",
+            "policy.allowedCapabilities=NET_RAW, CHOWN",
+            "policy.allowedDevices=/dev/snd, c 189:* rwm",
+            "policy.allowedHostPaths=/srv, /etc/ssl:ro",
         ]
     );
     let line = |origin: &str| origin.rsplit_once(':').unwrap().1.to_owned();
@@ -191,7 +205,8 @@ fn every_key_is_read_from_the_file() {
     assert_eq!(
         lines.join(" "),
         "1 2 3 23 23 4 5 6 6 6 6 6 6 6 6 6 6 7 10 11 12 13 8 15 16 \
-         27 27 27 27 27 27 27 18 19 20 21 26 26 26 26 22 25 24 24 24 24 24 24 24 24 24 24 24 24"
+         27 27 27 27 27 27 27 18 19 20 21 26 26 26 26 22 25 24 24 24 24 24 24 24 24 24 24 24 24 \
+         28 28 28 28 28"
     );
 }
 
@@ -237,6 +252,25 @@ fn unclear_trust_policy_is_rejected() {
 }
 
 #[test]
+fn policy_list_also_forbids_privileged_containers_and_rejects_unclear_entries() {
+    let load = |policy: &str| load_from(&format!("policy: {{{policy}}}"), &[], &Flags::default());
+    let forbids = |policy: &str| load(policy).unwrap().0.policy.to_policy().forbids_privileged;
+    assert!(forbids("allowedHostPaths: [/srv]"));
+    assert!(!forbids("allowedHostPaths: [/srv], allowPrivileged: true"));
+    for policy in [
+        "allowedHostPaths: [srv]",
+        "allowedHostPaths: [/srv/../etc]",
+        "allowedHostPaths: ['/a,/b']",
+        "allowedHostPaths: ''",
+        "allowedHostNamespaces: [net]",
+        "allowedCapabilities: [ALL]",
+        "allowedDevices: [ttyUSB0]",
+    ] {
+        assert!(load(policy).is_err(), "{policy}");
+    }
+}
+
+#[test]
 fn flag_wins_over_environment_over_file() {
     let file = "workers: 1\nnode: file\ndataDir: /file\n";
     let environment = [("BARGEE_WORKERS", "2"), ("BARGEE_NODE", "environment")];
@@ -272,7 +306,8 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "api.group" | "api.listen" | "api.hosts" | "api.public" | "statsd" | "sentryDsn" => "none",
         "api.readTokenFile" => "/y",
         "api.certFile" | "api.keyFile" | "alerts.url" => "none",
-        "debug" => "true",
+        "debug" | "policy.allowPrivileged" => "true",
+        "policy.allowedHostNamespaces" | "policy.allowedCapabilities" => "any",
         "cluster.store" => "etcds://x:1",
         "cluster.roles" => "node",
         "cluster.listen" | "cluster.advertise" => "[::1]:2",

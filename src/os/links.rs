@@ -82,6 +82,11 @@ impl ResolvedPath {
         &self.target
     }
 
+    /// Returns the error that ended the resolution, if any. The target may then contain links.
+    pub fn failure(&self) -> Option<&io::Error> {
+        self.failure.as_ref().map(|(_, error)| error)
+    }
+
     /// Returns the path as it was spelled before each link was replaced, followed by its target.
     /// A process that can write to a prefix of one of them controls what the path leads to.
     pub fn spellings(&self) -> impl Iterator<Item = &Path> {

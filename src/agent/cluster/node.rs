@@ -18,7 +18,7 @@ use crate::domain::cluster::membership::{Enrollment, EnrollmentVersion};
 use crate::domain::cluster::timing::ClusterTiming;
 use crate::domain::cluster::transaction::encode;
 use crate::domain::deploy_result::min_uptime_at;
-use crate::domain::ids::Token;
+use crate::domain::ids::{Source, Token};
 use crate::domain::protocol::Event;
 use crate::domain::report::PullSampler;
 use crate::domain::report::build::{instance_reports, node_report};
@@ -191,7 +191,11 @@ impl LocalNode for LocalAgent<'_> {
         let mounts = self.context.writable_mounts();
         for assignment in snapshot.assignments.values_mut() {
             if let Ok(manifest) = &assignment.manifest
-                && let Err(error) = self.context.check_mounts(manifest)
+                && let Err(error) = self
+                    .context
+                    .policy
+                    .admit(manifest, Source::Cluster)
+                    .and(self.context.check_mounts(manifest))
             {
                 assignment.manifest = Err(error);
             }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::registry_trust::{RegistryTrustFiles, TrustError};
 use super::secret_files;
 use super::secret_store::SecretStore;
+use crate::agent::policy::Policy;
 use crate::config::ImagesConfig;
 use crate::domain::ids::DnsLabel;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
@@ -35,18 +36,20 @@ pub struct RegistryCredentials {
     /// Locked while the files that make the engine trust a registry are written or removed. Lock
     /// order: this mutex first, then `registries`.
     trust_files: Mutex<RegistryTrustFiles>,
+    policy: Arc<Policy>,
     secrets: Arc<SecretStore>,
 }
 
 impl RegistryCredentials {
     /// Creates an empty set of registry credentials. The list of files written to make engines
     /// trust a registry is kept in `data_dir`.
-    pub fn new(data_dir: &Path, secrets: &Arc<SecretStore>) -> Self {
+    pub fn new(data_dir: &Path, policy: Arc<Policy>, secrets: &Arc<SecretStore>) -> Self {
         let trust_files = Mutex::new(RegistryTrustFiles::new(data_dir));
         Self {
             registries: Mutex::default(),
             logins: Mutex::default(),
             trust_files,
+            policy,
             secrets: secrets.clone(),
         }
     }
@@ -99,8 +102,8 @@ impl RegistryCredentials {
         // `set_registries` logs them.
         let _ = self.remove_obsolete_trust_files();
         let registry = self.resource_for(image)?;
-        self.apply_trust(engine, &registry, &image.name, mounts)?;
         let credentials = self.credentials_for(&registry, &image.name, mounts)?;
+        self.apply_trust(engine, &registry, &image.name, mounts)?;
         Ok(RegistryAuth { credentials, insecure: registry.insecure })
     }
 
@@ -137,7 +140,8 @@ impl RegistryCredentials {
         Ok(found.cloned().unwrap_or_else(|| Registry::unnamed(host_of(&image.name))))
     }
 
-    /// Returns the user name and password of the Registry resource, or else the device's own.
+    /// Returns the user name and password of the Registry resource, or else the device's own. Call
+    /// this before reading the registry's CA, because it also checks that file against the policy.
     fn credentials_for(
         &self,
         registry: &Registry,
@@ -145,6 +149,7 @@ impl RegistryCredentials {
         mounts: &WritableMounts,
     ) -> EngineResult<Option<(String, Secret)>> {
         let failed = |text| EngineError::pull(PullErrorReason::Auth, image, text);
+        self.policy.check_registry(registry).map_err(failed)?;
         let login = match registry.login.clone() {
             Some(login) => Some(login),
             None => {

@@ -9,6 +9,7 @@ use crossbeam_channel::{Receiver, Select};
 use super::host::HostSampler;
 use super::{ControllerLink, LinkState, cleanup, commands};
 use crate::agent::now;
+use crate::domain::ids::Source;
 use crate::domain::iofog::{
     ControllerDefinitions, ControllerSync, InvalidItem, NodeSnapshot, SyncEffect, SyncEvent,
     WorkloadSample,
@@ -179,7 +180,10 @@ impl SyncThread<'_> {
             convert(&definitions, files.dir(), engine);
         for (uid, microservice) in &mut snapshot.workloads {
             if let Ok(manifest) = &microservice.manifest
-                && let Err(error) = context.check_mounts(manifest)
+                && let Err(error) = context
+                    .policy
+                    .admit(manifest, Source::Managed)
+                    .and(context.check_mounts(manifest))
             {
                 microservice.manifest = Err(error);
             }

@@ -94,6 +94,7 @@ pub fn trigger(event: &Event) -> &'static str {
         Event::ProcessGone(..) => "lost-process",
         Event::MountsChecked(_) => "mounts",
         Event::PoolsStalled(_) => "threads",
+        Event::PolicyViolations(_) => "policy",
         Event::ProbeResult(..) => "health-check",
     }
 }

@@ -133,7 +133,9 @@ impl AgentBackend {
     fn parse(&self, files: &[ManifestFile]) -> Result<Documents, BackendError> {
         let files: Vec<(String, String)> =
             files.iter().map(|file| (file.name.clone(), file.text.clone())).collect();
-        self.context.parse_manifests(&files).map_err(BackendError::Invalid)
+        let documents = self.context.parse_manifests(&files).map_err(BackendError::Invalid)?;
+        self.context.policy.admit_all(&documents).map_err(Rejection::Policy)?;
+        Ok(documents)
     }
 
     /// Sends the reconciler a request to apply manifests, and returns the resulting changes.
@@ -374,6 +376,7 @@ impl Streams for AgentBackend {
     }
 
     fn exec(&self, id: &ContainerId, command: &ExecCommand, attach: Attach) -> EngineResult<Exec> {
+        self.context.policy.check_exec(id)?;
         let mut exec = self.context.engine.get()?.exec_with(id, command, attach)?;
         let input = exec.take_input();
         let output = move |cancel: &Cancel| {

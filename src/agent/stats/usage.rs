@@ -1,6 +1,6 @@
 //! The stats sampler thread. Reads the CPU and memory usage of running workloads from their cgroups
-//! every 10 s. Also checks that their processes still exist, that their mounts are not stale, and
-//! that the agent's other threads make progress.
+//! every 10 s. Also checks that their processes still exist, that their mounts are not stale, that
+//! the device's policy allows them, and that the agent's other threads make progress.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -64,7 +64,7 @@ pub fn start(
     context.spawn("stats", move |context| {
         let mut sampler = Sampler::new("/proc");
         let mut pid_checker = PidChecker::default();
-        let (mut round, mut stalled) = (0_u64, Vec::new());
+        let (mut round, mut stalled, mut violations) = (0_u64, Vec::new(), Vec::new());
         while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
             let statuses = context.status_cache.workloads();
             let latest = sample(&mut sampler, &statuses);
@@ -85,6 +85,13 @@ pub fn start(
                 && let Some(event) = stale_mounts::check(statuses.iter())
             {
                 context.try_send(event);
+            }
+            if round.is_multiple_of(SAMPLES_PER_PID_CHECK) {
+                let found = context.policy.violations(&statuses);
+                if found != violations {
+                    violations.clone_from(&found);
+                    context.send(Event::PolicyViolations(found));
+                }
             }
             round += 1;
         }

@@ -106,8 +106,12 @@ fn download(context: &AgentContext, id: PullId, pull: &ItemPull, cancel: &Cancel
 
 /// Replaces the registry's password file or secret with its contents, read as for an image pull.
 fn with_password_text(context: &AgentContext, mut pull: ItemPull) -> Result<ItemPull, ItemError> {
+    let reason = ItemErrorReason::Pull(PullErrorReason::Auth);
+    context
+        .policy
+        .check_registry(&pull.registry)
+        .map_err(|message| ItemError { reason, message })?;
     if let Some(login) = &mut pull.registry.login {
-        let reason = ItemErrorReason::Pull(PullErrorReason::Auth);
         let (mounts, secrets) = (context.writable_mounts(), &context.secret_store);
         let text = read_password(&login.password, &pull.registry.name, &mounts, secrets);
         login.password = Password::Text(text.map_err(|message| ItemError { reason, message })?);

@@ -93,6 +93,7 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::HostPath(_) => Reason::HostPathUnavailable,
         Blocker::Volume(_) => Reason::VolumeNotFound,
         Blocker::DataInUse(_) => Reason::DataInUse,
+        Blocker::Policy(_) => Reason::PolicyViolation,
         Blocker::OldWorkload | Blocker::Predecessor(_) | Blocker::PredecessorRemoval(_) => {
             Reason::WaitingForRemoval
         }

@@ -240,6 +240,7 @@ fn is_failure(reason: Reason) -> bool {
         | StaleMount
         | VolumeNotFound
         | DataInUse
+        | PolicyViolation
         | ForeignContainer
         | EngineReplaced
         | CatalogItemFailed

@@ -66,6 +66,8 @@ pub enum Event {
     MountsChecked(Vec<MountCheck>),
     /// The pools of threads that make no progress have changed to these.
     PoolsStalled(Vec<Pool>),
+    /// The workloads that the device's policy forbids have changed to those described here.
+    PolicyViolations(Vec<String>),
     /// The health probes that the agent runs for this workload produced a different result than
     /// before.
     ProbeResult(Uid, ProbeResult),

@@ -81,6 +81,8 @@ pub enum Rejection {
     NotFound(String),
     /// The manifest is invalid in combination with the other workloads.
     Manifest(String),
+    /// The device's `policy` forbids the manifest.
+    Policy(String),
     /// The request conflicts with the workload's state, or another source, such as the manifests
     /// directory, manages the workload.
     Conflict(String),
@@ -99,6 +101,7 @@ impl Rejection {
     pub fn message(&self) -> &str {
         let (Self::NotFound(text)
         | Self::Manifest(text)
+        | Self::Policy(text)
         | Self::Conflict(text)
         | Self::Removal(text)
         | Self::Busy(text)

@@ -48,6 +48,7 @@ use crate::domain::tasks::Tasks;
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Timing;
 use crate::domain::workload::Workload;
+use crate::util::text::count_of;
 
 pub use pass::PassStats;
 
@@ -254,6 +255,7 @@ impl Reconciler {
             Event::ProcessGone(id, pid) => engine.on_process_gone(cx, &id, pid),
             Event::MountsChecked(checks) => self.on_mounts_checked(checks),
             Event::PoolsStalled(pools) => report_stalled_pools(cx, &pools),
+            Event::PolicyViolations(found) => self.on_policy_violations(&found),
             Event::ProbeResult(uid, result) => handle_probe_result(cx, uid, result),
             Event::PeerAgents(stores) => engine.set_peer_agents(stores),
             Event::ListDone(list, result) => {
@@ -339,6 +341,17 @@ impl Reconciler {
                 self.cx.workloads.mark(&uid);
             }
         }
+    }
+
+    fn on_policy_violations(&mut self, found: &[String]) {
+        let Some(first) = found.first() else {
+            self.cx.out.conditions.clear(ConditionType::PolicyViolation);
+            return;
+        };
+        let count = count_of(found.len(), "workload", "workloads");
+        let text =
+            format!("{count} cannot be started again; change the manifests or the policy; {first}");
+        self.cx.warn_condition(ConditionType::PolicyViolation, text);
     }
 
     fn process_expired_deadlines(&mut self) {

@@ -67,6 +67,8 @@ pub enum EngineErrorKind {
     /// A container that bargee does not manage writes to the workload's data, or belongs to its
     /// Compose project.
     DataInUse,
+    /// The device's `policy` forbids the container's access to the host.
+    PolicyViolation,
     /// The code that ran the engine operation panicked. This is a bug in the agent.
     Panicked,
 }

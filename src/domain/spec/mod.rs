@@ -12,6 +12,7 @@ pub mod image_ref;
 mod image_settings;
 mod mount;
 pub mod network;
+pub mod policy;
 mod registry;
 mod secret;
 pub mod secret_digest;

@@ -28,6 +28,8 @@ pub enum Blocker {
     Volume(String),
     /// A container that bargee does not manage uses the workload's data, as the string explains.
     DataInUse(String),
+    /// The device's `policy` forbids the container, as the string explains.
+    Policy(String),
     /// A workload with the same name, or the network of the application, is still being removed.
     OldWorkload,
     /// This workload is the same Compose replica at another scale, and still has its volumes.
@@ -60,7 +62,9 @@ impl fmt::Display for Blocker {
         match self {
             Self::Cluster(problem) => problem.fmt(f),
             Self::Dependencies(unmet) => f.write_str(&waiting_for_dependencies(unmet)),
-            Self::HostPath(error) | Self::DataInUse(error) => f.write_str(error),
+            Self::HostPath(error) | Self::DataInUse(error) | Self::Policy(error) => {
+                f.write_str(error)
+            }
             Self::Volume(name) => write!(f, "external volume {name} does not exist; create it"),
             Self::OldWorkload => {
                 f.write_str("an earlier workload with this name or network is still being removed")

@@ -36,6 +36,8 @@ pub enum ConditionType {
     OldEngineCleanupPending,
     /// There are too few CPUs to give the workloads with `cpuBind` their exclusive CPUs.
     InsufficientCpu,
+    /// The device's `policy` forbids some of its workloads, so their containers do not start again.
+    PolicyViolation,
     /// The file system that holds the engine's images has reached `imageGc.highThresholdPercent`.
     DiskPressure,
     /// Image garbage collection could not free enough disk space.

@@ -192,6 +192,8 @@ pub enum Reason {
     VolumeNotFound,
     /// A container outside bargee writes to the workload's data, or belongs to its Compose project.
     DataInUse,
+    /// The device's `policy` forbids the container's access to the host.
+    PolicyViolation,
     /// The workload's container was created by an agent with a different database.
     ForeignContainer,
     /// The engine was replaced and does not have the workload's container.

@@ -71,6 +71,7 @@ impl Workload {
                 | EngineErrorKind::HostPath
                 | EngineErrorKind::VolumeNotFound
                 | EngineErrorKind::DataInUse
+                | EngineErrorKind::PolicyViolation
         );
         let is_last = is_final || self.record.backoff.failures >= limits::MAX_ONE_OFF_ATTEMPTS;
         if self.record.one_off.is_none() || !is_last {

@@ -31,11 +31,17 @@ impl Workload {
         self.blocked_on.as_deref()
     }
 
-    /// Returns true if the workload is waiting for a host path or a volume to be available.
+    /// Returns true if the workload is waiting for a host path or a volume to be available, or for
+    /// the device's policy to allow its container.
     pub fn awaits_host_path(&self) -> bool {
         matches!(
             self.blocked_on(),
-            Some(Blocker::HostPath(_) | Blocker::Volume(_) | Blocker::DataInUse(_))
+            Some(
+                Blocker::HostPath(_)
+                    | Blocker::Volume(_)
+                    | Blocker::DataInUse(_)
+                    | Blocker::Policy(_)
+            )
         )
     }
 
@@ -131,6 +137,7 @@ impl Workload {
             EngineErrorKind::HostPathSlow => self.wait_for_host_path(error, context),
             EngineErrorKind::HostPath
             | EngineErrorKind::VolumeNotFound
+            | EngineErrorKind::PolicyViolation
             | EngineErrorKind::DataInUse => self.on_host_path_missing(error, context),
             // The create failed because the engine needs a restart, so an update waits for that
             // restart instead of failing.
@@ -153,8 +160,8 @@ impl Workload {
         self.on_attempt_failed(Slot::Next, error, context);
     }
 
-    /// Handles a host path or volume that is missing or in use. A workload normally waits for it.
-    /// An update fails instead, because the old revision can keep the service running.
+    /// Handles a host path or volume that is missing, in use or forbidden. A workload normally
+    /// waits. An update fails instead, because the old revision can keep the service running.
     fn on_host_path_missing(&mut self, error: &EngineError, context: Context) {
         self.blocked_on = None;
         if self.record.one_off.is_some() && !self.ran_before() {
@@ -181,6 +188,7 @@ impl Workload {
         self.block(Some(match error.kind {
             EngineErrorKind::VolumeNotFound => Blocker::Volume(error.object.clone()),
             EngineErrorKind::DataInUse => Blocker::DataInUse(error.message.clone()),
+            EngineErrorKind::PolicyViolation => Blocker::Policy(error.message.clone()),
             _ => Blocker::HostPath(format!("{}: {}", error.object, error.message)),
         }));
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
@@ -254,7 +262,9 @@ impl Workload {
             // against the newer spec.
             _ if self.is_superseded(slot) => return self.mark_stale(slot),
             EngineErrorKind::HostPathSlow => return self.wait_for_host_path(error, context),
-            EngineErrorKind::HostPath | EngineErrorKind::DataInUse => {
+            EngineErrorKind::HostPath
+            | EngineErrorKind::PolicyViolation
+            | EngineErrorKind::DataInUse => {
                 return self.on_host_path_missing(error, context);
             }
             // Host paths are checked before the start call, so they exist now.

@@ -23,6 +23,7 @@ mod manifests_directory;
 mod many_workloads;
 mod mounts;
 mod overload;
+mod policy;
 mod proxies;
 mod read_only_token;
 mod recorded;

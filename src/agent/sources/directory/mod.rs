@@ -13,6 +13,7 @@ use crate::agent::panic::catch_panic;
 use crate::config::{Config, Origin};
 use crate::domain::ids::{Source, Uid};
 use crate::domain::protocol::{Event, FileState, ManifestDirPath, Pool, Scan, ScanResult};
+use crate::domain::spec::ValidationError;
 use crate::limits;
 use crate::os::directory_watch::{DirectoryWatch, WakeReason};
 use crate::os::{clock, random};
@@ -82,7 +83,14 @@ pub fn start(context: &AgentContext, config: &Config) -> io::Result<(Watcher, Jo
 /// Scans one manifests directory repeatedly and reports changes, until its watch is stopped.
 fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch: DirectoryWatch) {
     let parser_context = context.clone();
-    let parse = Box::new(move |files: &[(String, String)]| parser_context.parse_manifests(files));
+    let parse = Box::new(move |files: &[(String, String)]| {
+        let documents = parser_context.parse_manifests(files)?;
+        parser_context.policy.admit_all(&documents).map_err(|message| {
+            let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
+            vec![ValidationError::new(file, 0, String::new(), message)]
+        })?;
+        Ok(documents)
+    });
     let (mut reader, mut last_sent) = (Reader::new(Path::new(&*location.path), parse), None);
     let mut last_registries = Vec::new();
     loop {

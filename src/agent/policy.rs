@@ -1,0 +1,360 @@
+//! Enforces the device's `policy`. Each source checks the manifests that it supplies. A worker
+//! checks again before it creates or starts a container, because a link may have changed, and a
+//! stored or adopted revision may be older than the policy.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::status_cache::StatusCache;
+use crate::config::Config;
+use crate::domain::ids::{ContainerId, Source, WorkloadKey};
+use crate::domain::protocol::OperationKind;
+use crate::domain::record::Desired;
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
+use crate::domain::spec::policy::{AllowedPath, DevicePolicy, HostAccess, Rule};
+use crate::domain::spec::{Network, Registry, WorkloadManifest};
+use crate::domain::status::WorkloadStatus;
+use crate::engine::host::paths::not_responding;
+use crate::manifest::Documents;
+use crate::manifest::iofog::{CONFIG_DIR, MOUNTS_DIR};
+use crate::os::links::{RemoteMounts, ResolvedPath};
+use crate::os::writable_mounts::WritableMounts;
+
+/// The device's policy, which stays the same until the agent restarts.
+#[derive(Debug)]
+pub struct Policy {
+    rules: DevicePolicy,
+    /// The directory with the files that the agent mounts into an ioFog Controller's microservices.
+    iofog_dir: PathBuf,
+    status_cache: Arc<StatusCache>,
+}
+
+impl Policy {
+    pub fn new(config: &Config, status_cache: Arc<StatusCache>) -> Self {
+        let iofog_dir = config.data_dir.value.join("iofog");
+        Self { rules: config.policy.to_policy(), iofog_dir, status_cache }
+    }
+
+    /// Fails with a message if the policy forbids a workload that `source` supplies. A path whose
+    /// file system hangs is left to the check before the start.
+    pub fn admit(&self, manifest: &WorkloadManifest, source: Source) -> Result<(), String> {
+        match self.check(manifest, source) {
+            Err(error) if error.kind == EngineErrorKind::PolicyViolation => Err(error.message),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Self::admit`], for the documents of a deploy or of a file in the manifests directory.
+    pub fn admit_all(&self, documents: &Documents) -> Result<(), String> {
+        for manifest in documents.workloads.iter().chain(&documents.control_plane) {
+            self.admit(manifest, Source::Local).map_err(|it| format!("{}: {it}", manifest.key))?;
+        }
+        documents.registries.iter().try_for_each(|registry| self.check_registry(registry))
+    }
+
+    /// Fails with a message unless the agent may read the password and CA files of `registry`.
+    pub fn check_registry(&self, registry: &Registry) -> Result<(), String> {
+        self.check_paths(&HostAccess::of_registry(registry), registry.source)
+            .map_err(|error| format!("registry {}: {}", registry.name, error.message))
+    }
+
+    /// Fails if `op` prepares, creates or starts a container that the policy forbids.
+    pub fn check_operation(&self, op: &OperationKind) -> EngineResult<()> {
+        let manifest = match op {
+            _ if self.rules.is_empty() => return Ok(()),
+            OperationKind::CheckPaths(manifest)
+            | OperationKind::Preflight(manifest, ..)
+            | OperationKind::FindRepoDigest(manifest, ..)
+            | OperationKind::Start(_, Some(manifest), _) => manifest,
+            OperationKind::Create(request) => &request.manifest,
+            OperationKind::Start(_, None, _) => {
+                return Err(refusal("the device's policy forbids a container without a manifest"));
+            }
+            _ => return Ok(()),
+        };
+        let source = self.find(&manifest.key).map_or(Source::Local, |status| status.source);
+        self.check(manifest, source)
+    }
+
+    /// Fails if the policy forbids the running container `id`, because a command in it would have
+    /// the container's access to the host.
+    pub fn check_exec(&self, id: &ContainerId) -> EngineResult<()> {
+        let workloads = self.status_cache.workloads();
+        let status = workloads.iter().find(|status| status.container.id.as_ref() == Some(id));
+        let Some(text) = status.and_then(|status| self.violation_of(status)) else { return Ok(()) };
+        Err(EngineError::new(EngineErrorKind::PolicyViolation, "exec in", id.as_str(), text))
+    }
+
+    /// Describes each workload that the policy forbids, such as one that is older than the policy.
+    pub fn violations(&self, workloads: &[Arc<WorkloadStatus>]) -> Vec<String> {
+        let describe = |status: &Arc<WorkloadStatus>| {
+            Some(format!("{}: {}", status.manifest.key, self.violation_of(status)?))
+        };
+        workloads.iter().filter_map(describe).collect()
+    }
+
+    /// Checks the workload's manifest, and the older ones while its container has one of them.
+    fn violation_of(&self, status: &WorkloadStatus) -> Option<String> {
+        let older = status.rollout.rollback_manifests.iter().filter(|_| status.rollout.is_outdated);
+        older.chain([&status.manifest]).find_map(|it| self.admit(it, status.source).err())
+    }
+
+    fn check(&self, manifest: &WorkloadManifest, source: Source) -> EngineResult<()> {
+        if self.rules.is_empty() {
+            return Ok(());
+        }
+        self.rules.check(&manifest.spec).map_err(refusal)?;
+        if !self.rules.allows_namespace("network") && self.may_join_host_network(manifest) {
+            let access = "joining a workload that is in the host's network namespace";
+            return Err(refusal(Rule::HostNamespaces.violation(access)));
+        }
+        self.check_paths(&HostAccess::of_workload(&manifest.spec), source)
+    }
+
+    /// Returns true if `network: workload:NAME` leads to a workload with a revision that has
+    /// `network: host`.
+    fn may_join_host_network(&self, manifest: &WorkloadManifest) -> bool {
+        let mut owners = Vec::from_iter(manifest.spec.network.owner().cloned());
+        let mut visited = 0;
+        while let Some(name) = owners.get(visited).cloned() {
+            visited += 1;
+            let key = WorkloadKey { application: manifest.key.application.clone(), name };
+            let Some(owner) = self.find(&key) else { continue };
+            for revision in owner.rollout.rollback_manifests.iter().chain([&owner.manifest]) {
+                match &revision.spec.network {
+                    Network::Host => return true,
+                    Network::Workload(next) if !owners.contains(next) => owners.push(next.clone()),
+                    _ => {}
+                }
+            }
+        }
+        false
+    }
+
+    /// Returns the workload `key`, preferring it to an earlier one that is being removed.
+    fn find(&self, key: &WorkloadKey) -> Option<Arc<WorkloadStatus>> {
+        let named = self.status_cache.workloads().into_iter().filter(|it| it.manifest.key == *key);
+        named.min_by_key(|status| status.desired == Desired::Deleted)
+    }
+
+    fn check_paths(&self, accesses: &[HostAccess], source: Source) -> EngineResult<()> {
+        let Some(listed) = &self.rules.host_paths else { return Ok(()) };
+        for access in accesses {
+            let path = access.path;
+            let resolved = ResolvedPath::with_timeout(path).map_err(|error| {
+                not_responding("check", path, &error).unwrap_or_else(|| {
+                    EngineError::new(EngineErrorKind::HostPath, "check", path, error.to_string())
+                })
+            })?;
+            if let Some(error) = resolved.failure() {
+                let access = format!("{path}, whose symbolic links cannot be checked: {error}");
+                return Err(refusal(Rule::HostPaths.violation(access)));
+            }
+            let target = resolved.target();
+            if access.check(target, listed).is_err() {
+                access.check(target, &self.resolve_entries(listed, source)).map_err(refusal)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the paths that `listed` and the agent's own mounts for `source` lead to. Leaves out
+    /// an entry with a link that a container could have created through another entry.
+    fn resolve_entries(&self, listed: &[AllowedPath], source: Source) -> Vec<AllowedPath> {
+        let mut writable = WritableMounts::default();
+        let paths = listed.iter().filter(|entry| !entry.read_only);
+        writable.add("", paths.filter_map(|entry| entry.path.to_str()));
+        let own = [CONFIG_DIR, MOUNTS_DIR].into_iter().filter(|_| source == Source::Managed);
+        let own = own.map(|name| AllowedPath { path: self.iofog_dir.join(name), read_only: false });
+        let remote = RemoteMounts::read();
+        let resolve = |entry: AllowedPath| {
+            let resolved = remote.resolve_local(&entry.path);
+            writable.check_no_links(&resolved).ok()?;
+            Some(AllowedPath { path: resolved.target().to_owned(), ..entry })
+        };
+        listed.iter().cloned().chain(own).filter_map(resolve).collect()
+    }
+}
+
+fn refusal(cause: impl ToString) -> EngineError {
+    EngineError::new(EngineErrorKind::PolicyViolation, "start", "", cause.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+    use crate::domain::dependencies::unsatisfiable::tests::new_status;
+    use crate::domain::ids::Uid;
+    use crate::domain::protocol::Effect;
+    use crate::manifest;
+
+    /// Returns a policy with empty lists, except for `host_paths`.
+    fn strict(host_paths: Vec<AllowedPath>) -> Policy {
+        let rules = DevicePolicy {
+            forbids_privileged: true,
+            host_namespaces: Some(Vec::new()),
+            capabilities: Some(Vec::new()),
+            devices: Some(Vec::new()),
+            host_paths: Some(host_paths),
+        };
+        let status_cache = Arc::new(StatusCache::new(Vec::new(), 0));
+        Policy { rules, iofog_dir: "/data/iofog".into(), status_cache }
+    }
+
+    fn documents(kind: &str, name: &str, spec: &str) -> Documents {
+        let text = format!(
+            "apiVersion: bargee/v1\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n"
+        );
+        manifest::parse(&[("test.yaml".to_owned(), text)], None).unwrap()
+    }
+
+    fn workload(name: &str, spec: &str) -> WorkloadManifest {
+        documents("Workload", name, &format!("image: a, {spec}")).workloads.remove(0)
+    }
+
+    fn allows(policy: &Policy, spec: &str) -> bool {
+        policy.admit(&workload("web", spec), Source::Cluster).is_ok()
+    }
+
+    #[test]
+    fn each_kind_of_host_access_is_forbidden_by_its_own_rule() {
+        let volume = |settings| format!("volumes: [{{source: v, target: /v, {settings}}}]");
+        let log = |driver, option| format!("log: {{driver: {driver}, options: {{{option}}}}}");
+        let cases: [(Rule, &[&str]); 5] = [
+            (
+                Rule::Privileged,
+                &[
+                    "privileged: true",
+                    "securityOpt: [seccomp=unconfined]",
+                    "securityOpt: [apparmor=unconfined]",
+                    "securityOpt: ['label=type:spc_t']",
+                ],
+            ),
+            (Rule::HostNamespaces, &["network: host", "pid: host", "ipc: host"]),
+            (Rule::Capabilities, &["capAdd: [NET_ADMIN]", "capAdd: [ALL]"]),
+            (
+                Rule::Devices,
+                &[
+                    "devices: [/dev/sda]",
+                    "cdiDevices: [nvidia.com/gpu=all]",
+                    "deviceCgroupRules: ['b *:* rwm']",
+                    "runtime: nvidia",
+                ],
+            ),
+            (
+                Rule::HostPaths,
+                &[
+                    "volumes: ['/etc:/host:ro']",
+                    "env: {A: {file: /etc/shadow}}",
+                    "envFile: /etc/environment",
+                    &volume("driverOptions: {type: none, o: bind, device: /}"),
+                    &volume("driverOptions: {type: nfs, o: 'ro,rbind', device: /}"),
+                    &volume("driverOptions: {type: ext4, device: /dev/sda1}"),
+                    &volume("driver: local-persist"),
+                    &log("k8s-file", "path: /etc/cron.d/job"),
+                    &log("syslog", "syslog-address: 'unix:///run/docker.sock'"),
+                    &log("syslog", "syslog-tls-key: /etc/key.pem"),
+                ],
+            ),
+        ];
+        for (rule, specs) in cases {
+            let mut relaxed = strict(Vec::new());
+            match rule {
+                Rule::Privileged => relaxed.rules.forbids_privileged = false,
+                Rule::HostNamespaces => relaxed.rules.host_namespaces = None,
+                Rule::Capabilities => relaxed.rules.capabilities = None,
+                Rule::Devices => relaxed.rules.devices = None,
+                Rule::HostPaths => relaxed.rules.host_paths = None,
+            }
+            for spec in specs {
+                assert!(!allows(&strict(Vec::new()), spec) && allows(&relaxed, spec), "{spec}");
+            }
+        }
+        for spec in [
+            "securityOpt: [no-new-privileges], capDrop: [ALL], volumes: ['data:/data']",
+            &volume("driverOptions: {type: nfs, o: 'addr=nas,rw', device: ':/share'}"),
+            &log("syslog", "syslog-address: 'udp://logs:514'"),
+        ] {
+            assert!(allows(&strict(Vec::new()), spec), "{spec}");
+        }
+    }
+
+    #[test]
+    fn lists_allow_only_their_entries() {
+        let mut policy = strict(Vec::new());
+        policy.rules.host_namespaces = Some(vec!["network".into()]);
+        policy.rules.capabilities = Some(vec!["NET_RAW".into()]);
+        policy.rules.devices = Some(vec!["/dev/serial".into(), "c 189:* rwm".into()]);
+        for (allowed, forbidden) in [
+            ("network: host", "pid: host"),
+            ("capAdd: [cap_net_raw]", "capAdd: [NET_RAW, SYS_ADMIN]"),
+            ("devices: [/dev/serial/by-id/a]", "devices: ['/dev/serial/../sda:/dev/sda']"),
+            ("deviceCgroupRules: ['c 189:* rwm']", "deviceCgroupRules: ['c *:* rwm']"),
+        ] {
+            assert!(allows(&policy, allowed) && !allows(&policy, forbidden), "{forbidden}");
+        }
+    }
+
+    #[test]
+    fn host_paths_are_compared_after_their_links_are_resolved() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        for name in ["disk", "conf", "private"] {
+            std::fs::create_dir(root.join(name)).unwrap();
+        }
+        for (link, target) in [("data", "disk"), ("disk/out", "../private"), ("disk/loop", "loop")]
+        {
+            symlink(target, root.join(link)).unwrap();
+        }
+        // A container can have created the link `data/out`, so that entry allows nothing.
+        let listed = [("data", false), ("conf", true), ("data/out", true)];
+        let listed =
+            listed.map(|(name, read_only)| AllowedPath { path: root.join(name), read_only });
+        let policy = strict(listed.to_vec());
+        for (name, mode, expected) in [
+            ("data", "rw", true),
+            ("disk/new/below", "rw", true),
+            ("conf", "ro", true),
+            ("conf", "rw", false),
+            ("conf2", "ro", false),
+            ("data/../data", "ro", false),
+            ("data/out", "ro", false),
+            ("data/loop", "ro", false),
+        ] {
+            let spec = format!("volumes: ['{}/{name}:/in:{mode}']", root.display());
+            assert_eq!(allows(&policy, &spec), expected, "{name}:{mode}");
+        }
+        for (name, expected) in [("conf/file", true), ("private/file", false)] {
+            let file = root.join(name).display().to_string();
+            let login = format!("username: u, password: {{file: {file}}}");
+            for field in [login, format!("ca: {file}")] {
+                let registry = documents("Registry", "r", &format!("url: r.example, {field}"));
+                assert_eq!(policy.admit_all(&registry).is_ok(), expected, "{field}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_microservices_may_mount_the_controllers_files() {
+        let admits = |path: &str, source| {
+            let manifest = workload("web", &format!("volumes: ['/data/iofog{path}:/in:ro']"));
+            strict(Vec::new()).admit(&manifest, source).is_ok()
+        };
+        assert!(admits("/config/a", Source::Managed) && admits("/mounts/b", Source::Managed));
+        assert!(!admits("", Source::Managed) && !admits("/mounts/b", Source::Cluster));
+    }
+
+    #[test]
+    fn host_network_cannot_be_joined_through_older_workloads() {
+        let policy = strict(Vec::new());
+        for (name, network) in [("vpn", "host"), ("proxy", "workload:vpn"), ("db", "bridge")] {
+            let manifest = Arc::new(workload(name, &format!("network: '{network}'")));
+            let status = Arc::new(WorkloadStatus { manifest, ..new_status() });
+            policy.status_cache.apply_effect(Effect::Publish(Uid::new(name), Some(status)));
+        }
+        let joins = |name| allows(&policy, &format!("network: 'workload:{name}'"));
+        assert_eq!(["vpn", "proxy", "db"].map(joins), [false, false, true]);
+    }
+}
