@@ -2647,6 +2647,58 @@ paths:
         "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/journal:
+    get:
+      description: Lists the unfinished operations in the journals of all coordinators.
+      responses:
+        "200":
+          description: The entries.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/ClusterJournalEntry"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/journal/{seq}:
+    delete:
+      description: Deletes an entry of a coordinator's journal without replaying it.
+      parameters:
+        - name: seq
+          in: path
+          required: true
+          example: 1
+          description: Entry number.
+          schema: {type: integer, minimum: 0}
+        - name: coordinator
+          in: query
+          example: none
+          description: The address of the entry's coordinator. Required if several have an entry with this number.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The entry was deleted.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/cluster/registries/{name}:
     delete:
       description: Removes a registry from the cluster.

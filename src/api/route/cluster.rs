@@ -120,6 +120,10 @@ pub(super) fn route(
         ["pools"] => ("GET", unary(ListPools)),
         ["pools", pool, "resources"] => ("GET", check_pool(pool, false)?),
         ["pools", pool, "resources:fix"] => ("POST", check_pool(pool, true)?),
+        ["journal"] => ("GET", unary(ListJournal)),
+        ["journal", seq] => {
+            ("DELETE", unary(DropJournalEntry(number("entry", seq)?, query.text("coordinator"))))
+        }
         ["backup"] => ("POST", stream(Backup { is_final: query.flag("final")? })),
         ["export"] => ("GET", unary(Export)),
         ["confirm"] if method == "POST" => ("POST", unary(Confirm)),

@@ -70,6 +70,9 @@ pub enum ClusterRoute {
         force: bool,
     },
     ListPools,
+    ListJournal,
+    /// Drop the entry with this number from the journal of the coordinator with this address.
+    DropJournalEntry(u64, Option<String>),
     Membership(MembershipRoute),
     ApiTokens(TokenRoute),
     Audit,

@@ -49,3 +49,24 @@ pub struct JournalEntry {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub text: String,
 }
+
+/// An entry in a coordinator's journal: an operation that takes several transactions of the cluster
+/// store, and has not finished.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct ClusterJournalEntry {
+    /// The address of the coordinator that wrote the entry.
+    pub coordinator: String,
+    /// The entry's number in that coordinator's journal.
+    pub seq: u64,
+    /// The operation, such as `replace-workload`. Empty if the entry is damaged.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The apply, workload or nodes that the operation concerns. Omitted if that is unknown.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub object: String,
+    /// Why the entry cannot be replayed. Omitted unless it cannot.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub error: String,
+}

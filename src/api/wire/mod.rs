@@ -60,7 +60,7 @@ pub use event::Transition;
 pub use exec::{ExecBody, ExecControl, ExecResult, ExecSession};
 pub use history::HistoryEntry;
 pub use inventory::{Image, PrunedImages, Volume};
-pub use journal::JournalEntry;
+pub use journal::{ClusterJournalEntry, JournalEntry};
 pub use membership::{ClusterCa, ClusterPatch, CreatedJoinToken, JoinTokenBody, JoinTokenInfo};
 pub use node::{NodeResources, NodeUsage, NodeWorkload};
 pub use output::OutputEvent;

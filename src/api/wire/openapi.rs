@@ -36,7 +36,7 @@ fn schemas() -> BTreeMap<String, Schema> {
         ApiTokenInfo AuditEntry CreatedJoinToken JoinTokenInfo
         Accepted Applied CatalogItem ClusterAccepted ClusterExport ClusterInfo ClusterNode
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
-        Image JournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool
+        Image JournalEntry ClusterJournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool
         PrunedImages Registry ResourceCheck Status Task ThreadSamples Token Transition Version
         ClusterConfirmation NodesChanged SetupResult Volume Workload
     }

@@ -1,23 +1,33 @@
 //! Implements `bargee journal`, which inspects and repairs the journal of unfinished container
 //! operations.
 
-use crate::api::wire::{JournalEntry, List};
-
+use crate::api::http::query::encode;
+use crate::api::wire::{ClusterJournalEntry, JournalEntry, List};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 
 const LIST_HINT: &str = "run `bargee journal ls` to list the entries";
 
+const CLUSTER_DROP_EFFECT: &str = "\
+The leader still finishes or discards an interrupted deploy. Other operations stay unfinished: \
+check the workloads with `bargee ps --cluster`, and the nodes with `bargee node resources`.";
+
 const HELP: &str = "\
 The journal records container operations that have started but not finished. Entries on an idle \
-agent were left by a crash. The agent replays them on startup and retries those that fail.";
+agent were left by a crash. The agent replays them on startup and retries those that fail.
+
+With --cluster, the entries are unfinished changes of the coordinators to the cluster store.";
 
 /// Inspect and repair the journal of unfinished operations
 #[derive(clap::Subcommand)]
 #[command(after_help = HELP)]
 pub(crate) enum Command {
     /// List the entries
-    Ls,
+    Ls {
+        /// Use the journals of the cluster's coordinators instead of this device's
+        #[arg(long)]
+        cluster: bool,
+    },
     /// Show an entry as YAML or JSON
     Show {
         /// Entry number, as shown by 'bargee journal ls'
@@ -35,13 +45,20 @@ pub(crate) enum Command {
         /// Do not ask for confirmation; required without a terminal
         #[arg(short, long)]
         yes: bool,
+        /// Use the journals of the cluster's coordinators instead of this device's
+        #[arg(long)]
+        cluster: bool,
+        /// With --cluster, the entry's coordinator, if several have an entry with this number
+        #[arg(long, value_name = "ADDRESS", requires = "cluster")]
+        coordinator: Option<String>,
     },
 }
 
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
-            Self::Ls => list(cx),
+            Self::Ls { cluster: false } => list(cx),
+            Self::Ls { cluster: true } => list_cluster(cx),
             Self::Show { seq } => {
                 let entry = fetch(cx, seq)?;
                 cx.print_data(&entry)
@@ -51,7 +68,17 @@ impl Command {
                 let result = cx.post_and_print(&format!("/v1/journal{seq}/replay"));
                 result.map_err(|error| error.with_not_found_hint(LIST_HINT))
             }
-            Self::Drop { seq, yes } => {
+            Self::Drop { seq, yes, cluster: true, coordinator } => {
+                if !yes {
+                    require_terminal(cx, "ls --cluster", &format!("--cluster {seq}"))?;
+                    cx.io.note(CLUSTER_DROP_EFFECT);
+                    confirm(cx, seq)?;
+                }
+                let query = coordinator.map(|it| format!("?coordinator={}", encode(&it)));
+                let path = format!("/v1/cluster/journal/{seq}{}", query.unwrap_or_default());
+                cx.delete_and_print(&path, "run `bargee journal ls --cluster` to list the entries")
+            }
+            Self::Drop { seq, yes, .. } => {
                 if !yes {
                     confirm_drop(cx, seq)?;
                 }
@@ -86,6 +113,21 @@ fn list(cx: &mut Context) -> Result {
     Ok(())
 }
 
+fn list_cluster(cx: &mut Context) -> Result {
+    let entries: List<ClusterJournalEntry> = cx.get("/v1/cluster/journal")?;
+    if cx.format.is_structured() {
+        return cx.print_data(&entries);
+    }
+    let rows = entries.items.iter().cloned().map(|entry| {
+        [entry.seq.to_string(), entry.coordinator, entry.kind, entry.object, entry.error]
+    });
+    cx.print_table(["SEQ", "COORDINATOR", "TYPE", "OBJECT", "ERROR"], rows.collect())?;
+    if entries.items.is_empty() {
+        cx.io.note("the coordinators' journals are empty");
+    }
+    Ok(())
+}
+
 fn fetch(cx: &mut Context, seq: u64) -> Result<JournalEntry> {
     cx.get(&format!("/v1/journal/{seq}")).map_err(|error| error.with_not_found_hint(LIST_HINT))
 }
@@ -97,16 +139,26 @@ fn workload_name(entry: &JournalEntry) -> &str {
 }
 
 fn confirm_drop(cx: &mut Context, seq: u64) -> Result {
-    if !(cx.io.stdin_is_terminal && cx.io.stderr_is_terminal) {
-        let hint = format!(
-            "review the entry with `bargee journal show {seq}`, then run \
-             `bargee journal drop {seq} --yes`"
-        );
-        return Err(CliError::new(Exit::Usage, "cannot ask for confirmation without a terminal")
-            .with_hint(hint));
-    }
+    require_terminal(cx, &format!("show {seq}"), &seq.to_string())?;
     let entry = fetch(cx, seq)?;
     cx.io.note(&format!("Replaying entry {seq} ({}) would {}.", entry.kind, replay_effect(&entry)));
+    confirm(cx, seq)
+}
+
+/// Fails without a terminal. The hint has the subcommand `review`, and `drop` with `arguments`.
+fn require_terminal(cx: &Context, review: &str, arguments: &str) -> Result {
+    if cx.io.stdin_is_terminal && cx.io.stderr_is_terminal {
+        return Ok(());
+    }
+    let hint = format!(
+        "review the entry with `bargee journal {review}`, then run \
+         `bargee journal drop {arguments} --yes`"
+    );
+    Err(CliError::new(Exit::Usage, "cannot ask for confirmation without a terminal")
+        .with_hint(hint))
+}
+
+fn confirm(cx: &mut Context, seq: u64) -> Result {
     let confirmed = cx.io.confirm(&format!("Drop entry {seq}?"))?;
     if confirmed { Ok(()) } else { Err(CliError::failed("canceled")) }
 }

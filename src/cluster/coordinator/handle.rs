@@ -8,6 +8,7 @@ use crossbeam_channel::{Receiver, bounded};
 use super::commit;
 use super::error::{ClusterError, NotServing};
 use super::halt;
+use super::journal;
 use super::shared::{Counters, Shared};
 use crate::cluster::backup::Backup;
 use crate::cluster::store::ClusterStoreError;
@@ -76,6 +77,12 @@ impl Coordinator {
     pub fn execute(&self, request: ClusterRequest) -> Result<ClusterResponse, ClusterError> {
         let _in_flight = self.begin_request()?;
         commit::execute(&self.shared, &request)
+    }
+
+    /// Deletes entry `seq` from the journal of the coordinator `address` without replaying it.
+    pub fn drop_journal_entry(&self, address: String, seq: u64) -> Result<(), ClusterError> {
+        let _in_flight = self.begin_request()?;
+        journal::discard(&self.shared, address, seq)
     }
 
     /// Returns the time on the clocks that the coordinator's copy of the cluster store refers to.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use serde::de::DeserializeOwned;
 
-use super::error::WriteError;
+use super::error::{ClusterError, WriteError};
 use super::leases::{Leases, acquire_for_address};
 use super::shared::Shared;
 use crate::cluster::store::{ClusterStoreError, StoreResult};
@@ -20,6 +20,7 @@ use crate::domain::cluster::keys::{
 };
 use crate::domain::cluster::transaction::{Entry, Transaction, batches};
 use crate::domain::ids::{NodeName, Token, Uid, WorkloadKey};
+use crate::domain::protocol::Rejection;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -45,7 +46,10 @@ impl<'a> Operation<'a> {
             state.last_seq = state.last_seq.wrapping_add(1);
             let key = Key::Journal(shared.address.clone(), state.last_seq);
             state.active_entries.insert(key.to_string());
-            entries.push(Entry::json(&key, &JournalEntry { owner: owner.clone(), event }));
+            entries.push(Entry::json(
+                &key,
+                &JournalEntry { owner: owner.clone(), event, error: None },
+            ));
         }
         Self { shared, entries, is_finished: events.is_empty() }
     }
@@ -134,13 +138,45 @@ pub(super) fn replay(
 pub(super) type Commit<'a> = dyn FnMut(Transaction) -> Result<(), WriteError> + 'a;
 
 fn claim_and_finish(shared: &Shared, entry: &Entry, commit: &mut Commit) -> Result<(), WriteError> {
-    let Some(JournalEntry { event, .. }) = decode(entry)? else { return Ok(()) };
+    let Some(stored) = decode::<JournalEntry>(entry)? else { return Ok(()) };
     let (Some(key), owner) = (Key::parse(&entry.key), shared.platform.token()) else {
         return Err(WriteError::Unreadable(entry.key.clone()));
     };
-    let claimed = Entry::json(&key, &JournalEntry { owner, event });
+    let owned = JournalEntry { owner, ..stored };
+    let claimed = Entry::json(&key, &owned);
     commit(Transaction { expected: vec![entry.clone()], writes: vec![claimed.clone()] })?;
-    finish(shared, &claimed, commit)
+    let result = finish(shared, &claimed, commit);
+    // Other failures are not the entry's fault, and end by themselves.
+    if let Err(
+        error @ (WriteError::Unreadable(_) | WriteError::Store(ClusterStoreError::Rejected(_))),
+    ) = &result
+    {
+        let failed = Entry::json(&key, &JournalEntry { error: Some(error.to_string()), ..owned });
+        // If this write fails too, the next replay repeats it.
+        let _ = commit(Transaction { expected: vec![claimed], writes: vec![failed] });
+    }
+    result
+}
+
+/// Deletes a journal entry without replaying it. That fences off its operation, and the leader
+/// still finishes or discards a large apply, see [`settle_orphans`].
+pub(super) fn discard(shared: &Shared, address: String, seq: u64) -> Result<(), ClusterError> {
+    let key = Key::Journal(address, seq);
+    let entry = shared.get(&key)?;
+    if entry.value.is_none() {
+        let text = format!("journal entry {seq} not found: it has finished, or never existed");
+        return Err(ClusterError::Rejected(Rejection::NotFound(text)));
+    }
+    match shared.commit(&Transaction { writes: vec![entry.deletion()], expected: vec![entry] }) {
+        Ok(()) => {}
+        Err(WriteError::Store(ClusterStoreError::Unreachable(cause))) => {
+            return Err(ClusterError::OutcomeUnknown(cause));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    log::warn!("cluster: dropped journal entry {key} on request");
+    shared.wait_for(|view| view.entry(&key).value.is_none());
+    Ok(())
 }
 
 /// Finishes or discards the operation of a journal entry that the caller owns, and deletes the

@@ -79,6 +79,9 @@ pub struct JournalEntry {
     /// The operation that was about to begin.
     #[serde(flatten)]
     pub event: JournalEvent,
+    /// Why the last replay failed. Stored, so that every coordinator can show it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 /// An operation in a coordinator's journal.

@@ -8,6 +8,7 @@ pub mod confirmation;
 mod dependencies;
 pub mod drain;
 pub mod events;
+pub mod journal;
 pub mod leader;
 pub mod resources;
 pub mod rollout;

@@ -15,6 +15,7 @@ use crate::domain::cluster::membership::Challenge;
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey, format_names};
 use crate::domain::report::{AssignmentRejection, InstanceStatus};
 use crate::domain::status::State;
+use crate::util::text::count_of;
 
 /// One instance of a workload. A summary without a node stands for a workload that has no instance,
 /// or for the instances that the leader has yet to assign.
@@ -373,6 +374,8 @@ pub enum ClusterCondition {
     NodesNeedConfirm(Vec<NodeName>),
     /// The stored values of these objects cannot be decoded.
     UnreadableObjects(Vec<ObjectKey>),
+    /// This many journal entries cannot be replayed. Includes the error of the first.
+    JournalReplayFailed(usize, String),
     /// The leader cannot look up the tags of these workloads. Includes the error of the first.
     PollingPaused(Vec<WorkloadKey>, String),
     /// The tags of these workloads have moved to older images, which are not rolled out.
@@ -388,6 +391,7 @@ impl ClusterCondition {
             Self::Unconfirmed => "Unconfirmed",
             Self::NodesNeedConfirm(_) => "NodesNeedConfirm",
             Self::UnreadableObjects(_) => "UnreadableObjects",
+            Self::JournalReplayFailed(..) => "JournalReplayFailed",
             Self::PollingPaused(..) => "PollingPaused",
             Self::OlderImageRefused(_) => "OlderImageRefused",
         }
@@ -422,6 +426,12 @@ impl fmt::Display for ClusterCondition {
                  the manifests again",
                 names(keys)
             ),
+            Self::JournalReplayFailed(count, cause) => write!(
+                f,
+                "failed to replay {}: {cause}; see `bargee journal ls --cluster`, then upgrade the \
+                 coordinators, or run `bargee journal drop --cluster`",
+                count_of(*count, "journal entry", "journal entries")
+            ),
             Self::PollingPaused(keys, cause) => write!(
                 f,
                 "polling is paused for {} until the leader can use the registry again: {cause}",
@@ -442,11 +452,14 @@ pub fn conditions(view: &ClusterView) -> Vec<ClusterCondition> {
     let unconfirmed = view.nodes().iter().filter(|(_, node)| node.needs_confirm());
     let unconfirmed: Vec<NodeName> = unconfirmed.map(|(name, _)| name.clone()).collect();
     let unreadable = unreadable_objects(view);
+    let errors: Vec<_> =
+        super::journal::entries(view).into_iter().filter_map(|entry| entry.error).collect();
     let conditions = [
         view.most_nodes_down().map(|(down, total)| ClusterCondition::MostNodesDown { down, total }),
         view.is_unconfirmed().then_some(ClusterCondition::Unconfirmed),
         (!unconfirmed.is_empty()).then_some(ClusterCondition::NodesNeedConfirm(unconfirmed)),
         (!unreadable.is_empty()).then_some(ClusterCondition::UnreadableObjects(unreadable)),
+        errors.first().map(|it| ClusterCondition::JournalReplayFailed(errors.len(), it.clone())),
     ];
     conditions.into_iter().flatten().chain(tags::conditions(view.workloads().values())).collect()
 }

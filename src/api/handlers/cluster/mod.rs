@@ -4,6 +4,7 @@
 mod api_tokens;
 mod backup;
 mod deploy;
+mod journal;
 mod membership;
 mod node_client;
 pub(super) mod nodes;
@@ -101,6 +102,8 @@ pub fn unary(
         Membership(route) => membership::handle(coordinator, route, &body),
         ApiTokens(route) => api_tokens::handle(coordinator, route),
         Audit => audit::list_cluster(coordinator),
+        ListJournal => journal::list(coordinator),
+        DropJournalEntry(seq, address) => journal::discard(coordinator, seq, address.as_deref()),
         ListPools => Ok(Reply::list(coordinator.read(node::pools)?)),
         Export => {
             Ok(Reply::ok(&wire::ClusterExport { text: manifest::export(&coordinator.export()?) }))

@@ -72,3 +72,24 @@ fn settings_and_ca_are_changed_and_shown() {
     }
     assert_snapshot!(transcript + &terminal.transcript(&["cluster rotate-ca --force"]));
 }
+
+#[test]
+fn unreadable_journal_entries_raise_a_condition_and_can_be_dropped() {
+    let cluster = Cluster::with_nodes(&[]);
+    let later = serde_json::json!({"owner": "a", "event": "from-a-later-version"});
+    for address in ["c2:7443", "c3:7443"] {
+        cluster.store.put(Entry::json(&Key::Journal(address.to_owned(), 7), &later));
+    }
+    let run = |command: &str| Terminal::of(&cluster.server).run(command);
+    let condition = || run("cluster info -o json").json()["conditions"][0]["type"].clone();
+    assert_eq!(condition(), "JournalReplayFailed");
+    assert!(run("journal ls --cluster").out.contains("from-a-later-version"));
+    let drop = |options: &str| run(&format!("journal drop --cluster 7 {options}")).exit;
+    let refused = [drop("--coordinator c2:7443"), drop("--yes"), drop("--yes --coordinator c4")];
+    assert!(!refused.contains(&0) && cluster.store.keys("wal/").len() == 2, "{refused:?}");
+
+    assert_eq!(drop("--yes --coordinator c2:7443"), 0);
+    assert_eq!(run("journal ls --cluster -o json").json()["items"][0]["coordinator"], "c3:7443");
+    assert_eq!(drop("--yes"), 0);
+    assert!(condition().is_null());
+}

@@ -10,22 +10,24 @@ use bargee::cluster::store::ClusterStoreError;
 use bargee::domain::cluster::coordination::{
     Holder, JournalEntry, JournalEvent, Meta, Processing, SCHEMA_VERSION,
 };
-use bargee::domain::cluster::keys::Key;
+use bargee::domain::cluster::keys::{Key, ObjectKey};
 use bargee::domain::cluster::transaction::Entry;
-use bargee::domain::ids::Token;
+use bargee::domain::coordinator::status::{self, ClusterCondition};
+use bargee::domain::ids::{Token, Uid};
 use bargee::domain::time::Millis;
 use bargee::testkit::cluster::{Call, MemoryStore, Phase};
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::harness::{Cluster, apply, fleet, node, written_kinds};
+use super::harness::{Cluster, apply, fleet, key, node, written_kinds};
 
 /// Writes what a coordinator at `address` leaves behind if it dies during a large apply: the
 /// `processing/` counter of objects in flight, and the write-ahead journal entry for that counter.
 fn leave_counter(memory: &MemoryStore, address: &str, seq: u64) {
     let (apply, owner) = (Token::new(address), Token::new("dead"));
     memory.put(Entry::json(&Key::Processing(apply.clone()), &Processing { count: 1 }));
-    let entry = JournalEntry { owner, event: JournalEvent::CreateProcessing { apply } };
+    let entry =
+        JournalEntry { owner, event: JournalEvent::CreateProcessing { apply }, error: None };
     memory.put(Entry::json(&Key::Journal(address.to_owned(), seq), &entry));
 }
 
@@ -270,6 +272,26 @@ fn takeover_skips_registered_addresses_and_keeps_unknown_entries() {
     assert_eq!(memory.json(&Key::Journal("dead".to_owned(), 1)), Some(unknown));
     let status = a.handle.status();
     assert_eq!((status.journal_entries, status.counters.takeovers), (2, 1));
+}
+
+#[test]
+fn every_coordinator_shows_a_failed_replay_until_the_entry_is_dropped() {
+    let (cluster, memory) = Cluster::in_memory();
+    let (a, b) = (cluster.start("a"), cluster.start("b"));
+    // The replay of a one-off run reads the job, which is damaged.
+    memory.put(Entry::json(&Key::Object(ObjectKey::Workload(key("job"))), &json!("damaged")));
+    let event = JournalEvent::CreateLambda { workload: key("job"), uid: Uid::new("uid") };
+    let entry = JournalEntry { owner: Token::new("dead"), event, error: None };
+    memory.put(Entry::json(&Key::Journal("dead".to_owned(), 1), &entry));
+    let has_condition = || {
+        let conditions = b.handle.read(status::conditions).unwrap();
+        conditions.iter().any(|it| matches!(it, ClusterCondition::JournalReplayFailed(1, _)))
+    };
+    assert!(a.is_leader() && !has_condition());
+    cluster.run_until(&[&a, &b], has_condition);
+
+    b.handle.drop_journal_entry("dead".to_owned(), 1).unwrap();
+    assert!(!has_condition() && memory.keys("wal/").is_empty());
 }
 
 #[test]
