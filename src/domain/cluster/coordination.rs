@@ -6,7 +6,8 @@ use crate::domain::ids::{NodeName, Token, Uid, WorkloadKey};
 
 /// The version of the cluster store's key layout. A coordinator refuses to use a cluster store with
 /// a higher version. Version 2 has a CA and members, which an older coordinator would ignore.
-pub const SCHEMA_VERSION: u32 = 2;
+/// Version 3 has secrets and per-node values, which an older leader would take from the nodes.
+pub const SCHEMA_VERSION: u32 = 3;
 
 /// Identifies a cluster. The first coordinator that finds the store empty writes it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
