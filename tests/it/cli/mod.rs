@@ -16,6 +16,7 @@ mod images;
 mod input;
 mod journal;
 mod lifecycle;
+mod login;
 mod logs;
 mod provision;
 mod ps;

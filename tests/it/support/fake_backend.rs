@@ -693,7 +693,8 @@ pub fn serve_in_cluster(fake: Arc<FakeBackend>, cluster: ClusterOptions) -> Test
     start(fake, Vec::new(), None, Some(cluster))
 }
 
-fn start(
+/// Serves the API for the fake backend `fake` with any combination of options.
+pub fn start(
     fake: Arc<FakeBackend>,
     public: Vec<&'static str>,
     tls: Option<Arc<rustls::ServerConfig>>,

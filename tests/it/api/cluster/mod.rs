@@ -1,6 +1,7 @@
 //! Tests of the cluster API, with a real coordinator on an in-memory cluster store. No nodes run:
 //! the tests write the nodes' status reports to the store themselves.
 
+mod access;
 mod nodes;
 mod proxy;
 mod rollouts;

@@ -1,0 +1,164 @@
+//! Tests of named tokens, the operator role and the audit log.
+
+use bargee::domain::cluster::api_token::{ApiToken, TokenRole};
+use bargee::domain::cluster::membership::secret_hash;
+use bargee::domain::ids::DnsLabel;
+use bargee::os::clock;
+use serde_json::{Value, json};
+
+use super::{Cluster, manifest};
+use crate::api::dashboard_access::{Session, send};
+use crate::api::http::{self, Connection};
+use crate::api::openapi::operations;
+use crate::cli::terminal::Terminal;
+use crate::support::fake_backend::{FakeBackend, READ_ONLY_TOKEN, TestServer, serve};
+use crate::support::until;
+
+const DEPLOY: &str = "/deploy/microservices:apply?node=n1";
+
+fn bearer(token: &str) -> String {
+    format!("Authorization: Bearer {token}\r\n")
+}
+
+/// Creates the token `alice`. The API's clock is years ahead of the coordinator's fake one.
+fn create(cluster: &Cluster, role: &str) -> String {
+    let command = format!("token create alice --role {role} --ttl 36500d");
+    let output = Terminal::of(&cluster.server).run(&command);
+    assert_eq!(output.exit, 0, "{output:?}");
+    output.out.trim().to_owned()
+}
+
+/// Makes `server` accept the named token `secret`.
+fn accept(server: &TestServer, role: TokenRole, expires_ms: u64) {
+    let (name, hash) = (DnsLabel::parse("alice").unwrap(), secret_hash("secret"));
+    server.access.set_named_tokens(Ok(vec![ApiToken {
+        name,
+        hash,
+        role,
+        created_ms: 0,
+        expires_ms,
+    }]));
+}
+
+#[test]
+fn operator_may_only_read_and_manage_the_workloads_of_the_cluster() {
+    let server = serve(FakeBackend::new());
+    accept(&server, TokenRole::Operator, u64::MAX);
+    let managed = ["ms", "applications", "deploy", "secrets", "registries", "export"];
+    for operation in operations() {
+        let is_denied = |token| {
+            let (method, target) = (&operation.method, operation.target(false));
+            send(server.address, method, &target, &bearer(token)).head().status == 403
+        };
+        let group = operation.path.strip_prefix("/v1/cluster/").and_then(|it| it.split('/').next());
+        let is_managed = group.is_some_and(|group| managed.contains(&group));
+        let expected = !is_managed && is_denied(READ_ONLY_TOKEN);
+        assert_eq!(is_denied("secret"), expected, "{} {}", operation.method, operation.path);
+    }
+}
+
+#[test]
+fn operator_sees_manifests_but_cannot_deploy_nodes_or_read_the_coordinators_files() {
+    let cluster = Cluster::with_nodes(&["n1"]);
+    let operator = bearer(&create(&cluster, "operator"));
+    let deploy = |text: &str| cluster.send("POST", DEPLOY, &operator, text).head().status;
+    let document = |kind, spec| {
+        format!("{{apiVersion: bargee/v1, kind: {kind}, metadata: {{name: n1}}, spec: {spec}}}")
+    };
+    assert_eq!(deploy(&document("Node", "{}")), 403);
+    assert_eq!(
+        deploy(&document("Registry", "{url: r.example, username: u, password: {file: /p}}")),
+        403
+    );
+    assert_eq!(deploy(&manifest("web", "")), 200);
+    cluster.settle();
+    let shown = cluster.send("GET", "/ms/web", &operator, "").read_response().json();
+    assert!(shown["manifest"].is_object(), "{shown}");
+}
+
+#[test]
+fn removing_a_token_ends_its_streams_and_sessions() {
+    let cluster = Cluster::with_nodes(&[]);
+    let (token, terminal) = (create(&cluster, "read-only"), Terminal::of(&cluster.server));
+    assert_eq!(terminal.run("token create alice --role admin").exit, 5);
+    let listed = terminal.run("token ls -o json");
+    assert_eq!(listed.json()["items"][0]["role"], "read-only");
+    assert!(!listed.out.contains(&token));
+    let session = Session::start(cluster.server.address, &json!({"token": token}));
+    assert_eq!(session.status("GET", "/ui/pages/cluster/nodes"), 200);
+    let mut stream = cluster.send("GET", "/events?follow", &bearer(&token), "");
+    assert_eq!(stream.head().status, 200);
+
+    assert_eq!(terminal.run("token rm alice").exit, 0);
+    stream.read_to_end();
+    assert_eq!(session.status("GET", "/ui/pages/cluster/nodes"), 401);
+    assert_eq!(cluster.send("GET", "", &bearer(&token), "").head().status, 401);
+    assert_eq!(terminal.run("token rm alice").exit, 4);
+}
+
+#[test]
+fn expiry_ends_a_stream_while_the_api_is_idle() {
+    let server = serve(FakeBackend::new());
+    accept(&server, TokenRole::ReadOnly, u64::MAX);
+    let mut stream = send(server.address, "GET", "/v1/events?follow", &bearer("secret"));
+    assert_eq!(stream.head().status, 200);
+    accept(&server, TokenRole::ReadOnly, clock::wall_ms() + 200);
+    // The acceptor normally learns of a token's expiry from the request that uses the token.
+    http::get(&server.socket, "/health/live");
+    assert_eq!(stream.read_to_end(), "", "an aborted stream has no final chunk");
+    assert_eq!(send(server.address, "GET", "/v1/ms", &bearer("secret")).head().status, 401);
+}
+
+#[test]
+fn coordinator_without_its_store_accepts_no_named_token_until_it_is_back() {
+    let cluster = Cluster::with_nodes(&[]);
+    let admin = bearer(&create(&cluster, "admin"));
+    let status = || send(cluster.server.address, "GET", "/v1/system/config", &admin).head().status;
+    cluster.client.set_unreachable(true);
+    cluster.pass_seconds(60);
+    assert_eq!(status(), 503);
+    cluster.client.set_unreachable(false);
+    cluster.pass_seconds(60);
+    assert_eq!(status(), 200);
+}
+
+#[test]
+fn audit_log_says_who_did_what_on_the_device_and_in_the_cluster() {
+    let cluster = Cluster::with_nodes(&[]);
+    let token = create(&cluster, "operator");
+    let text = manifest("web", "env: {PASSWORD: hunter2}");
+    cluster.send("POST", DEPLOY, &bearer(&token), &text).read_response();
+    cluster.send("POST", "/ms/none/stop", &bearer(&token), "").read_response();
+    cluster.send("POST", "/backup", &bearer(&token), "").read_response();
+    let mut anonymous = Connection::tcp(cluster.server.address);
+    anonymous.request("GET", "/v1/cluster/nodes", "", b"");
+
+    let uid = format!("uid:{}", nix::unistd::geteuid());
+    let expected = [
+        json!([uid, "POST /v1/cluster/api-tokens/alice", 200, null]),
+        json!([
+            "token:alice",
+            "POST /v1/cluster/deploy/microservices:apply",
+            200,
+            ["shop/web created"]
+        ]),
+        json!(["token:alice", "POST /v1/cluster/ms/none/stop", 404, null]),
+        json!(["token:alice", "POST /v1/cluster/backup", 403, null]),
+        json!(["anonymous", "GET /v1/cluster/nodes", 401, null]),
+    ];
+    let row = |it: &Value| {
+        let request = it["request"].as_str().unwrap().split('?').next();
+        json!([it["user"], request, it["status"], it["changes"]])
+    };
+    for command in ["audit -o json", "audit --cluster -o json"] {
+        // Denials are written in the background.
+        let output = until("all entries", || {
+            let output = Terminal::of(&cluster.server).run(command);
+            (output.json()["items"].as_array()?.len() >= expected.len()).then_some(output)
+        });
+        let rows: Vec<_> = output.json()["items"].as_array().unwrap().iter().map(row).collect();
+        assert_eq!(rows.len(), expected.len(), "{rows:?}");
+        assert!(expected.iter().all(|row| rows.contains(row)), "{rows:?}");
+        assert!(!output.out.contains("hunter2") && !output.out.contains(&token));
+    }
+}
