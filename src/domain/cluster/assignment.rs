@@ -151,6 +151,10 @@ pub struct Assignment {
     /// because the rollout may still be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_snapshot: bool,
+    /// Why the leader has stopped this instance of a workload that a failed release adds. Nodes
+    /// ignore this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub halted: Option<String>,
     /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
     /// there are any.
     pub stopped_for: BTreeSet<WorkloadKey>,

@@ -140,11 +140,16 @@ pub struct ParsedWorkload {
 }
 
 impl ParsedWorkload {
-    /// Returns how long a batch of the workload's rollout may take. A node may use all the time
-    /// that `spec.update` gives it without failing the batch.
+    /// Returns the application and the number of the workload's release, if it has one.
+    pub fn release_id(&self) -> Option<(&DnsLabel, u64)> {
+        Some((&self.manifest.key.application, self.stored.rollout.release?.number))
+    }
+
+    /// Returns how long a batch takes at most if the workload is rolled out alone. A node may use
+    /// the soak and all the time that `spec.update` gives it without failing the batch.
     pub fn batch_deadline(&self) -> Millis {
-        let deadline = self.stored.policy.rollout.progress_deadline;
-        Millis(deadline.0 + self.manifest.spec.extra_update_time().0)
+        let RolloutPolicy { progress_deadline, soak, .. } = &self.stored.policy.rollout;
+        Millis(progress_deadline.0 + soak.0 + self.manifest.spec.extra_update_time().0)
     }
 }
 
@@ -262,7 +267,7 @@ impl Default for RolloutPolicy {
     }
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

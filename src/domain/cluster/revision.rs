@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::desired::ClusterWorkload;
+use super::desired::{ClusterWorkload, is_default};
 use super::image::PinnedImage;
 use crate::domain::ids::{InstanceId, NodeName, Token, Uid};
 
-/// One generation of a workload. A workload that is still at its first generation has none stored.
+/// One generation of a workload. A first generation that went to all nodes at once is stored only
+/// when a second one follows.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Revision {
@@ -22,6 +23,9 @@ pub struct Revision {
     pub pinned: Option<PinnedImage>,
     /// When the generation's rollout began, in Unix milliseconds, if that is known.
     pub created_at_ms: Option<u64>,
+    /// The number of the release that created the generation, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<u64>,
     /// How the generation's rollout ended.
     pub outcome: Outcome,
 }
@@ -59,8 +63,11 @@ impl Outcome {
     }
 }
 
-/// The instances to which a rollout has most recently released its generation. Earlier batches
-/// are not stored, because their assignments already have that generation.
+/// The nodes to which a rollout has most recently given its release. Earlier batches are not
+/// stored, because their assignments already have that release.
+///
+/// The batch is stored under the release's first member. The others get a copy without nodes once
+/// it has failed, so that their histories show that, and the failure outlasts the first member.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub struct Batch {
@@ -70,10 +77,53 @@ pub struct Batch {
     pub generation: u64,
     /// The number of the batch in its rollout, starting at 1.
     pub number: u32,
-    /// The instances in the batch.
+    /// The number of earlier batches in which a node verified the release, or whose failure was
+    /// accepted. It selects the canaries or an entry of `rollout.batch`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stage: u32,
+    /// The nodes in the batch.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub nodes: BTreeSet<NodeName>,
+    /// The instances that older coordinators stored in place of `nodes`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub instances: BTreeSet<InstanceId>,
-    /// Set once the batch has failed. Stays set even if its nodes recover.
+    /// The nodes of earlier batches that missed their deadline within `maxFailures`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub timed_out: BTreeSet<NodeName>,
+    /// The nodes of earlier batches whose failure an operator has accepted.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted: BTreeSet<NodeName>,
+    /// True if batches take nodes whose instances were failing already, because the rollout found
+    /// no healthy node to verify the release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub includes_failing: bool,
+    /// Set once the batch has failed. Stays set if its nodes recover, unless they were only late.
     pub failure: Option<Failure>,
+}
+
+impl Batch {
+    /// Returns the first batch of a generation, without nodes.
+    pub fn new(uid: Uid, generation: u64) -> Self {
+        let (stage, nodes, instances, timed_out, accepted) = Default::default();
+        let (number, includes_failing, failure) = (1, false, None);
+        Self {
+            uid,
+            generation,
+            number,
+            stage,
+            nodes,
+            instances,
+            timed_out,
+            accepted,
+            includes_failing,
+            failure,
+        }
+    }
+
+    /// Returns the next batch, without nodes.
+    pub fn successor(&self) -> Self {
+        Self { number: self.number + 1, nodes: BTreeSet::new(), failure: None, ..self.clone() }
+    }
 }
 
 /// The failure of a batch.

@@ -65,13 +65,11 @@ pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a Workloa
             Placement::Selector { replicas: None, .. } => DrainState::PlacedOnEveryNode,
             _ if workload.stored.rollout.paused
                 && node.is_reachable()
-                && rollout::is_in_open_batch(view, workload, id) =>
+                && is_in_open_batch(view, workload, id) =>
             {
                 DrainState::RolloutPaused
             }
-            _ if rollout::is_in_open_batch(view, workload, id)
-                && waits_for_start(view, workload) =>
-            {
+            _ if is_in_open_batch(view, workload, id) && waits_for_start(view, workload) => {
                 DrainState::RolloutWaitingForStart
             }
             Placement::Selector { replicas: Some(replicas), .. } => {
@@ -83,6 +81,11 @@ pub fn remaining<'a>(view: &'a ClusterView, node: &NodeView) -> Vec<(&'a Workloa
     let mut states: Vec<_> = states.collect();
     states.sort_by_key(|(key, _)| *key);
     states
+}
+
+fn is_in_open_batch(view: &ClusterView, workload: &ParsedWorkload, id: &InstanceId) -> bool {
+    let mut all = view.instances_of(&workload.manifest.key);
+    all.any(|it| it.id == id && rollout::is_in_open_batch(view, workload, it.node_name))
 }
 
 fn waits_for_start(view: &ClusterView, workload: &ParsedWorkload) -> bool {

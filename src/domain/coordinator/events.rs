@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::rollout::{self, Phase, Reason};
 use super::status;
 use super::view::{ClusterView, NodeState, NodeView};
+use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::limits;
@@ -156,7 +157,9 @@ impl EventLog {
     }
 
     fn observe_rollout(&mut self, view: &ClusterView, key: &WorkloadKey, now_ms: u64) {
-        let Some(workload) = view.workloads().get(key).filter(|it| it.stored.generation > 1) else {
+        let is_staged =
+            |it: &&ParsedWorkload| it.stored.generation > 1 || it.stored.rollout.release.is_some();
+        let Some(workload) = view.workloads().get(key).filter(is_staged) else {
             self.rollouts.remove(key);
             return;
         };

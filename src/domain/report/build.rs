@@ -12,6 +12,7 @@ use super::{Details, InstanceReport, InstanceStatus, NodeReport, ReportedConditi
 use crate::domain::cluster::assignment::Allocation;
 use crate::domain::ids::{InstanceId, Source, WorkloadKey};
 use crate::domain::record::Desired;
+use crate::domain::runtime::Health;
 use crate::domain::status::{ClusterConnection, NodeStatus, State, StatusReason, WorkloadStatus};
 
 /// Returns a report for each instance that the node has, rejects or has removed. `details` supplies
@@ -58,6 +59,7 @@ pub fn instance_reports(
             active: instance.active,
             updating: instance.updating,
             update: instance.update.clone(),
+            unhealthy: workload.health == Some(Health::Unhealthy),
             awaits_window: workload.reason.awaits_window(),
             pull: None,
             started_locally: instance.assignment.started_locally,
@@ -86,7 +88,7 @@ pub fn node_report(
     });
     // The cause is left out, so that the report is not written again whenever the cause changes.
     let engine = (!node.engine_up && !node.is_connecting()).then(|| ReportedCondition {
-        kind: "EngineUnreachable".to_owned(),
+        kind: ReportedCondition::ENGINE_UNREACHABLE.to_owned(),
         message: "container engine is unreachable; run `bargee status` on the node for the cause"
             .to_owned(),
     });

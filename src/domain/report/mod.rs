@@ -87,6 +87,11 @@ pub struct ReportedCondition {
     pub message: String,
 }
 
+impl ReportedCondition {
+    /// The type of the condition that a node reports while its engine does not respond.
+    pub const ENGINE_UNREACHABLE: &str = "EngineUnreachable";
+}
+
 /// A node's report about one instance.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
@@ -121,6 +126,9 @@ pub struct InstanceStatus {
     pub updating: bool,
     /// Whether the applied generation works on the node.
     pub update: UpdateState,
+    /// True if the container fails its health check.
+    #[serde(skip_serializing_if = "details::is_default")]
+    pub unhealthy: bool,
     /// True if the update waits for `update.window`, which extends a rollout's progress deadline.
     #[serde(skip_serializing_if = "details::is_default")]
     pub awaits_window: bool,

@@ -97,6 +97,8 @@ fn perform(
             controls.rebuilds += 1;
         },
         ClusterAction::Remove(Deletion { force, volumes }) => {
+            // An explicit removal does not wait for a release.
+            workload.rollout.release = None;
             let deletion = workload.deletion.get_or_insert_default();
             deletion.force |= force;
             deletion.volumes |= volumes;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest, Sha256};
 
-use super::{ClusterApply, Proposal, RequestInputs, RunRequest, actions, nodes};
+use super::{ClusterApply, Proposal, RequestInputs, RunRequest, actions, nodes, release};
 use crate::domain::cluster::coordination::JournalEvent;
 use crate::domain::cluster::desired::{
-    ClusterDocuments, ClusterRegistry, ClusterWorkload, Controls, Deletion, NodeSettings,
-    ParsedWorkload, Placement, RolloutControls, WorkloadDocument, WorkloadPolicy,
+    ClusterDocuments, ClusterRegistry, ClusterWorkload, Controls, NodeSettings, ParsedWorkload,
+    Placement, RolloutControls, WorkloadDocument, WorkloadPolicy,
 };
 use crate::domain::cluster::generation::StagedRequests;
 use crate::domain::cluster::image::{PinnedImage, PollState};
@@ -71,8 +71,7 @@ pub(super) fn apply(
         // A job of `bargee run` has no manifest file, so it is never pruned.
         if (request.prune || is_renamed) && is_missing && workload.one_off.is_none() {
             check_takeover(view, manifest, &applied)?;
-            let deletion = Some(Deletion::default());
-            let removed = ClusterWorkload { deletion, ..workload.clone() };
+            let removed = release::prune(view, key, workload);
             proposal.set_workload(key, &removed, Change::Removed)?;
             all.remove(key);
         }
@@ -222,6 +221,9 @@ fn update(
     }
     if change == Change::Unchanged && workload != existing.stored {
         change = Change::UpdatedInPlace;
+    }
+    if workload.deletion.is_some() {
+        workload.rollout.release = None;
     }
     if workload.deletion.take().is_some() || start {
         let stopped = actions::all_controls(&mut workload).filter(|controls| controls.stopped);

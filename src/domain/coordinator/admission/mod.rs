@@ -22,6 +22,7 @@ mod impact;
 pub mod join;
 mod nodes;
 mod poll;
+mod release;
 mod request;
 mod rollout;
 mod secrets;
@@ -98,13 +99,23 @@ impl Proposal {
     ) -> Result<(), Rejection> {
         let (uid, generation) = (workload.uid.clone(), workload.generation);
         self.response.workloads.push(Applied { key: key.clone(), uid, generation, change });
-        let object = ObjectKey::Workload(key.clone());
         match change {
-            Change::Unchanged => {}
-            // Skip the size check, so that a workload at the size limit can still be removed.
-            Change::Removed => drop(self.objects.insert(object, Some(encode(workload)))),
-            _ => self.put(object, workload)?,
+            Change::Unchanged => Ok(()),
+            _ => self.put_workload(key, workload),
         }
+    }
+
+    fn put_workload(
+        &mut self,
+        key: &WorkloadKey,
+        workload: &ClusterWorkload,
+    ) -> Result<(), Rejection> {
+        let object = ObjectKey::Workload(key.clone());
+        if workload.deletion.is_none() {
+            return self.put(object, workload);
+        }
+        // Skip the size check, so that a workload at the size limit can still be removed.
+        self.objects.insert(object, Some(encode(workload)));
         Ok(())
     }
 
@@ -137,6 +148,7 @@ pub fn admit(
     inputs: RequestInputs,
 ) -> Result<Proposal, Rejection> {
     let mut proposal = plan(view, request, inputs)?;
+    release::group(view, &mut proposal)?;
     let (allow_removal, dry_run) = match request {
         ClusterRequest::Apply(apply) => (apply.allow_removal, apply.dry_run),
         ClusterRequest::EditNode(_, edit) | ClusterRequest::EditNodes(_, edit) => {

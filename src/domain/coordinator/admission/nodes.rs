@@ -287,8 +287,8 @@ pub(super) fn confirm(view: &ClusterView) -> Result<Proposal, Rejection> {
     }
     // A batch fails if it loses all of its instances. Without it, the leader chooses another.
     let emptied = view.workloads().iter().filter(|(key, workload)| {
-        let members = || Rollout::of(view, key).into_iter().flat_map(Rollout::members);
-        members().any(|placed| rollout::is_in_open_batch(view, workload, placed.id))
+        let members = || Rollout::of(view, key).into_iter().flat_map(Rollout::batch_instances);
+        members().any(|placed| rollout::is_in_open_batch(view, workload, placed.node_name))
             && members().all(|placed| withdrawn.contains(placed.id))
     });
     let batches = emptied.map(|(key, _)| Entry::absent(&Key::Batch(key.clone())));

@@ -62,7 +62,7 @@ fn instance_state(
     if placed.node.is_disconnected() {
         return unmet(AGENT_DISCONNECTED.to_owned());
     }
-    if stored.deletion.is_some() {
+    if stored.deletion.is_some() && !rollout::members::awaits_release(view, workload) {
         return unmet(State::StoppingWaitingToStop.text());
     }
     let Some(status) = placed.trusted_status() else { return unmet(State::PendingInitial.text()) };
@@ -221,6 +221,9 @@ pub(super) fn has_edges(view: &ClusterView, key: &WorkloadKey) -> bool {
 /// Returns true if a change to the workload may have to be delayed. Avoids visiting the instances
 /// of a workload with a selector, whose update only ever waits for those of its dependencies.
 fn may_lag(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    if rollout::members::awaits_release(view, workload) {
+        return false;
+    }
     let is_ending = workload.stored.deletion.is_some() || has_stop_request(workload);
     match scheduler::has_selector(workload) && !is_ending {
         true => !workload.manifest.spec.depends_on.is_empty(),

@@ -12,6 +12,7 @@ use crate::domain::cluster::assignment::{
 };
 use crate::domain::cluster::desired::{Deletion, ParsedWorkload};
 use crate::domain::coordinator::dependencies::Holds;
+use crate::domain::coordinator::rollout::members::{self, Pruning};
 use crate::domain::coordinator::rollout::{self, Target};
 use crate::domain::coordinator::scheduler::{self, NodeLoad};
 use crate::domain::coordinator::view::{ClusterView, NodeView, PlacedInstance};
@@ -73,10 +74,13 @@ impl InstancePlanner<'_> {
                 && !scheduler::awaits_confirm(self.view, workload)
                 && self.placer.allows(workload, self.name)
                 && !assigned.contains(&workload.manifest.key)
+                && members::admits(self.view, workload, self.name)
                 && load.check(workload).is_ok()
                 && self.holds.held_dependencies(workload, self.name).is_empty()
             {
-                let assignment = self.assign(workload);
+                let mut assignment = self.assign(workload);
+                let latest = &self.view.workloads()[&workload.manifest.key];
+                rollout::set_options(self.view, latest, self.name, None, &mut assignment);
                 load.add(&assignment.allocation);
                 instances.insert(new_id(), Instance::Assignment(assignment.into()));
             }
@@ -99,7 +103,11 @@ impl InstancePlanner<'_> {
             return if self.must_remove(id) { remove(FORCED) } else { keep(old.clone()) };
         };
         let (hold, deletion) = (self.holds.get(&old.workload), workload.stored.deletion);
-        if deletion.is_some() && !hold.is_some_and(|hold| hold.removal.contains_key(self.name)) {
+        let pruning = members::pruning(self.view, workload, self.name, self.node);
+        if deletion.is_some()
+            && pruning.is_none_or(|pruning| pruning == Pruning::Remove)
+            && !hold.is_some_and(|hold| hold.removal.contains_key(self.name))
+        {
             return deletion.and_then(remove);
         }
         if deletion.is_none() && scheduler::excludes(workload, self.name, self.node)
@@ -138,6 +146,19 @@ impl InstancePlanner<'_> {
             true => old.controls,
             false => workload.stored.controls_at(self.name, new.generation),
         };
+        rollout::set_options(self.view, workload, self.name, Some(old), &mut new);
+        match pruning {
+            Some(Pruning::Stop) => {
+                (new.controls.stopped, new.allocation) = (true, Allocation::default())
+            }
+            Some(Pruning::Remove) => new.controls = old.controls,
+            // The instance gets back the resources that it gave up while it was pruned.
+            _ if old.controls.stopped && new.allocation == Allocation::default() => {
+                let manifest = self.view.manifest_of(&new);
+                new.allocation = manifest.map(|it| Allocation::of(&it)).unwrap_or_default();
+            }
+            _ => {}
+        }
         keep(new)
     }
 
@@ -224,6 +245,7 @@ impl InstancePlanner<'_> {
                 .map(|after| Millis(after.0 + workload.manifest.spec.stop.grace.0)),
             soak: None,
             keep_snapshot: false,
+            halted: None,
             stopped_for: BTreeSet::new(),
             one_off: stored.one_off,
             allocation: Allocation::of(&workload.manifest),

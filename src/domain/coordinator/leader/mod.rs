@@ -9,10 +9,9 @@ use std::mem;
 
 use self::subscription::Subscription;
 use super::dependencies::{self, Holds};
-use super::rollout::step::Rollout;
 use super::secrets;
 use super::view::{ClusterView, assignee};
-use crate::domain::cluster::desired::Placement;
+use crate::domain::cluster::desired::{MemberChange, Placement};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::transaction::{Entry, ValuePool, batches};
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, WorkloadKey};
@@ -89,6 +88,8 @@ pub struct Leader {
     hosted: BTreeMap<NodeName, BTreeSet<WorkloadKey>>,
     /// The applications whose secrets may have versions that are no longer used.
     due_secrets: BTreeSet<DnsLabel>,
+    /// True if the record of a retired workload may no longer be needed.
+    checks_retired: bool,
     holds: Holds,
     rollouts: rollouts::Rollouts,
     placer: placer::Placer,
@@ -139,11 +140,21 @@ impl Leader {
                 }
                 Key::Batch(key) => {
                     self.changed_workloads.insert(key.clone());
-                    let batch = Rollout::of(view, key).into_iter().flat_map(Rollout::members);
-                    self.due_nodes.extend(batch.map(|placed| placed.node_name.clone()));
+                    let rollout = view.staged_rollout(key).filter(|_| !is_pruned(view, key));
+                    match rollout {
+                        Some(rollout) => {
+                            let nodes = rollout.batch.iter().flat_map(|batch| &batch.nodes);
+                            self.due_nodes.extend(nodes.cloned());
+                        }
+                        None => {
+                            let hosts = view.instances_of(key).map(|it| it.node_name.clone());
+                            self.due_nodes.extend(hosts);
+                        }
+                    }
                 }
                 Key::Object(ObjectKey::Workload(key)) | Key::Revision(key, _) => {
                     self.polls.observe_workload(key);
+                    self.checks_retired = true;
                     self.due_secrets.insert(key.application.clone());
                     self.changed_workloads.insert(key.clone());
                     let hosts = view.instances_of(key).map(|placed| placed.node_name.clone());
@@ -180,10 +191,9 @@ impl Leader {
         for name in nodes {
             let instances = view.nodes().get(name).into_iter().flat_map(|node| &node.instances);
             let hosted: BTreeSet<_> = instances.map(|(_, one)| one.workload().clone()).collect();
-            for key in self.hosted.remove(name).unwrap_or_default().union(&hosted) {
-                self.rollouts.observe_instance(view, key, name);
-                self.changed_workloads.insert(key.clone());
-            }
+            let before = self.hosted.remove(name).unwrap_or_default();
+            self.rollouts.observe_node(view, name, before.union(&hosted));
+            self.changed_workloads.extend(before.union(&hosted).cloned());
             if !hosted.is_empty() {
                 self.hosted.insert(name.clone(), hosted);
             }
@@ -194,14 +204,18 @@ impl Leader {
     fn observe_report(&mut self, view: &ClusterView, node: &NodeName, id: &InstanceId) {
         let instance = view.nodes().get(node).and_then(|node| node.instances.get(id));
         if let Some(key) = instance.map(|instance| instance.workload()) {
-            self.rollouts.observe_instance(view, key, node);
+            self.rollouts.observe_node(view, node, [key]);
             self.due_workloads.insert(key.clone());
         }
         // A report about an assigned instance matters to nodes only through dependencies, which
         // `refresh_dependencies` handles.
-        // The exception is `stops_within`, which follows the generation that the node has applied.
+        // The exceptions are `stops_within`, which follows the generation that the node has
+        // applied, and pruned workloads, which follow the outcome of their release on the node.
+        let mut all = view.nodes().get(node).into_iter().flat_map(|node| node.instances.values());
         let assignment = instance.and_then(|instance| instance.assignment());
-        if assignment.is_none_or(|assignment| assignment.stop_after_disconnect.is_some()) {
+        if assignment.is_none_or(|assignment| assignment.stop_after_disconnect.is_some())
+            || all.any(|other| is_pruned(view, other.workload()))
+        {
             self.due_nodes.insert(node.clone());
         }
     }
@@ -246,6 +260,11 @@ impl Leader {
             objects.extend_from_slice(&deletions);
             !deletions.is_empty()
         });
+        if self.checks_retired {
+            let deletions = objects::delete_retired(view);
+            self.checks_retired = !deletions.is_empty();
+            objects.extend(deletions);
+        }
         // A transaction may write a key only once. A dropped write is planned again.
         let mut written = BTreeSet::new();
         objects.retain(|entry| written.insert(entry.key.clone()));
@@ -280,4 +299,8 @@ impl Leader {
             }
         }
     }
+}
+
+fn is_pruned(view: &ClusterView, key: &WorkloadKey) -> bool {
+    view.workloads().get(key).is_some_and(|it| it.stored.member_change() == MemberChange::Pruned)
 }

@@ -4,7 +4,9 @@
 use std::mem;
 
 use super::{Leader, NodePlan};
-use crate::domain::cluster::desired::{ClusterWorkload, Deletion, ParsedWorkload, Placement};
+use crate::domain::cluster::desired::{
+    ClusterWorkload, Deletion, MemberChange, ParsedWorkload, Placement,
+};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::transaction::Entry;
 use crate::domain::coordinator::scheduler;
@@ -38,7 +40,8 @@ impl Leader {
                 // Only assigned instances count. A node that reports the name without an assignment
                 // may run a later workload, which a store restored from a backup does not know.
                 if view.instances_of(&key).next().is_none() {
-                    writes.push(Entry::absent(&object));
+                    let retired = retire(stored).map(|record| Entry::json(&object, &record));
+                    writes.push(retired.unwrap_or_else(|| Entry::absent(&object)));
                     self.due_workloads.insert(key);
                 }
                 continue;
@@ -81,6 +84,26 @@ impl Leader {
         let at = now + Millis(limits::ONE_OFF_RETENTION_MS);
         *self.auto_remove_at.entry(key.clone()).or_insert(at) <= now
     }
+}
+
+/// Returns the record that a pruned workload leaves behind, so that its release can be undone.
+fn retire(stored: &ClusterWorkload) -> Option<ClusterWorkload> {
+    let mut record = stored.clone();
+    let release = record.rollout.release.as_mut().filter(|it| it.change == MemberChange::Pruned)?;
+    release.change = MemberChange::Retired;
+    Some(record)
+}
+
+/// Returns the deletions of the retired records that no undo can reach anymore, because their
+/// release has no other member, and the application has a later release or is gone.
+pub(super) fn delete_retired(view: &ClusterView) -> Vec<Entry> {
+    let obsolete = view.retired().iter().filter(|(key, retired)| {
+        let number = retired.release_id().map(|(_, number)| number);
+        view.release_members(retired).is_empty()
+            && (view.latest_release(&key.application) != number
+                || view.workloads().keys().all(|other| other.application != key.application))
+    });
+    obsolete.map(|(key, _)| Entry::absent(&Key::Object(ObjectKey::Workload(key.clone())))).collect()
 }
 
 /// Returns true if a job has exited, was stopped, or was rejected by its node.

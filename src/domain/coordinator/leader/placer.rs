@@ -13,6 +13,7 @@ use crate::domain::cluster::assignment::Allocation;
 use crate::domain::cluster::desired::{ParsedWorkload, Placement};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::coordinator::dependencies::Holds;
+use crate::domain::coordinator::rollout::members;
 use crate::domain::coordinator::scheduler::{self, NodeLoad};
 use crate::domain::coordinator::view::{ClusterView, NodeView, PlacedInstance};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
@@ -252,12 +253,13 @@ impl Placer {
         let node = view.nodes().get(name).unwrap_or(&unknown);
         if !scheduler::selects(workload, name, node)
             || scheduler::awaits_confirm(view, workload)
+            || !members::admits(view, workload, name)
             || node.instances.values().any(|instance| instance.workload() == key)
             || !holds.held_dependencies(workload, name).is_empty()
         {
             return None;
         }
-        let mut load = NodeLoad::new(name, node, node.instances.values());
+        let mut load = NodeLoad::new(name, node, members::competitors(view, workload, node));
         let others = self.added.get(name).into_iter().chain(self.reserved.get(name)).flatten();
         let others = others.filter(|other| *other != key);
         for other in others.filter_map(|other| view.workloads().get(other)) {

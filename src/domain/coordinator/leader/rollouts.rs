@@ -1,17 +1,17 @@
 //! Turns the steps of rollouts into cluster store writes, and tracks when a rollout needs another
-//! step. Deciding a step visits all of a workload's instances, so a node's report only updates
+//! step. Deciding a step visits all of a release's instances, so a node's report only updates
 //! that node's progress, and causes a step only if it can end the rollout's wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use crate::domain::cluster::desired::ParsedWorkload;
+use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
 use crate::domain::cluster::keys::{Key, ObjectKey, rollout_prefix};
 use crate::domain::cluster::revision::{Batch, Failure, Outcome, Revision};
 use crate::domain::cluster::transaction::Entry;
 use crate::domain::coordinator::rollout::step::{Awaited, Rollout, Step};
 use crate::domain::coordinator::rollout::{self, NodeProgress};
-use crate::domain::coordinator::view::{ClusterView, PlacedInstance};
+use crate::domain::coordinator::view::{ClusterView, PlacedInstance, Strategy};
 use crate::domain::ids::{InstanceId, NodeName, Token, WorkloadKey};
 use crate::domain::time::{BootInstant, Now};
 
@@ -20,7 +20,10 @@ use crate::domain::time::{BootInstant, Now};
 pub(super) struct Rollouts {
     /// The workloads whose rollout may need another step.
     due: BTreeSet<WorkloadKey>,
+    /// The rollouts that wait, by their first member.
     waits: BTreeMap<WorkloadKey, Wait>,
+    /// The `waits` that also concern nodes without an instance, because they add a workload.
+    adding: BTreeSet<WorkloadKey>,
     /// The `deadline` of each of `waits` that has one, earliest first.
     deadlines: BTreeSet<(BootInstant, WorkloadKey)>,
     /// The workloads that are being removed and still have revisions.
@@ -36,10 +39,13 @@ struct Wait {
     /// When the wait began. Not stored, so a new leader restarts the progress deadline.
     since: BootInstant,
     deadline: Option<BootInstant>,
-    /// The last seen progress of the instances that the rollout waits for.
-    members: BTreeMap<NodeName, (InstanceId, NodeProgress)>,
-    /// The number of `members` that are updating.
+    /// The last seen progress of the nodes of the batch.
+    batch: BTreeMap<NodeName, NodeProgress>,
+    /// The number of nodes in `batch` that are updating.
     updating: usize,
+    /// The nodes of any batch that count toward `max_failures`.
+    failed: BTreeSet<NodeName>,
+    max_failures: usize,
     extension: Extension,
 }
 
@@ -49,12 +55,12 @@ struct Extension {
     /// True if, during the current deadline, a node has waited for its update window or has
     /// downloaded more of its image than before.
     is_earned: bool,
-    /// The most that each node has downloaded. A pull that keeps starting over earns nothing.
-    pulled_bytes: BTreeMap<NodeName, u64>,
+    /// The most that each instance has downloaded. A pull that keeps starting over earns nothing.
+    pulled_bytes: BTreeMap<InstanceId, u64>,
 }
 
 impl Extension {
-    /// Takes note of the report of an instance that is updating.
+    /// Takes note of the report of an instance on a node that is updating.
     fn observe(&mut self, view: &ClusterView, placed: PlacedInstance) {
         let assigned = placed.assignment().map(|it| it.generation);
         let status = placed.trusted_status().filter(|it| Some(it.generation) == assigned);
@@ -65,7 +71,7 @@ impl Extension {
         self.is_earned |=
             status.awaits_window && manifests.any(|it| it.spec.update.window.is_some());
         if let Some(pull) = status.pull {
-            let most = self.pulled_bytes.entry(placed.node_name.clone()).or_default();
+            let most = self.pulled_bytes.entry(placed.id.clone()).or_default();
             self.is_earned |= pull.done_bytes > *most;
             *most = pull.done_bytes.max(*most);
         }
@@ -89,11 +95,20 @@ impl Rollouts {
         self.due.insert(key.clone());
     }
 
-    /// Notes that a workload's instance on `node`, its report or the node itself has changed.
-    pub fn observe_instance(&mut self, view: &ClusterView, key: &WorkloadKey, node: &NodeName) {
-        let wait = self.waits.get_mut(key);
-        if wait.is_some_and(|wait| wait.may_end(view, key, node)) || self.removing.contains(key) {
-            self.due.insert(key.clone());
+    /// Notes that a node, or its instances or reports of `workloads`, have changed.
+    pub fn observe_node<'a>(
+        &mut self,
+        view: &ClusterView,
+        node: &NodeName,
+        workloads: impl IntoIterator<Item = &'a WorkloadKey>,
+    ) {
+        let mut keys = self.adding.clone();
+        keys.extend(workloads.into_iter().map(|key| first_member(view, key).clone()));
+        for key in keys {
+            let wait = self.waits.get_mut(&key);
+            if wait.is_some_and(|it| it.may_end(view, &key, node)) || self.removing.contains(&key) {
+                self.due.insert(key);
+            }
         }
     }
 
@@ -112,12 +127,18 @@ impl Rollouts {
         let expired = self.deadlines.iter().take_while(|(at, _)| *at <= now.instant);
         self.due.extend(expired.map(|(_, key)| key.clone()));
         let mut writes = RolloutWrites::default();
-        for key in mem::take(&mut self.due) {
+        let mut due = mem::take(&mut self.due);
+        due.extend(due.iter().map(|key| first_member(view, key).clone()).collect::<Vec<_>>());
+        for key in due {
             let previous = self.waits.remove(&key);
             if let Some(at) = previous.as_ref().and_then(|wait| wait.deadline) {
                 self.deadlines.remove(&(at, key.clone()));
             }
             self.removing.remove(&key);
+            self.adding.remove(&key);
+            if *first_member(view, &key) != key {
+                continue;
+            }
             // The revisions of a workload that is missing stay, because it may only be unreadable.
             let Some(workload) = view.workloads().get(&key) else { continue };
             let before = writes.progress.len() + writes.objects.len();
@@ -126,6 +147,13 @@ impl Rollouts {
             } else if let Some(wait) = plan_step(view, workload, previous, now, random, &mut writes)
             {
                 self.deadlines.extend(wait.deadline.map(|at| (at, key.clone())));
+                if let Some(rollout) = Rollout::of(view, &key).filter(|it| it.adds_workloads()) {
+                    self.adding.insert(key.clone());
+                    // A replica that is placed on one node ends the wait of the others.
+                    if wait.batch.keys().any(|name| rollout.is_placing(name)) {
+                        self.due.insert(key.clone());
+                    }
+                }
                 self.waits.insert(key.clone(), wait);
             }
             if writes.progress.len() + writes.objects.len() > before {
@@ -147,7 +175,13 @@ impl Rollouts {
     }
 }
 
-/// Adds the writes for the next step of a workload's rollout. Returns what the rollout waits for.
+/// Returns the workload under which the rollout of the workload named `key` is tracked.
+fn first_member<'a>(view: &'a ClusterView, key: &'a WorkloadKey) -> &'a WorkloadKey {
+    view.rollout(key).and_then(|rollout| rollout.members.first()).unwrap_or(key)
+}
+
+/// Adds the writes for the next step of the rollout whose first member is `workload`. Returns what
+/// the rollout waits for.
 fn plan_step(
     view: &ClusterView,
     workload: &ParsedWorkload,
@@ -156,32 +190,21 @@ fn plan_step(
     random: &mut dyn FnMut() -> [u8; 16],
     writes: &mut RolloutWrites,
 ) -> Option<Wait> {
-    let (key, stored) = (&workload.manifest.key, &workload.stored);
-    let mut revisions = match stored.generation {
-        1 => BTreeMap::new(),
-        _ => rollout::revisions(view, workload, Some(now.wall_ms)),
-    };
-    let mut batch = view.rollout(key).and_then(|rollout| rollout.batch.clone());
-    let unstored = differences(view, key, &revisions, batch.as_ref());
+    let (key, generation) = (&workload.manifest.key, workload.stored.generation);
+    let mut batch = view.rollout(key).and_then(|rollout| rollout.batch.as_deref().cloned());
+    let mut completed = BTreeSet::new();
+    let unstored = store(view, workload, batch.as_ref(), &completed, now);
     let Some(rollout) = Rollout::of(view, key).filter(|_| unstored.is_empty()) else {
         writes.releases |= view.rollout(key).is_some();
         writes.progress.extend(unstored);
         return None;
     };
-    let (generation, number) = (stored.generation, batch.as_ref().map_or(0, |batch| batch.number));
-    let (stage, timeout) = ((generation, number), workload.batch_deadline());
-    let previous = previous.filter(|wait| wait.stage == stage);
+    let stage = (generation, batch.as_ref().map_or(0, |batch| batch.number));
+    let (previous, timeout) = (previous.filter(|wait| wait.stage == stage), rollout.deadline());
     let has_expired = |wait: &Wait| wait.since + timeout <= now.instant;
     let is_overdue = previous
         .as_ref()
         .is_some_and(|wait| wait.can_time_out() && has_expired(wait) && !wait.extension.is_earned);
-    let next_batch = |instances| Batch {
-        uid: stored.uid.clone(),
-        generation,
-        number: number + 1,
-        instances,
-        failure: None,
-    };
     match rollout.next_step(is_overdue) {
         Step::Halt => return None,
         // The nodes get the generation only after the confirmation, so its deadline starts then.
@@ -194,31 +217,63 @@ fn plan_step(
             };
             let mut wait = Wait::new(view, rollout, stage, awaited, since, extension);
             // No report tells when a node appears on which only the latest generation fits.
-            let must_poll = awaited == Awaited::Node && view.staged_rollout(key).is_some();
+            let must_poll = matches!(awaited, Awaited::Node | Awaited::Canary)
+                && view.staged_rollout(key).is_some();
             wait.deadline = (wait.can_time_out() || must_poll).then(|| since + timeout);
             return Some(wait);
         }
-        Step::RollBack(record) => {
-            writes
-                .objects
-                .push(Entry::json(&Key::Object(ObjectKey::Workload(key.clone())), &record));
+        Step::RollBack(records) => {
+            let object = |key| Key::Object(ObjectKey::Workload(key));
+            let entries = records.into_iter().map(|(key, it)| Entry::json(&object(key), &it));
+            writes.objects.extend(entries);
             return None;
         }
-        Step::Release(instances) => (batch, writes.releases) = (Some(next_batch(instances)), true),
+        Step::Release(next) => (batch, writes.releases) = (Some(*next), true),
         Step::Fail(cause, nodes) => {
             let id = Token::new(format!("{:032x}", u128::from_be_bytes(random())));
-            let members = || next_batch(rollout.members().map(|it| it.id.clone()).collect());
-            batch.get_or_insert_with(members).failure =
-                Some(Failure { id, generation, cause, nodes });
+            batch
+                .get_or_insert_with(|| rollout.first_batch(rollout.survey().into_keys()))
+                .failure = Some(Failure { id, generation, cause, nodes });
         }
-        Step::Complete => {
-            revisions.entry(generation).and_modify(|latest| latest.outcome = Outcome::Complete);
-            batch = None;
-        }
+        Step::Complete(members) => (completed, batch) = (members, None),
     }
-    writes.progress.extend(differences(view, key, &revisions, batch.as_ref()));
+    writes.progress.extend(store(view, workload, batch.as_ref(), &completed, now));
     // Keep the timer, so that a failure that could not be written is found again.
     previous.map(|wait| Wait { deadline: None, ..wait })
+}
+
+/// Returns the writes that store the revisions of `first` and the other members of its rollout,
+/// and their `batch`. `first` comes last, so that the members of an interrupted completion still
+/// have their batch.
+fn store(
+    view: &ClusterView,
+    first: &ParsedWorkload,
+    batch: Option<&Batch>,
+    completed: &BTreeSet<WorkloadKey>,
+    now: Now,
+) -> Vec<Entry> {
+    let others = Rollout::of(view, &first.manifest.key).into_iter();
+    let others = others.flat_map(|rollout| rollout.members().skip(1));
+    let mut writes = Vec::new();
+    for member in others.chain([first]) {
+        let (key, stored) = (&member.manifest.key, &member.stored);
+        let generation = stored.generation;
+        let mut revisions = match generation {
+            1 if stored.member_change() != MemberChange::Added => BTreeMap::new(),
+            _ => rollout::revisions(view, member, Some(now.wall_ms)),
+        };
+        if completed.contains(key) {
+            revisions.entry(generation).and_modify(|latest| latest.outcome = Outcome::Complete);
+        }
+        let copy = batch.and_then(|batch| {
+            let failure = Some(Failure { generation, ..batch.failure.clone()? });
+            let (number, stage) = (batch.number, batch.stage);
+            Some(Batch { number, stage, failure, ..Batch::new(stored.uid.clone(), generation) })
+        });
+        let batch = if *key == first.manifest.key { batch } else { copy.as_ref() };
+        writes.extend(differences(view, key, &revisions, batch));
+    }
+    writes
 }
 
 /// Returns the writes that leave exactly `revisions` and `batch` under the workload's prefix. The
@@ -250,40 +305,66 @@ impl Wait {
         stage: (u64, u32),
         awaited: Awaited,
         since: BootInstant,
-        mut extension: Extension,
+        extension: Extension,
     ) -> Self {
-        let is_updating = |it: &PlacedInstance| rollout.progress(*it) == NodeProgress::Updating;
-        rollout.members().filter(is_updating).for_each(|placed| extension.observe(view, placed));
-        let members = rollout.members();
-        let members: BTreeMap<_, _> = members
-            .map(|it| (it.node_name.clone(), (it.id.clone(), rollout.progress(it))))
-            .collect();
-        let updating = members.values().filter(|(_, it)| *it == NodeProgress::Updating).count();
-        Self { stage, awaited, since, deadline: None, members, updating, extension }
+        let survey = rollout.survey();
+        let (batch, failed) = Default::default();
+        let max_failures = rollout.max_failures(survey.len());
+        let mut wait = Self {
+            stage,
+            awaited,
+            since,
+            deadline: None,
+            batch,
+            updating: 0,
+            failed,
+            max_failures,
+            extension,
+        };
+        survey.into_iter().for_each(|(name, it)| wait.insert(view, rollout, name, it));
+        wait
     }
 
     fn can_time_out(&self) -> bool {
         matches!(self.awaited, Awaited::Verification | Awaited::Revert)
     }
 
-    /// Updates the progress of one node. Returns true if the rollout may need another step.
-    fn may_end(&mut self, view: &ClusterView, key: &WorkloadKey, node: &NodeName) -> bool {
-        let Some((rollout, workload)) = Rollout::of(view, key).zip(view.workloads().get(key))
-        else {
-            return true;
-        };
-        let placed = rollout::instance_on(view, workload, node);
-        let Some((id, before)) = self.members.remove(node) else {
-            return placed.is_some_and(|placed| rollout.ends_wait(self.awaited, placed));
-        };
-        let after = placed.filter(|placed| *placed.id == id).map(|placed| rollout.progress(placed));
-        self.members.extend(after.map(|after| (node.clone(), (id, after))));
-        if let Some(placed) = placed.filter(|_| after == Some(NodeProgress::Updating)) {
-            self.updating += 1;
-            self.extension.observe(view, placed);
+    /// Records the progress of a node of which the wait has no record.
+    fn insert(&mut self, view: &ClusterView, rollout: Rollout, name: &NodeName, now: NodeProgress) {
+        if rollout.counts_as_failed(name, now) {
+            self.failed.insert(name.clone());
         }
-        self.updating -= usize::from(before == NodeProgress::Updating);
-        let has_failed = after == Some(NodeProgress::Failed) && self.awaited != Awaited::Revert;
-        after != Some(before) && (has_failed || self.updating == 0 || !self.can_time_out())
+        if rollout.is_in_batch(name) {
+            self.batch.insert(name.clone(), now);
+            if now == NodeProgress::Updating {
+                self.updating += 1;
+                rollout.instances_on(name).for_each(|(_, it)| self.extension.observe(view, it));
+            }
+        }
+    }
+
+    /// Updates the progress of one node. Returns true if the rollout may need another step.
+    fn may_end(&mut self, view: &ClusterView, key: &WorkloadKey, name: &NodeName) -> bool {
+        let Some(rollout) = Rollout::of(view, key) else { return true };
+        let (before, had_failed) = (self.batch.remove(name), self.failed.remove(name));
+        self.updating -= usize::from(before == Some(NodeProgress::Updating));
+        let after = rollout.progress(name);
+        if let Some(after) = after {
+            self.insert(view, rollout, name, after);
+        }
+        let is_in_batch = rollout.is_in_batch(name);
+        let has_changed =
+            is_in_batch && after != before || had_failed != self.failed.contains(name);
+        let is_named = view.rollout(key).is_some_and(|it| it.strategy == Strategy::SingleNode);
+        match self.awaited {
+            _ if is_named => has_changed,
+            Awaited::Revert => has_changed && self.updating == 0,
+            Awaited::LateNodes => {
+                has_changed && self.updating + self.failed.len() <= self.max_failures
+            }
+            _ if has_changed && self.failed.len() > self.max_failures => true,
+            Awaited::Verification => has_changed && is_in_batch && self.updating == 0,
+            awaited => has_changed || !is_in_batch && rollout.ends_wait(awaited, name),
+        }
     }
 }

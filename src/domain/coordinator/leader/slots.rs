@@ -84,7 +84,7 @@ impl Slot {
 /// A paused rollout judges its batch only when it is resumed, so it needs the reports until then.
 /// A stopped instance stays too, because a batch of only stopped instances waits for their start.
 fn is_verifying(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
-    rollout::is_in_open_batch(view, workload, placed.id)
+    rollout::is_in_open_batch(view, workload, placed.node_name)
         && (workload.stored.rollout.paused && placed.node.is_reachable()
             || matches!(
                 rollout::progress(view, workload, placed),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::failure_message;
 use crate::domain::cluster::assignment::Assignment;
-use crate::domain::cluster::desired::ParsedWorkload;
+use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
 use crate::domain::cluster::image::PinnedImage;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::revision::{Batch, Outcome, Revision};
@@ -26,6 +26,8 @@ pub struct HistoryEntry {
     pub pinned: Option<PinnedImage>,
     /// When the generation's rollout began, in Unix milliseconds, if that is known.
     pub created_at_ms: Option<u64>,
+    /// The number of the release that created the generation, if it has one.
+    pub release: Option<u64>,
     /// How the generation's rollout ended.
     pub outcome: Outcome,
 }
@@ -35,8 +37,8 @@ pub struct HistoryEntry {
 pub fn history(view: &ClusterView, key: &WorkloadKey) -> Option<Vec<HistoryEntry>> {
     let entries = revisions(view, view.workloads().get(key)?, None).into_iter();
     let entries = entries.map(|(generation, revision)| {
-        let Revision { manifest, pinned, created_at_ms, outcome, .. } = revision;
-        HistoryEntry { generation, manifest, pinned, created_at_ms, outcome }
+        let Revision { manifest, pinned, created_at_ms, release, outcome, .. } = revision;
+        HistoryEntry { generation, manifest, pinned, created_at_ms, release, outcome }
     });
     Some(entries.collect())
 }
@@ -55,8 +57,14 @@ pub(in crate::domain::coordinator) fn revisions(
         manifest: manifest.to_owned(),
         pinned,
         created_at_ms: if generation == 1 { Some(stored.created_at_ms) } else { at_ms },
+        release: stored
+            .rollout
+            .release
+            .map(|it| it.number)
+            .filter(|_| generation == stored.generation),
         outcome,
     };
+    let is_added = stored.member_change() == MemberChange::Added;
     if !all.contains_key(&stored.generation) {
         let batch = view.get::<Batch>(&Key::Batch(workload.manifest.key.clone()));
         let failed = batch.and_then(|batch| Some(batch.failure?.generation));
@@ -65,13 +73,15 @@ pub(in crate::domain::coordinator) fn revisions(
             old.outcome = if has_failed { Outcome::Failed } else { Outcome::Superseded };
         }
         if stable_generation(&all).is_none()
+            && !is_added
             && let Some(old) = stable_from_assignments(view, workload)
         {
             let stable =
                 revision(old.generation, &old.manifest, old.pinned(), Outcome::Complete, None);
             all.entry(old.generation).or_insert(stable);
         }
-        let outcome = if stored.generation == 1 { Outcome::Complete } else { Outcome::Progressing };
+        let is_first = stored.generation == 1 && !is_added;
+        let outcome = if is_first { Outcome::Complete } else { Outcome::Progressing };
         all.insert(
             stored.generation,
             revision(stored.generation, &stored.manifest, stored.pinned.clone(), outcome, now_ms),

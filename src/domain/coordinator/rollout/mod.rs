@@ -2,16 +2,23 @@
 //! fails or completes, and its status. Everything here is a function of the cluster store's
 //! contents. The leader adds the timer for the progress deadline, and stores the decisions.
 
+use std::cmp::Ordering;
+
 use super::scheduler;
 use super::view::{ClusterView, PlacedInstance, Strategy};
 use crate::domain::cluster::assignment::Assignment;
-use crate::domain::cluster::desired::ParsedWorkload;
-use crate::domain::ids::{InstanceId, NodeName};
+use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
+use crate::domain::cluster::keys::Key;
+use crate::domain::cluster::revision::Revision;
+use crate::domain::ids::NodeName;
 use crate::domain::report::{InstanceStatus, UpdateState};
+use crate::domain::spec::OnUpdateFailure;
+use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::truncate;
 
 mod history;
+pub(super) mod members;
 mod status;
 pub(super) mod step;
 
@@ -38,14 +45,16 @@ pub(super) fn target<'a>(
     workload: &ParsedWorkload,
     placed: PlacedInstance,
 ) -> Target<'a> {
-    let rollout = view.staged_rollout(&workload.manifest.key);
-    let Some((rollout, assignment)) = rollout.zip(placed.assignment()) else {
+    let Some(assignment) = placed.assignment().filter(|it| !has_latest(workload, it)) else {
         return Target::Latest;
     };
-    let is_in_batch = rollout.batch.as_ref().is_some_and(|it| it.instances.contains(placed.id));
-    if is_in_batch || has_latest(workload, assignment) {
-        return Target::Latest;
+    if hold(view, workload, placed).is_some() {
+        return Target::Unchanged;
     }
+    let rollout = view.rollout(&workload.manifest.key);
+    let Some(rollout) = rollout.filter(|rollout| !rollout.is_in_batch(placed.node_name)) else {
+        return Target::Latest;
+    };
     let Some(stable) = &rollout.stable else { return Target::Unchanged };
     // An instance with a superseded generation keeps it until its batch, which saves a restart. A
     // node that went offline before applying that generation must not start it when it returns.
@@ -53,8 +62,110 @@ pub(super) fn target<'a>(
     let is_withdrawn = !assignment.matches(&stable.stored)
         && !placed.node.is_reachable()
         && !placed.trusted_status().is_some_and(is_applied);
-    let keeps = assignment.generation > stable.stored.generation && !is_withdrawn;
+    let keeps = match assignment.generation.cmp(&stable.stored.generation) {
+        Ordering::Greater => !is_withdrawn,
+        Ordering::Equal => false,
+        Ordering::Less => must_not_roll_back(view, stable, assignment),
+    };
     if keeps { Target::Unchanged } else { Target::Stable(stable) }
+}
+
+/// Returns why an instance keeps its generation even when the rollout is complete, if it does.
+fn hold(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> Option<Skip> {
+    if placed.node.is_pinned() {
+        Some(Skip::Pinned)
+    } else if lacks_values(view, workload, placed.node_name) {
+        Some(Skip::MissingNodeValue)
+    } else {
+        is_kept(view, workload, placed).then_some(Skip::Kept)
+    }
+}
+
+/// Returns true if the node lacks a `nodeEnv` value for any member of the workload's release that
+/// it should run. The node then gets none of the members.
+fn lacks_values(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) -> bool {
+    let Some(node) = view.nodes().get(name) else { return false };
+    view.members_with_node_env(workload).into_iter().any(|member| {
+        let stored = &member.stored;
+        let is_added = stored.member_change() == MemberChange::Added && stored.replicas().is_none();
+        stored.deletion.is_none()
+            && !node.missing_env(&member.manifest).is_empty()
+            && (instance_on(view, member, name).is_some()
+                || is_added && scheduler::selects(member, name, node))
+    })
+}
+
+/// Returns true if `update.onFailure: keep` exempts an instance from an automatic rollback.
+pub(super) fn is_kept(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    placed: PlacedInstance,
+) -> bool {
+    workload.stored.rollout.rolled_back.is_some()
+        && placed.assignment().is_some_and(|it| must_not_roll_back(view, workload, it))
+}
+
+/// Returns true if an assignment has `update.onFailure: keep`, differs from `stable`, and belongs
+/// to a rollout that was never completed.
+fn must_not_roll_back(
+    view: &ClusterView,
+    stable: &ParsedWorkload,
+    assignment: &Assignment,
+) -> bool {
+    let revision = Key::Revision(assignment.workload.clone(), assignment.generation);
+    !assignment.matches(&stable.stored)
+        && view.get::<Revision>(&revision).is_some_and(|it| it.outcome != Outcome::Complete)
+        && (view.manifest_of(assignment))
+            .is_some_and(|manifest| manifest.spec.update.on_failure == OnUpdateFailure::Keep)
+}
+
+/// Returns why an instance that has not been given the latest generation is left out of batches.
+fn skip(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> Option<Skip> {
+    hold(view, workload, placed).or_else(|| match placed.node.is_unhealthy() {
+        true => Some(Skip::NodeUnhealthy),
+        false => (is_failing(placed) && !is_superseded(view, workload, placed))
+            .then_some(Skip::AlreadyFailing),
+    })
+}
+
+fn is_failing(placed: PlacedInstance) -> bool {
+    failure_message(placed).is_some() || placed.trusted_status().is_some_and(|it| it.unhealthy)
+}
+
+/// Returns true if an instance has a generation whose rollout was never completed.
+fn is_superseded(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> bool {
+    let stable = view.rollout(&workload.manifest.key).and_then(|it| it.stable.as_ref());
+    stable.zip(placed.assignment()).is_none_or(|(stable, it)| {
+        it.generation > stable.stored.generation && !it.matches(&stable.stored)
+            || must_not_roll_back(view, stable, it)
+    })
+}
+
+/// Sets the fields of the assignment `new` that follow from the workload's rollout. `old` is the
+/// assignment that it replaces.
+pub(super) fn set_options(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    name: &NodeName,
+    old: Option<&Assignment>,
+    new: &mut Assignment,
+) {
+    let old = old.filter(|old| (old.generation, &old.uid) == (new.generation, &new.uid));
+    // The soak stays after the batch, because clearing it would resend every assignment.
+    new.soak = old.and_then(|old| old.soak);
+    if !has_latest(workload, new) {
+        new.keep_snapshot = old.is_some_and(|old| old.keep_snapshot);
+        new.halted = old.and_then(|old| old.halted.clone());
+    } else {
+        let rollout = view.rollout(&workload.manifest.key);
+        if let Some(rollout) = rollout.filter(|rollout| rollout.is_in_batch(name)) {
+            let soaks = rollout.strategy != Strategy::Revert && rollout.soak > Millis(0);
+            new.soak = soaks.then_some(rollout.soak);
+        }
+        new.keep_snapshot = rollout.is_some() && !workload.manifest.spec.update.snapshot.is_empty();
+        new.halted = old.and_then(|old| members::halt_reason(view, workload, name, old));
+    }
+    new.controls.stopped |= new.halted.is_some();
 }
 
 /// Returns true if an instance should be assigned the workload's latest generation.
@@ -84,9 +195,11 @@ pub(super) fn kept_generation(
     workload: &ParsedWorkload,
     placed: PlacedInstance,
 ) -> Option<u64> {
-    let rollout = view.staged_rollout(&workload.manifest.key)?;
+    let is_choosing = view.staged_rollout(&workload.manifest.key).is_some_and(|rollout| {
+        rollout.batch.is_none() && !rollout.has_canary && !workload.stored.rollout.paused
+    });
     match target(view, workload, placed) {
-        _ if rollout.batch.is_none() && !workload.stored.rollout.paused => None,
+        _ if is_choosing && skip(view, workload, placed).is_none() => None,
         Target::Latest => None,
         Target::Stable(stable) => Some(stable.stored.generation),
         Target::Unchanged => Some(placed.assignment()?.generation),
@@ -100,15 +213,15 @@ pub(super) fn is_progressing(view: &ClusterView, workload: &ParsedWorkload) -> b
         && step::open_failure(view, workload).is_none()
 }
 
-/// Returns true if an instance is in the current batch of a staged rollout, and that batch has not
+/// Returns true if a node is in the current batch of a staged rollout, and that batch has not
 /// failed. The batch fails if all of its instances are removed.
 pub(super) fn is_in_open_batch(
     view: &ClusterView,
     workload: &ParsedWorkload,
-    id: &InstanceId,
+    name: &NodeName,
 ) -> bool {
     let batch = view.staged_rollout(&workload.manifest.key).and_then(|it| it.batch.as_ref());
-    batch.is_some_and(|batch| batch.failure.is_none() && batch.instances.contains(id))
+    batch.is_some_and(|batch| batch.failure.is_none() && batch.nodes.contains(name))
 }
 
 fn has_latest(workload: &ParsedWorkload, assignment: &Assignment) -> bool {
@@ -187,18 +300,34 @@ pub(super) fn progress(
         _ if is_assigned && failure_message(placed).is_some() => NodeProgress::Failed,
         // Not `Updated`, whatever the node reported last: the update may have cut its uplink.
         _ if !placed.node.is_reachable() => NodeProgress::Unreachable,
-        _ if !is_released(view, workload, placed) => NodeProgress::Waiting,
+        _ if !is_released(view, workload, placed) => {
+            skip(view, workload, placed).map_or(NodeProgress::Waiting, NodeProgress::Skipped)
+        }
         Some((UpdateState::Verified, _)) => NodeProgress::Updated,
         Some((UpdateState::Stopped, seen)) if seen == stored.controls_on(placed.node_name) => {
             NodeProgress::Stopped
+        }
+        _ if placed.node.is_unhealthy() && !is_awaited(view, workload, placed.node_name) => {
+            NodeProgress::Skipped(Skip::NodeUnhealthy)
         }
         _ => NodeProgress::Updating,
     }
 }
 
+/// Returns true if a staged rollout has given the node its release and still waits for it. The
+/// release may be why such a node is unhealthy.
+fn is_awaited(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) -> bool {
+    let batch = view.staged_rollout(&workload.manifest.key).and_then(|it| it.batch.as_ref());
+    batch.is_some_and(|batch| batch.nodes.contains(name) || batch.timed_out.contains(name))
+}
+
 /// Returns why the generation that an instance is assigned has failed on its node, if it has.
 pub(super) fn failure_message(placed: PlacedInstance<'_>) -> Option<&str> {
-    let (assigned, report) = (placed.assignment()?, placed.node.trusted_report(placed.id)?);
+    let assigned = placed.assignment()?;
+    if let Some(reason) = &assigned.halted {
+        return Some(reason.as_str());
+    }
+    let report = placed.node.trusted_report(placed.id)?;
     let rejection = report.rejection.as_ref().filter(|it| it.generation == assigned.generation);
     let status = report.status.as_ref().filter(|it| it.generation == assigned.generation);
     let message = match (rejection, status.map(|status| &status.update)) {

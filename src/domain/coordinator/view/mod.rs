@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::domain::cluster::assignment::{Assignment, Head, digest};
 use crate::domain::cluster::coordination::{ApplyHead, Halt, Holder, Meta, Processing};
 use crate::domain::cluster::desired::{
-    ClusterRegistry, ClusterWorkload, ParsedWorkload, Placement,
+    ClusterRegistry, ClusterWorkload, MemberChange, ParsedWorkload, Placement,
 };
 use crate::domain::cluster::keys::{Key, ObjectKey, assignments_prefix, staged_prefix};
 use crate::domain::cluster::secret::{self, ClusterSecret};
@@ -47,6 +47,12 @@ pub struct ClusterView {
     workloads: BTreeMap<WorkloadKey, ParsedWorkload>,
     /// The unfinished rollouts.
     rollouts: BTreeMap<WorkloadKey, RolloutView>,
+    /// The members of each release, by application and number.
+    releases: Index<(DnsLabel, u64), WorkloadKey>,
+    /// The members of each release that use `nodeEnv`.
+    releases_with_node_env: Index<(DnsLabel, u64), WorkloadKey>,
+    /// The workloads that are [`MemberChange::Retired`]. They are not among `workloads`.
+    retired: BTreeMap<WorkloadKey, ParsedWorkload>,
     registries: BTreeMap<DnsLabel, ClusterRegistry>,
     secrets: BTreeMap<SecretKey, ClusterSecret>,
     /// The encoded values of each secret's versions.
@@ -78,6 +84,9 @@ impl ClusterView {
             raw,
             workloads,
             rollouts: BTreeMap::new(),
+            releases: BTreeMap::new(),
+            releases_with_node_env: BTreeMap::new(),
+            retired: BTreeMap::new(),
             registries,
             secrets: BTreeMap::new(),
             secret_values: BTreeMap::new(),
@@ -180,8 +189,7 @@ impl ClusterView {
             self.update_object(&object, staged.as_ref());
             changed.insert(Key::Object(object));
         }
-        let rollouts: BTreeSet<_> = changed.iter().filter_map(Key::rollout_of).collect();
-        rollouts.into_iter().for_each(|key| self.update_rollout(key));
+        self.update_rollouts(&mut changed);
         changed
     }
 
@@ -192,11 +200,15 @@ impl ClusterView {
         match object {
             ObjectKey::Workload(key) => {
                 let stored: Option<ClusterWorkload> = decode(value.as_ref());
-                if stored.as_ref() != self.workloads.get(key).map(|known| &known.stored) {
-                    let parsed = stored.and_then(|stored| {
+                let known = self.workloads.get(key).or_else(|| self.retired.get(key));
+                if stored.as_ref() != known.map(|known| &known.stored) {
+                    let mut parsed = stored.and_then(|stored| {
                         let manifest = Arc::new((self.parse)(&stored.manifest).ok()?);
                         Some(ParsedWorkload { stored, manifest })
                     });
+                    let retired =
+                        parsed.take_if(|it| it.stored.member_change() == MemberChange::Retired);
+                    set(&mut self.retired, key.clone(), retired);
                     self.index_workload(key, false);
                     set(&mut self.workloads, key.clone(), parsed);
                     self.index_workload(key, true);
@@ -220,6 +232,12 @@ impl ClusterView {
         let Some(workload) = self.workloads.get(key) else { return };
         for dependency in workload.manifest.spec.depends_on.keys() {
             set_member(&mut self.dependents, dependency.clone(), key.clone(), is_member);
+        }
+        if let Some((application, number)) = workload.release_id() {
+            let id = (application.clone(), number);
+            set_member(&mut self.releases, id.clone(), key.clone(), is_member);
+            let uses_node_env = is_member && !workload.manifest.spec.node_env.is_empty();
+            set_member(&mut self.releases_with_node_env, id, key.clone(), uses_node_env);
         }
         let node = match &workload.stored.placement {
             Some(Placement::Node(node)) => Some(node.clone()),

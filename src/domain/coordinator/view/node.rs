@@ -7,7 +7,9 @@ use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::cluster::membership::Member;
 use crate::domain::cluster::node_env;
 use crate::domain::ids::{InstanceId, NodeName, Token, WorkloadKey};
-use crate::domain::report::{Heartbeat, InstanceReport, InstanceStatus, NodeReport};
+use crate::domain::report::{
+    Heartbeat, InstanceReport, InstanceStatus, NodeReport, ReportedCondition,
+};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::ConditionType;
 use crate::domain::time::BootInstant;
@@ -123,6 +125,22 @@ impl NodeView {
     /// Returns true if the node is pinned, and so gets no new generations or workloads.
     pub fn is_pinned(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.pinned)
+    }
+
+    /// Returns true if the node reports a condition under which it starts no containers.
+    pub fn is_unhealthy(&self) -> bool {
+        const BLOCKING: [ConditionType; 6] = [
+            ConditionType::StoreWriteFailed,
+            ConditionType::EngineReplaced,
+            ConditionType::EngineRestartRequired,
+            ConditionType::WorkersStalled,
+            ConditionType::EngineMigrationPending,
+            ConditionType::Draining,
+        ];
+        self.report.iter().flat_map(|report| &report.conditions).any(|it| {
+            it.kind == ReportedCondition::ENGINE_UNREACHABLE
+                || BLOCKING.iter().any(|kind| it.kind == kind.to_string())
+        })
     }
 
     /// Returns true if the node's replicas must move to other nodes.

@@ -64,6 +64,7 @@ impl Cluster {
             stops_within: None,
             soak: None,
             keep_snapshot: false,
+            halted: None,
             stopped_for: Default::default(),
             one_off: None,
             allocation: Allocation::default(),

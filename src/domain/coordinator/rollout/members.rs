@@ -1,0 +1,153 @@
+//! Decides when a node gets the workloads that a release adds, and loses those that it prunes.
+
+use super::{NodeProgress, failure_message, instance_on, is_released, lacks_values};
+use crate::domain::cluster::assignment::{Assignment, Instance};
+use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
+use crate::domain::coordinator::scheduler::{self, NodeLoad};
+use crate::domain::coordinator::view::{ClusterView, NodeView, Strategy};
+use crate::domain::ids::NodeName;
+
+fn is_added(workload: &ParsedWorkload) -> bool {
+    workload.stored.member_change() == MemberChange::Added
+}
+
+/// Returns false if the workload is new in a release that the node does not get yet.
+pub(crate) fn admits(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) -> bool {
+    !is_added(workload)
+        || view.rollout(&workload.manifest.key).is_none_or(|rollout| rollout.is_in_batch(name))
+            && !lacks_values(view, workload, name)
+}
+
+/// Returns the node's instances whose resources a new instance of `workload` cannot use. An added
+/// workload can use those of the pruned ones, as a renamed service does with its host port.
+pub(crate) fn competitors<'a>(
+    view: &'a ClusterView,
+    workload: &'a ParsedWorkload,
+    node: &'a NodeView,
+) -> impl Iterator<Item = &'a Instance> {
+    node.instances
+        .values()
+        .filter(move |it| !is_added(workload) || !is_pruned_by(view, workload, it))
+}
+
+/// Returns true if `instance` belongs to a workload that the release of `member` prunes.
+fn is_pruned_by(view: &ClusterView, member: &ParsedWorkload, instance: &Instance) -> bool {
+    view.workloads().get(instance.workload()).is_some_and(|other| {
+        other.stored.member_change() == MemberChange::Pruned
+            && other.release_id() == member.release_id()
+    })
+}
+
+/// Returns true if the node gets an instance of an added workload as soon as it gets the release.
+pub(super) fn is_due(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) -> bool {
+    let node = view.nodes().get(name).filter(|_| is_added(workload));
+    let Some(node) = node.filter(|node| scheduler::selects(workload, name, node)) else {
+        return false;
+    };
+    let key = &workload.manifest.key;
+    let has_all =
+        |count| view.instances_of(key).filter(|it| it.assignment().is_some()).count() >= count;
+    view.assignment_on(key, name).is_none()
+        && NodeLoad::new(name, node, competitors(view, workload, node)).check(workload).is_ok()
+        && !lacks_values(view, workload, name)
+        && !workload.stored.replicas().is_some_and(|replicas| has_all(replicas.count as usize))
+}
+
+/// Returns the progress of a node that has no instance of the workload, if one is due.
+pub(super) fn progress(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    name: &NodeName,
+) -> Option<NodeProgress> {
+    let node = view.nodes().get(name).filter(|_| is_due(view, workload, name))?;
+    Some(match admits(view, workload, name) {
+        _ if !node.is_reachable() => NodeProgress::Unreachable,
+        true => NodeProgress::Updating,
+        false => NodeProgress::Waiting,
+    })
+}
+
+/// Returns why the instance of an added workload must stay stopped: its release has failed on the
+/// node, and it would be in the way of the pruned workloads that run again. A node stops it by
+/// itself only together with updated members, and even then keeps its host ports reserved.
+pub(super) fn halt_reason(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    name: &NodeName,
+    old: &Assignment,
+) -> Option<String> {
+    let node = view.nodes().get(name).filter(|_| is_added(workload))?;
+    if old.halted.is_some() {
+        let is_started = old.controls.starts != workload.stored.controls_on(name).starts;
+        return old.halted.clone().filter(|_| !is_started);
+    }
+    node.instances.values().find(|instance| is_pruned_by(view, workload, instance))?;
+    let members = view.release_members(workload).into_iter();
+    let members = members.filter(|member| member.stored.deletion.is_none());
+    let placed: Vec<_> =
+        members.filter_map(|it| Some((it, instance_on(view, it, name)?))).collect();
+    if old.allocation.ports.is_empty() && !placed.iter().all(|(member, _)| is_added(member)) {
+        return None;
+    }
+    let has_failed = |member, placed| super::progress(view, member, placed) == NodeProgress::Failed;
+    let (_, failed) = placed.into_iter().find(|(member, placed)| has_failed(*member, *placed))?;
+    failure_message(failed).map(str::to_owned)
+}
+
+/// How far the removal of a pruned workload has come on one node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Pruning {
+    /// The node runs the previous release, or has returned to it.
+    Keep,
+    /// The node has the release, but may still return to the previous one.
+    Stop,
+    /// The rollout is complete, and the node has verified the release.
+    Remove,
+}
+
+/// Returns true if the workload is pruned by a release that some nodes do not get yet.
+pub(crate) fn awaits_release(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    workload.stored.member_change() == MemberChange::Pruned
+        && view.release_members(workload).into_iter().any(|member| {
+            let rollout = view.rollout(&member.manifest.key);
+            member.stored.deletion.is_none()
+                && rollout.is_some_and(|rollout| rollout.strategy != Strategy::Revert)
+        })
+}
+
+/// Returns what happens to a workload's instance on one node, or `None` unless it is pruned.
+pub(crate) fn pruning(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    name: &NodeName,
+    node: &NodeView,
+) -> Option<Pruning> {
+    if workload.stored.member_change() != MemberChange::Pruned {
+        return None;
+    }
+    if node.is_pinned() || lacks_values(view, workload, name) {
+        return Some(Pruning::Keep);
+    }
+    let (mut has_release, mut is_final) = (false, !awaits_release(view, workload));
+    let members = view.release_members(workload).into_iter();
+    for member in members.filter(|member| member.stored.deletion.is_none()) {
+        if let Some(placed) = instance_on(view, member, name) {
+            match super::progress(view, member, placed) {
+                NodeProgress::Failed => return Some(Pruning::Keep),
+                NodeProgress::Updated | NodeProgress::Stopped => {}
+                _ => is_final = false,
+            }
+            has_release |= is_released(view, member, placed);
+        } else if is_due(view, member, name) {
+            has_release |= admits(view, member, name);
+            is_final = false;
+        } else if is_added(member) && !node.is_up() && scheduler::selects(member, name, node) {
+            is_final = false;
+        }
+    }
+    Some(match (is_final, has_release) {
+        (true, _) => Pruning::Remove,
+        (false, true) => Pruning::Stop,
+        (false, false) => Pruning::Keep,
+    })
+}
