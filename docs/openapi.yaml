@@ -659,6 +659,13 @@ paths:
           example: false
           description: Also start stopped and failed workloads, and retry failed updates.
           schema: {type: boolean}
+        - name: atomic
+          in: query
+          example: false
+          description: >-
+            Update each application's workloads together, and roll all of them back if one fails.
+            The request must not remove a workload.
+          schema: {type: boolean}
         - name: pull
           in: query
           example: false

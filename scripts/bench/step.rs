@@ -127,6 +127,7 @@ fn measure_update(count: usize) -> Result<f64> {
         dry_run: false,
         prune: false,
         start: false,
+        atomic: false,
         overcommit: false,
         host_listeners: Vec::new(),
         image_choice: Default::default(),

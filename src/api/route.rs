@@ -208,7 +208,8 @@ impl Route {
 fn apply_workloads(query: &mut Query) -> ApiResult<Route> {
     let (options, overcommit) = (query::apply(query)?, query.flag("overcommit")?);
     let image_choice = if query.flag("pull")? { ImageChoice::Pull } else { ImageChoice::Local };
-    Ok(Unary(Apply(ApplyOptions { overcommit, image_choice, ..options })))
+    let atomic = query.flag("atomic")?;
+    Ok(Unary(Apply(ApplyOptions { atomic, overcommit, image_choice, ..options })))
 }
 
 /// Returns the allowed methods and the route for the path `segments` of a request that concerns

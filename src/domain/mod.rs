@@ -23,6 +23,7 @@ pub mod protocol;
 pub mod reconcile;
 pub mod reconciler;
 pub mod record;
+pub(crate) mod releases;
 pub mod report;
 pub mod resources;
 pub mod runtime;

@@ -26,6 +26,7 @@ impl World {
                 }
                 self.apply_all(manifests, *prune, *start);
             }
+            Action::DeployAtomically => self.is_atomic = true,
             Action::Reapply(key) => {
                 if let Some(manifest) = self.last_applied.get(key).cloned() {
                     self.apply_all(vec![manifest], false, false);
@@ -179,6 +180,7 @@ impl World {
             dry_run: false,
             prune,
             start,
+            atomic: self.is_atomic && !prune,
             overcommit: false,
             host_listeners: Vec::new(),
             image_choice: Default::default(),

@@ -25,6 +25,7 @@ mod ports;
 mod pulls;
 mod random;
 mod regressions;
+mod releases;
 mod report;
 mod run;
 mod script;

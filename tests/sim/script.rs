@@ -36,6 +36,8 @@ pub enum Action {
         prune: bool,
         start: bool,
     },
+    /// From now on, each deploy that does not prune has the flag `--atomic`.
+    DeployAtomically,
     /// Applies the last manifest of the test workload with this number again.
     Reapply(u8),
     /// Requests an action, such as stop or restart, on the test workload with this number.

@@ -119,6 +119,8 @@ pub struct World {
     pub id_counter: u64,
     /// True if the simulation script makes the engine reject at least one call as invalid.
     pub injects_rejection: bool,
+    /// True if deploys have the flag `--atomic`.
+    pub is_atomic: bool,
 
     pub checkers: Checkers,
     pub mutation: Option<Mutation>,
@@ -173,6 +175,7 @@ impl World {
             last_applied: BTreeMap::new(),
             id_counter: 0,
             injects_rejection: false,
+            is_atomic: false,
             checkers: Checkers::default(),
             mutation,
             steps: 0,

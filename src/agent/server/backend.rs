@@ -243,7 +243,7 @@ impl Commands for AgentBackend {
         let host_listeners = self.find_listeners(&workloads);
         let replaced_paths = self.check_mounts(&workloads);
         let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();
-        let ApplyOptions { dry_run, prune, start, overcommit, image_choice } = options;
+        let ApplyOptions { dry_run, prune, start, atomic, overcommit, image_choice } = options;
         let found = Found { replaced_paths, ..outdated::find(&self.context, self, &manifests) };
         let source = Source::Local;
         let apply = Apply {
@@ -256,6 +256,7 @@ impl Commands for AgentBackend {
             dry_run,
             prune,
             start,
+            atomic,
             overcommit,
             host_listeners,
             image_choice: image_choice.clone(),

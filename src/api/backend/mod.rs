@@ -341,6 +341,8 @@ pub struct ApplyOptions {
     pub prune: bool,
     /// Also start stopped workloads. On a single device, also retry failed workloads and updates.
     pub start: bool,
+    /// Make the updates within each application succeed or fail together, as a cluster always does.
+    pub atomic: bool,
     /// Allow the workloads' total memory reservation to exceed the device's capacity.
     pub overcommit: bool,
     /// Which image a workload gets if its tag has moved. Not supported in a cluster.

@@ -106,6 +106,10 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::Snapshot(SnapshotWait::Discarding) => return None,
         Blocker::HostPort(_) => Reason::WaitingForHostPort,
         Blocker::UpdateWindow(WindowWait::OtherWorkload(_)) => Reason::WaitingForOtherUpdate,
+        Blocker::UpdateWindow(WindowWait::Release(_)) | Blocker::ReleaseRollback => {
+            Reason::WaitingForRelease
+        }
+        Blocker::ReleaseFailed(_) => Reason::RolledBack,
         Blocker::UpdateWindow(_) => Reason::WaitingForUpdateWindow,
         Blocker::Dependents(_) => Reason::WaitingForDependents,
         Blocker::Quiesced | Blocker::EngineRestart | Blocker::StartSlot => return None,

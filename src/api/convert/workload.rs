@@ -190,6 +190,7 @@ pub fn failed_update(status: &WorkloadStatus, role: Role) -> Option<wire::Failed
         generation: *generation,
         message: visible_text(error, role),
         will_retry: status.rollout.will_retry,
+        caused_by: status.rollout.failure_cause.as_ref().map(ToString::to_string),
         kept: status.rollout.phase == RolloutPhase::Failed,
         output: output.map(str::to_owned).collect(),
         output_pending: status.rollout.output_pending,

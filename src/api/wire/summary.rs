@@ -130,7 +130,11 @@ impl Workload {
             }
             _ if is_failure(reason) => return reason.to_string(),
             _ if self.is_blocked() => "Waiting (blocked)",
-            Reason::WaitingForUpdateWindow | Reason::WaitingForOtherUpdate if is_running => {
+            Reason::WaitingForUpdateWindow
+            | Reason::WaitingForOtherUpdate
+            | Reason::WaitingForRelease
+                if is_running =>
+            {
                 "Running (update pending)"
             }
             Reason::WaitingForUpdateWindow => "Completed (update pending)",
@@ -142,6 +146,7 @@ impl Workload {
             | Reason::WaitingForRemoval
             | Reason::WaitingForHostPort
             | Reason::WaitingForOtherUpdate
+            | Reason::WaitingForRelease
             | Reason::WaitingForCatalogItem
             | Reason::WaitingForCluster
             | Reason::WaitingForNode
@@ -274,6 +279,7 @@ fn is_failure(reason: Reason) -> bool {
         | WaitingForCatalogItem
         | WaitingForUpdateWindow
         | WaitingForOtherUpdate
+        | WaitingForRelease
         | WaitingForCluster
         | WaitingForNode
         | ImagePullQueued

@@ -327,6 +327,10 @@ pub struct FailedUpdate {
     /// Whether the new version stays instead of being rolled back.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub kept: bool,
+    /// The `application/name` of the workload that failed first, if the update was part of a
+    /// release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caused_by: Option<String>,
     /// The last lines of output from the failed container. Omitted for read-only tokens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub output: Vec<String>,

@@ -66,6 +66,9 @@ pub(crate) struct Args {
     /// Also start stopped or failed workloads and retry failed updates; succeeded jobs stay done
     #[arg(long)]
     start: bool,
+    /// Update each application's workloads together, and roll all of them back if one fails
+    #[arg(long, conflicts_with_all = ["cluster", "prune"])]
+    atomic: bool,
     /// Pull the images, and update the workloads whose image has changed
     #[arg(long, conflicts_with_all = ["cluster", "dry_run"])]
     pull: bool,
@@ -162,9 +165,10 @@ impl Args {
         let Self { prune, start, overcommit, .. } = self;
         let overcommit = if *overcommit { "&overcommit=true" } else { "" };
         let pull = if self.pull { "&pull=true" } else { "" };
+        let atomic = if self.atomic { "&atomic=true" } else { "" };
         let removal = if self.allow_removal { "&allowRemoval=true" } else { "" };
         let query = format!("dryRun={dry_run}&prune={prune}&start={start}{overcommit}{pull}");
-        self.placement.path(&format!("/v1/deploy/microservices:apply?{query}{removal}"))
+        self.placement.path(&format!("/v1/deploy/microservices:apply?{query}{atomic}{removal}"))
     }
 
     fn print_changes(&self, cx: &mut Context, applied: &Applied) -> Result {

@@ -9,7 +9,7 @@ use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Change, WorkloadAction, Write};
 use crate::domain::record::{
     AppliedAssignment, AppliedChange, Backoff, Desired, DesiredRevision, EngineMigration, Fallback,
-    NextStart, OneOffRun, Retry, WorkloadRecord,
+    MemberChange, NextStart, OneOffRun, ReleaseMember, Retry, WorkloadRecord,
 };
 use crate::domain::spec::hash::needs_new_container;
 use crate::domain::spec::{Digest, ItemKey, Registries, RestartPolicy, WorkloadManifest};
@@ -32,6 +32,9 @@ pub(crate) enum PendingChange {
     Action(Uid, WorkloadAction),
     /// Retries the workload's failed update now, even if no retry was scheduled.
     RetryUpdate(Uid),
+    /// Makes the workload a member of a new release, which also retries its failed update. Must
+    /// come before the workload's other changes.
+    JoinRelease(Uid, Box<ReleaseMember>),
     /// Sets the digests that polls ignore after a rollback.
     Abandon(Uid, Box<[Digest]>),
     /// Cancels the workload's removal, which is still waiting for its dependents.
@@ -88,6 +91,7 @@ impl PendingChange {
             | Self::SetOrigin(uid, _)
             | Self::Action(uid, _)
             | Self::RetryUpdate(uid)
+            | Self::JoinRelease(uid, _)
             | Self::Abandon(uid, _)
             | Self::CancelRemoval(uid)
             | Self::Assign(uid, ..)
@@ -186,7 +190,9 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             PendingChange::Catalog(_) | PendingChange::RetryItem(_) => {
                 ("models or knowledge bases changed", None)
             }
-            PendingChange::SkipCleanup(_) | PendingChange::SetAppliedChange(_) => continue,
+            PendingChange::JoinRelease(..)
+            | PendingChange::SkipCleanup(_)
+            | PendingChange::SetAppliedChange(_) => continue,
         };
         groups.entry(label).or_default().extend(key);
     }
@@ -237,11 +243,22 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
             let timed_out = record.one_off.is_some_and(|job| job.timed_out);
             record.one_off = one_off.map(|job| OneOffRun { timed_out, ..job });
             record.assignment = Some(assignment.clone());
+            // Once the cluster runs a pruned workload again, a later stop is an operator's.
+            if let Some(member) = record.release.as_mut().filter(|_| !assignment.controls.stopped)
+                && member.change == MemberChange::Pruned
+            {
+                member.change = MemberChange::Updated;
+            }
         }
         PendingChange::MakeLocal(_) => (record.source, record.assignment) = (Source::Local, None),
         PendingChange::SetOrigin(_, origin) => record.origin = Some(origin.clone()),
         PendingChange::AcceptEngine(_) => record.engine_lost_since = None,
         PendingChange::RetryUpdate(_) => retry_update(record),
+        PendingChange::JoinRelease(_, member) => {
+            record.release = Some(member.clone());
+            (record.errors.failed_update, record.errors.current) = (None, Message::default());
+            reset_backoff(record);
+        }
         PendingChange::Abandon(_, digests) => record.errors.abandoned_digests.clone_from(digests),
         PendingChange::CancelRemoval(_) => set_desired_running(record),
         PendingChange::UpdateSpec(_, manifest, revision)

@@ -20,6 +20,7 @@ mod change;
 mod checks;
 mod control_plane;
 mod deploy;
+mod release;
 mod snapshots;
 mod validator;
 
@@ -28,6 +29,7 @@ pub(crate) use checks::{
     Problem, changed_manifests, check_workloads, find_blocked_removal, find_problem,
     plan_registry_change,
 };
+pub(crate) use release::group_into_releases;
 pub(crate) use snapshots::inherited_revision;
 pub(crate) use validator::Validator;
 

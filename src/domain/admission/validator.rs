@@ -9,7 +9,7 @@ use super::checks::{
     changed_manifests, check_ports, check_projects, check_workloads, find_blocked_removal,
     plan_registry_change, port_claims,
 };
-use super::{Proposal, Reply, Verdict, control_plane, deploy};
+use super::{Proposal, Reply, Verdict, control_plane, deploy, group_into_releases};
 use crate::domain::catalog::Catalog;
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey, format_names};
 use crate::domain::mode::NodeMode;
@@ -52,6 +52,7 @@ impl Validator<'_> {
         let mut applied = Vec::new();
         check_projects(self.cx, &apply.manifests)?;
         let pruned = self.records_to_prune(&apply);
+        check_atomic_removals(apply.atomic, &pruned)?;
         for (manifest, new_uid) in apply.manifests.into_iter().zip(apply.uids) {
             let key = manifest.key.clone();
             let is_control_plane = apply.control_plane.as_ref() == Some(&key);
@@ -126,6 +127,9 @@ impl Validator<'_> {
         check_workloads(self.cx, &changes)?;
         check_host_processes(self.cx, &port_claims(self.cx, &changes), &apply.host_listeners)?;
         self.check_capacity(&changes, apply.overcommit)?;
+        if apply.atomic {
+            group_into_releases(self.cx, apply.source, &mut changes);
+        }
         if apply.dry_run {
             changes.clear();
         }
@@ -407,6 +411,19 @@ impl Validator<'_> {
         let manifests = changed_manifests(self.cx, changes).into_iter();
         self.resources.check_capacity(self.cx, manifests, overcommit)
     }
+}
+
+/// Rejects an atomic deploy that removes workloads, because a rollback cannot bring them back.
+fn check_atomic_removals(atomic: bool, pruned: &[&WorkloadRecord]) -> Result<(), Rejection> {
+    if !atomic || pruned.is_empty() {
+        return Ok(());
+    }
+    let keys: Vec<_> = pruned.iter().map(|record| record.manifest.key.to_string()).collect();
+    Err(Rejection::Conflict(format!(
+        "an atomic deploy cannot remove {}, because a rollback could not undo that; prune or scale \
+         in a separate deploy, without --atomic",
+        format_names(&keys)
+    )))
 }
 
 /// Returns true if only a restart gives the workload's container what its manifest mounts.

@@ -272,7 +272,8 @@ fn unmet_dependencies<'a>(
 ) -> impl Iterator<Item = UnmetDependency> + 'a {
     let is_waiting = workload.record().desired == Desired::Running && !workload.is_admitted();
     let all = workload.record().manifest.spec.depends_on.iter().filter(move |_| is_waiting);
-    all.filter_map(move |(key, &Dependency { condition, on_update })| {
+    all.filter_map(move |(key, &desired)| {
+        let Dependency { condition, on_update } = workload.effective_dependency(key, desired)?;
         let other = cx.workloads.by_key(key);
         let readiness = other.map(|other| other.dependencies().readiness).unwrap_or_default();
         // If a running workload and its dependency are both being updated, wait for the

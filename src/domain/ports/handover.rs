@@ -300,7 +300,10 @@ fn may_have_to_return_port(cx: &Cx, workload: &Workload) -> bool {
             if old_ports.any(|port| port.overlaps_any(taker.claimed_ports()))
                 && seen.insert(giver.uid())
             {
-                if !giver.can_roll_back() || !giver.has_run_long_enough(cx.env.context()) {
+                // The members of a release wait for each other in any case.
+                let is_proven = giver.has_run_long_enough(cx.env.context())
+                    || workload.is_in_open_release() && giver.is_verified(cx.env.context());
+                if !giver.can_roll_back() || !is_proven {
                     return true;
                 }
                 stack.push(giver);

@@ -85,6 +85,8 @@ pub struct Apply {
     pub prune: bool,
     /// If true, start the applied workloads that are stopped or failed, and retry failed updates.
     pub start: bool,
+    /// If true, the updates within each application succeed or fail together.
+    pub atomic: bool,
     /// If true, allow the workloads to reserve more memory in total than is available for
     /// workloads.
     pub overcommit: bool,

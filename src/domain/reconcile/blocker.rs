@@ -35,6 +35,7 @@ pub(super) fn find_blocker(workload: &Workload, query: Query, context: Context) 
     let blockers = [
         (workload.snapshot_wait().map(Blocker::Snapshot), Holds::UntilRechecked),
         (lease.filter(|_| will_start).map(Blocker::Cluster), Holds::NewRun),
+        (workload.release_blocker().filter(|_| will_start), Holds::NewRun),
         (other_window(workload), Holds::UntilRechecked),
         (unmet_dependencies(workload, query), Holds::NewRun),
         (workload.blocked_on().cloned(), Holds::UntilRechecked),

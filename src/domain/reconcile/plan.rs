@@ -139,6 +139,9 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
             }
         }
         (Desired::Deleted, _) => plan_removal(workload, inputs),
+        (Desired::Stopped, _) if workload.stays_until_release() && !workload.is_being_stopped() => {
+            Decision::Nothing
+        }
         (Desired::Stopped, _) => plan_stopped(workload, now),
         (Desired::Running, gate) => {
             let must_stop = gate == DependencyGate::StopForDependencyUpdate;
@@ -290,14 +293,21 @@ fn plan_first_container(workload: &Workload, inputs: &PlanContext) -> Decision {
         // start a new one. Count the restart as done.
         return Decision::RestartDone;
     }
-    let is_final = workload.retries_exhausted() || workload.is_finished_one_off();
-    if is_final && workload.record().next.is_some() {
+    let is_final = workload.retries_exhausted()
+        || workload.is_finished_one_off()
+        || workload.is_stopped_by_release();
+    if (is_final || workload.waits_for_release()) && workload.record().next.is_some() {
         return RELEASE_RESERVED_NAME;
     }
     if workload.is_pulling() || is_final || workload.backoff_deadline(inputs.context).is_some() {
         return Decision::Nothing;
     }
-    let next = if workload.must_pull_before_create() { Decision::Pull } else { Decision::Create };
+    let next = match (workload.waits_for_release(), workload.preflight_passed()) {
+        _ if workload.must_pull_before_create() => Decision::Pull,
+        (false, _) => Decision::Create,
+        (true, false) => Decision::Preflight,
+        (true, true) => Decision::Nothing,
+    };
     plan_image_eviction(workload).unwrap_or(next)
 }
 

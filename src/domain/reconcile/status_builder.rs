@@ -27,15 +27,18 @@ struct StatusSummary {
 }
 
 fn rollback_manifests(record: &WorkloadRecord) -> Vec<Arc<WorkloadManifest>> {
-    let previous = record.previous.iter().map(|previous| &previous.container);
-    let all = record.current.iter().chain(record.next.as_deref()).chain(previous);
-    all.filter_map(|container| container.manifest.clone()).collect()
+    record.revisions().filter_map(|container| container.manifest.clone()).collect()
 }
 
 fn kept_images(record: &WorkloadRecord) -> Vec<String> {
     let previous = record.previous.iter().map(|previous| &previous.container);
-    let revisions =
-        record.current.iter().chain(previous).filter(|container| container.id.is_none());
+    let undo = record.undo_targets.iter().map(|undo| &undo.target.container);
+    let revisions = record
+        .current
+        .iter()
+        .chain(previous)
+        .chain(undo)
+        .filter(|container| container.id.is_none());
     revisions.filter_map(|revision| revision.known_image_id().map(str::to_owned)).collect()
 }
 
@@ -150,6 +153,11 @@ fn rollout_status(workload: &Workload, context: Context) -> RolloutStatus {
         previous_process: previous.map(|details| (details.id.clone(), details.pid)),
         rejected_resize: workload.rollout().rejected_resize.clone(),
         failed_update: failed.map(|failed| (failed.generation, failed.reason.clone())),
+        failure_cause: workload
+            .release_failure()
+            .filter(|_| failed.is_some())
+            .cloned()
+            .map(Box::new),
         failed_output: failed.map_or_else(Arc::default, |failed| failed.output.text()),
         output_pending: workload.pending_output_container().is_some(),
         will_retry: failed.is_some_and(|failed| failed.retry != Retry::Never),
@@ -192,7 +200,7 @@ fn rollout_phase(workload: &Workload) -> RolloutPhase {
         RolloutPhase::Failed
     } else if record.observed_generation < record.generation {
         RolloutPhase::Progressing
-    } else if workload.is_verifying_rollout() {
+    } else if workload.is_verifying_rollout() || workload.is_in_open_release() {
         RolloutPhase::Verifying
     } else {
         RolloutPhase::Complete
@@ -378,12 +386,12 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     if let Some(deadline) = workload.awaits_health_until() {
         return running(StatusReason::AwaitingHealth { unhealthy }).until(Some(deadline));
     }
-    if workload.is_verifying_rollout() {
+    if workload.is_verifying_rollout() || workload.is_in_open_release() {
         let generation = record.observed_generation;
         let spec = workload.current_spec();
-        let (needs_health, period) = (spec.check().is_some(), workload.verify_period(context));
+        let (needs_health, period) = (spec.check().is_some(), workload.stable_period(context));
         // Clients that wait for the update need to know if it takes longer than usual.
-        let ends_at = spec.update.verify_for.and(workload.stable_at(context));
+        let ends_at = spec.update.verify_for.or(workload.soak()).and(workload.stable_at(context));
         return running(StatusReason::Verifying { generation, needs_health, period })
             .until(ends_at);
     }
@@ -398,7 +406,7 @@ fn summarize_not_running(workload: &Workload, context: Context) -> StatusSummary
     let pulling_or_idle = if is_downloading(workload) { RuntimeState::Pulling } else { idle };
     if let Some(blocker) = find_blocker(workload, Query::Status, context)
         // The old revision of a postponed update reports its own state.
-        && !(matches!(blocker, Blocker::UpdateWindow(_)) && workload.is_window_closed())
+        && !(matches!(blocker, Blocker::UpdateWindow(_)) && workload.is_window_closed() && workload.record().current.is_some())
         && let Some((state, runtime)) = blocked_state(&blocker, idle, pulling_or_idle)
     {
         return summary(state, runtime, StatusReason::Blocked(blocker));

@@ -35,6 +35,7 @@ use crate::domain::protocol::{Effect, Event, ManifestDirPath};
 use crate::domain::record::{
     AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
+use crate::domain::releases::Releases;
 use crate::domain::resources::{Capacity, ResourceManager};
 use crate::domain::runtime::{Capabilities, ImageGcThresholds, MountCheck};
 use crate::domain::sources::Sources;
@@ -138,6 +139,7 @@ pub struct Reconciler {
     operations: Operations,
     polls: TagPolls,
     ports: PortHandover,
+    releases: Releases,
     resources: ResourceManager,
     sources: Sources,
     tasks: Tasks,
@@ -191,6 +193,7 @@ impl Reconciler {
             operations: Operations::new(initial.seed),
             polls: TagPolls::default(),
             ports: PortHandover::default(),
+            releases: Releases::default(),
             resources: ResourceManager::new(initial.capacity),
             sources,
             tasks: Tasks::default(),

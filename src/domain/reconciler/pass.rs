@@ -6,6 +6,7 @@ use std::mem;
 use super::Reconciler;
 use crate::domain::dependencies;
 use crate::domain::ids::Uid;
+use crate::domain::persistence::CommitKind;
 use crate::domain::ports::PortGate;
 use crate::domain::protocol::Effect;
 use crate::domain::reconcile::decision::{self, Decision};
@@ -65,8 +66,20 @@ impl Reconciler {
         if let Some(uid) = self.cx.workloads.pop_due() {
             return Some(uid);
         }
+        self.advance_releases();
         self.ports.wake(&mut self.cx);
         self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
+    }
+
+    fn advance_releases(&mut self) {
+        let may_act = self.engine.is_ready() && !self.cx.env.suspended;
+        let uids = self.releases.advance(&mut self.cx, may_act);
+        if !uids.is_empty() {
+            let kind = CommitKind::ObservedState(uids.clone());
+            self.journal.commit_records(&mut self.cx, kind, &uids, None);
+            // A failed release brings back the cluster workloads that it has pruned.
+            self.sources.request_sync();
+        }
     }
 
     /// Reports that a reconcile loop reached its iteration limit, which only a bug can cause. Debug
@@ -94,6 +107,7 @@ impl Reconciler {
     pub(super) fn reconcile_workload(&mut self, uid: &Uid) {
         self.catalog.update_workload(&mut self.cx, uid);
         self.sources.cluster.update_lease_of(&mut self.cx, uid);
+        self.releases.track(&self.cx, uid);
         self.ports.begin_pass(&mut self.cx, uid);
         let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
         self.engine_recovery.track(&mut self.cx, uid);

@@ -339,6 +339,7 @@ impl Reconciler {
             | PendingChange::SetResources(uid, _)
             | PendingChange::UndoResize(uid, _)
             | PendingChange::RetryUpdate(uid)
+            | PendingChange::JoinRelease(uid, _)
             | PendingChange::CancelRemoval(uid) => (uid, None),
             PendingChange::SetAppliedChange(applied) => {
                 return self.sources.cluster.on_change_applied(applied.clone());

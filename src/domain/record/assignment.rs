@@ -27,6 +27,10 @@ pub struct AppliedAssignment {
     /// How long the workload may keep running after the node last renewed its heartbeat lease, or
     /// `None` for no limit.
     pub stop_after_disconnect: Option<Millis>,
+    /// How much longer than usual a new container must work before it counts as verified.
+    pub soak: Option<Millis>,
+    /// True if the cluster's rollout can still be undone, which then restores the snapshot.
+    pub keep_snapshot: bool,
 }
 
 /// Identifies the last change to its assignments that the node applied. A cluster store that does

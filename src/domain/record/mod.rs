@@ -9,6 +9,7 @@ pub mod managed_images;
 mod migration;
 mod one_off;
 mod quiesce;
+mod release;
 mod resources;
 mod restart_history;
 mod revision;
@@ -23,6 +24,7 @@ pub use managed_images::ManagedImages;
 pub use migration::EngineMigration;
 pub use one_off::OneOffRun;
 pub use quiesce::Quiesce;
+pub use release::{MemberChange, ReleaseMember, ReleaseStage, UndoTarget};
 pub use resources::{AppliedResources, ResourceUpdate};
 pub use restart_history::RestartHistory;
 pub use revision::DesiredRevision;
@@ -123,6 +125,10 @@ pub struct WorkloadRecord {
     pub retired: Vec<ContainerRecord>,
     /// The snapshot of the workload's data that its latest update took, until it is restored.
     pub snapshot: Option<Box<DataSnapshot>>,
+    /// The versions that the cluster's rollout can still return to with their data, oldest first.
+    pub undo_targets: Vec<UndoTarget>,
+    /// The workload's part in a release that is under way or has failed.
+    pub release: Option<Box<ReleaseMember>>,
     /// The requested stops and restarts, stored so that they survive an agent restart.
     pub requests: Requests,
     /// The last exit of the workload's container, and the history of its restarts.
@@ -181,6 +187,8 @@ impl WorkloadRecord {
             previous: None,
             retired: Vec::new(),
             snapshot: None,
+            undo_targets: Vec::new(),
+            release: None,
             requests: Requests::default(),
             runs: RunHistory::default(),
             backoff: Backoff::default(),

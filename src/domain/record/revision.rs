@@ -83,9 +83,11 @@ impl WorkloadRecord {
     }
 
     /// Returns the current, previous and next container, including those that must be recreated.
+    /// Then returns the versions that an undo can restore.
     pub fn revisions(&self) -> impl Iterator<Item = &ContainerRecord> {
         let previous = self.previous.iter().map(|previous| &previous.container);
-        self.current.iter().chain(previous).chain(self.next.as_deref())
+        let undo = self.undo_targets.iter().map(|undo| &undo.target.container);
+        self.current.iter().chain(previous).chain(self.next.as_deref()).chain(undo)
     }
 
     /// Returns the revision for a change of the manifest to `new`, which keeps an existing

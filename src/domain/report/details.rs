@@ -112,6 +112,7 @@ sparse_struct! {
         generation: u64,
         message: MessageParts,
         will_retry: bool,
+        caused_by: Option<WorkloadKey>,
         /// The failed container's last lines of output, which only administrators may see.
         output: Vec<String>,
         output_pending: bool,

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::domain::ids::WorkloadKey;
+use crate::domain::message::Message;
 use crate::domain::spec::UnmetDependency;
 use crate::domain::status::catalog::CatalogWait;
 use crate::domain::status::cluster::LeaseProblem;
@@ -55,6 +56,10 @@ pub enum Blocker {
     Dependents(BlockingDependents),
     /// The old container stays until `update.window` opens.
     UpdateWindow(WindowWait),
+    /// The workload's release has failed, and its new versions must stop before an old one starts.
+    ReleaseRollback,
+    /// The workload has no old version to run, and its release has failed with this error.
+    ReleaseFailed(Message),
 }
 
 impl fmt::Display for Blocker {
@@ -100,6 +105,16 @@ impl fmt::Display for Blocker {
             Self::UpdateWindow(WindowWait::OtherWorkload(key)) => {
                 write!(f, "waiting for the update of {key}, which waits for its window")
             }
+            Self::UpdateWindow(WindowWait::Release(Some(key))) => {
+                write!(f, "waiting until {key}, which is part of the release, can be updated")
+            }
+            Self::UpdateWindow(WindowWait::Release(None)) => {
+                f.write_str("waiting until all workloads of the release can be updated")
+            }
+            Self::ReleaseRollback => {
+                f.write_str("waiting for the workloads of the failed release to stop")
+            }
+            Self::ReleaseFailed(error) => write!(f, "not started: {}", error.redacted()),
             Self::UpdateWindow(WindowWait::ClockNotSet) => write!(
                 f,
                 "the update window counts as closed until the clock is set by NTP or a hardware \
@@ -119,6 +134,8 @@ pub enum WindowWait {
     ClockNotSet,
     /// The window is that of this workload, whose update must come first.
     OtherWorkload(Box<WorkloadKey>),
+    /// The update is part of a release, and this member of it is not ready to be updated.
+    Release(Option<Box<WorkloadKey>>),
 }
 
 /// The work on a snapshot that a workload waits for.

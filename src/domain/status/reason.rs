@@ -240,8 +240,9 @@ impl StatusReason {
     pub fn awaits_window(&self) -> bool {
         matches!(
             self,
-            Self::Blocked(Blocker::UpdateWindow(_))
-                | Self::Updating(_, UpdateStep::Blocked(Blocker::UpdateWindow(_)))
+            Self::Blocked(Blocker::UpdateWindow(wait))
+                | Self::Updating(_, UpdateStep::Blocked(Blocker::UpdateWindow(wait)))
+                if !matches!(wait, super::WindowWait::Release(_))
         )
     }
 

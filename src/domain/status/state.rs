@@ -204,6 +204,8 @@ pub enum Reason {
     WaitingForUpdateWindow,
     /// The update of a dependency, or of the holder of a host port, waits for its window.
     WaitingForOtherUpdate,
+    /// Another workload of the same release is not ready to be updated, or is being rolled back.
+    WaitingForRelease,
     /// A model or knowledge base is not defined, or could not be downloaded or mounted.
     CatalogItemFailed,
     /// The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::ids::{ContainerId, SnapshotId, Source, Uid};
+use crate::domain::ids::{ContainerId, SnapshotId, Source, Uid, WorkloadKey};
 use crate::domain::message::Message;
 use crate::domain::record::{Desired, Exit};
 use crate::domain::runtime::{Health, PullErrorReason};
@@ -246,6 +246,8 @@ pub struct RolloutStatus {
     pub rejected_resize: Option<RejectedResize>,
     /// The generation and error message of a failed update.
     pub failed_update: Option<(u64, Message)>,
+    /// The workload that failed first, if the failed update was part of a release.
+    pub failure_cause: Option<Box<WorkloadKey>>,
     /// The last lines of output from the failed update's container.
     pub failed_output: Arc<str>,
     /// True if the output of the failed update's container has not been read yet.

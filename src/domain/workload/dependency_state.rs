@@ -330,6 +330,7 @@ impl Workload {
         self.dependencies.old_revision_active = false;
         self.is_on_old_revision()
             && !self.waits_after_dependency_update()
+            && !self.waits_for_release()
             && !self.has_finished()
             && (!self.is_alive() || self.record.requests.restart.is_pending())
             && self.needs_update()

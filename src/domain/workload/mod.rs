@@ -51,6 +51,7 @@ pub use catalog::CatalogGate;
 pub use compare::Comparison;
 pub use events::EventOutcome;
 pub use operation::{Dispatch, InFlight, InFlightKind};
+pub use rollout::release::ReleaseFailure;
 pub use rollout::remove_first::RemoveFirstStage;
 pub use rollout::rollback::UpdateFailure;
 pub use schedule::DrainRank;

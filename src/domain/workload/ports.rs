@@ -11,7 +11,8 @@ impl Workload {
     /// removed, or is a job that has finished.
     pub fn claimed_ports(&self) -> &[Port] {
         let is_done = self.has_finished() && !self.needs_update();
-        let should_run = self.record.desired == Desired::Running && !is_done;
+        let should_run =
+            self.record.desired == Desired::Running && !is_done && !self.is_stopped_by_release();
         if should_run { &self.record.manifest.spec.ports } else { &[] }
     }
 

@@ -35,6 +35,8 @@ impl Workload {
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
         self.check_progress(context);
+        self.check_undo_targets();
+        self.complete_held_update();
         self.keep_unverified_snapshot();
         self.check_stable(context);
         self.release_snapshot();

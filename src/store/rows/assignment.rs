@@ -28,6 +28,10 @@ pub struct AssignmentRow {
     started_locally: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     stop_after_disconnect_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    soak_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keep_snapshot: bool,
 }
 
 impl AssignmentRow {
@@ -40,6 +44,8 @@ impl AssignmentRow {
             stopped_locally,
             started_locally,
             stop_after_disconnect,
+            soak,
+            keep_snapshot,
         } = assignment.clone();
         let Controls { stopped, starts, restarts, rebuilds } = controls;
         Self {
@@ -53,6 +59,8 @@ impl AssignmentRow {
             stopped_locally,
             started_locally,
             stop_after_disconnect_ms: stop_after_disconnect.map(|limit| limit.0),
+            soak_ms: soak.map(|soak| soak.0),
+            keep_snapshot,
         }
     }
 
@@ -66,6 +74,8 @@ impl AssignmentRow {
             stopped_locally: self.stopped_locally,
             started_locally: self.started_locally,
             stop_after_disconnect: self.stop_after_disconnect_ms.map(Millis),
+            soak: self.soak_ms.map(Millis),
+            keep_snapshot: self.keep_snapshot,
         })
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod catalog;
 pub(crate) mod common;
 pub(crate) mod meta;
 pub(crate) mod registry;
+mod release;
 pub(crate) mod resources;
 mod snapshot;
 pub(crate) mod workload;

@@ -12,14 +12,15 @@ use super::common::{
     self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow, as_raw_json, is_default,
     secret_digests,
 };
+use super::release::ReleaseMemberRow;
 use super::resources::AppliedResourcesRow;
 use super::snapshot::DataSnapshotRow;
-use crate::domain::ids::{BootId, ContainerId, ContainerName, SpecHash, Uid};
+use crate::domain::ids::{BootId, ContainerId, ContainerName, SnapshotId, SpecHash, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{
     Backoff, BootScopedInstant, ContainerRecord, DesiredRevision, Errors, Exit, ExitReason,
     FailedUpdate, FailureOutput, Fallback, NextStart, RequestCount, Requests, RestartHistory,
-    Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest, WorkloadRecord,
+    Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest, UndoTarget, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::spec::Digest;
@@ -119,6 +120,10 @@ struct RecordRow<'a> {
     retired: Vec<ContainerRow<'a>>,
     #[serde(skip_serializing_if = "is_default")]
     snapshot: Option<DataSnapshotRow>,
+    #[serde(borrow, default, skip_serializing_if = "Vec::is_empty")]
+    undo_targets: Vec<UndoTargetRow<'a>>,
+    #[serde(skip_serializing_if = "is_default")]
+    release: Option<ReleaseMemberRow>,
     #[serde(skip_serializing_if = "is_default")]
     failed_update: Option<FailedUpdateRow>,
     #[serde(rename = "ownStop", skip_serializing_if = "is_default")]
@@ -135,6 +140,13 @@ struct RecordRow<'a> {
     boot: Option<String>,
     #[serde(rename = "elsewhere", skip_serializing_if = "is_default")]
     engine_lost_since: Option<InstantRow>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct UndoTargetRow<'a> {
+    #[serde(borrow)]
+    target: RollbackTargetRow<'a>,
+    snapshot: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -329,6 +341,11 @@ impl<'a> RecordRow<'a> {
         let pre_resize_manifest = record.pre_resize_manifest.as_ref();
         let WorkloadRecord { requests, runs, backoff, errors, .. } = record;
         let retired = record.retired.iter().map(ContainerRow::from_domain);
+        let undo_targets = record.undo_targets.iter().map(|undo| {
+            let snapshot = undo.snapshot.to_string();
+            RollbackTargetRow::from_domain(&undo.target)
+                .map(|target| UndoTargetRow { target, snapshot })
+        });
         Ok(Self {
             manifest: as_raw_json(&record.manifest.json)?,
             secret_digests: secret_digests(&record.manifest),
@@ -357,6 +374,8 @@ impl<'a> RecordRow<'a> {
             previous: record.previous.as_deref().map(RollbackTargetRow::from_domain).transpose()?,
             retired: retired.collect::<Result<_, _>>()?,
             snapshot: record.snapshot.as_deref().map(DataSnapshotRow::from_domain),
+            undo_targets: undo_targets.collect::<Result<_, _>>()?,
+            release: record.release.as_deref().map(ReleaseMemberRow::from_domain),
             failed_update: errors.failed_update.as_deref().map(FailedUpdateRow::from_domain),
             stop_request: requests.stop.as_ref().map(StopRequestRow::from_domain),
             last_exit: runs.last_exit.as_ref().map(ExitRow::from_domain),
@@ -397,6 +416,10 @@ impl<'a> RecordRow<'a> {
         let Self { submission, requests, failures, .. } = self;
         let count = |requested, completed| RequestCount { requested, completed };
         let restart_history = failures.restart_history.map(RestartHistoryRow::into_domain);
+        let undo_targets = self.undo_targets.into_iter().map(|row| UndoTarget {
+            target: row.target.into_domain(parse),
+            snapshot: SnapshotId::new(row.snapshot),
+        });
         Ok(WorkloadRecord {
             uid,
             source: common::parse_source(&submission.source)?,
@@ -429,6 +452,8 @@ impl<'a> RecordRow<'a> {
             previous: self.previous.map(|row| Box::new(row.into_domain(parse))),
             retired: self.retired.into_iter().map(|row| row.into_domain(parse)).collect(),
             snapshot: self.snapshot.map(|row| Box::new(row.into_domain())),
+            undo_targets: undo_targets.collect(),
+            release: self.release.map(|row| Box::new(row.into_domain())),
             requests: Requests {
                 stop: self.stop_request.map(StopRequestRow::into_domain),
                 restart: count(requests.restarts_requested, requests.restarts_completed),

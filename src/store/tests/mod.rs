@@ -18,8 +18,9 @@ use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
     AppliedResources, Backoff, BootScopedInstant, ContainerRecord, DataSnapshot, Desired,
     Entry as JournalEntry, Errors, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback, Intent,
-    NextStart, OneOffRun, RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run,
-    RunHealth, RunHistory, Seq, SnapshotStage, StopRequest, WorkloadRecord,
+    MemberChange, NextStart, OneOffRun, ReleaseMember, ReleaseStage, RequestCount, Requests,
+    RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, Seq, SnapshotStage,
+    StopRequest, UndoTarget, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::spec::{EnvFile, Resources, Spec, WorkloadManifest};
@@ -247,6 +248,19 @@ fn full_record(number: u64) -> WorkloadRecord {
             started_at_ns: 6,
             earlier: Some(SnapshotId::new("2-4567abcd")),
             replaces: Some(SnapshotId::new("2-4567abcd")),
+        })),
+        undo_targets: vec![UndoTarget {
+            target: RollbackTarget {
+                container: container_record(number + 6),
+                last_exit: None,
+                observed_generation: 1,
+            },
+            snapshot: SnapshotId::new("2-4567abcd"),
+        }],
+        release: Some(Box::new(ReleaseMember {
+            id: 2,
+            change: MemberChange::Created,
+            stage: ReleaseStage::Failed(WorkloadKey::parse("shop/api").unwrap()),
         })),
         requests: Requests {
             stop: Some(StopRequest {

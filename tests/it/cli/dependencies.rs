@@ -104,6 +104,8 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
             stopped_locally: false,
             started_locally: false,
             stop_after_disconnect: None,
+            soak: None,
+            keep_snapshot: false,
         };
         let (met, active, updating, restart_pending) = (BTreeSet::new(), false, false, false);
         let instance = ClusterInstanceStatus {

@@ -40,6 +40,7 @@ mod quiesce;
 mod reboot;
 mod rebuild;
 mod registries;
+mod releases;
 mod resize;
 mod resource_recovery;
 mod restart_policy;

@@ -81,7 +81,7 @@ impl World {
             return None;
         }
         if status.state == State::PendingWaitingToStart {
-            return (!self.waits_for_dependency(status, 9))
+            return (!self.waits_for_dependency(status, 9) && !self.is_held_by_release(status, 9))
                 .then(|| "is waiting although all its dependencies are met".to_owned());
         }
         if status.state == State::PendingStartingFailed {
@@ -230,7 +230,9 @@ impl World {
             agent.statuses.values().filter_map(|v| v.container.id.as_ref()).collect();
         // The old container is kept for a rollback until the new one has run long enough to be
         // stable.
-        let not_running = agent.statuses.values().filter(|status| status.state != State::RunningOk);
+        let not_running = agent.statuses.values().filter(|status| {
+            status.state != State::RunningOk || self.is_held_by_release(status, 9)
+        });
         let records = not_running.filter_map(|status| self.store.durable.records.get(&status.uid));
         known.extend(records.filter_map(|record| record.previous.as_ref()?.container.id.as_ref()));
         // The container for the workload's new manifest may already exist while the update waits

@@ -22,6 +22,7 @@ impl World {
     /// Like [`Self::is_legitimately_blocked`], but follows at most `depth` other workloads.
     pub fn is_blocked_within(&self, status: &WorkloadStatus, depth: u32) -> bool {
         match status.desired {
+            Desired::Running if self.is_held_by_release(status, depth) => true,
             Desired::Running if self.has_live_container(status) => {
                 self.update_is_blocked_within(status, depth)
             }
@@ -106,6 +107,26 @@ impl World {
         self.waits_for_dependency(status, depth)
             || self.has_blocking_dependent(&status.manifest.key)
             || self.port_is_blocked(status, depth)
+            || self.is_held_by_release(status, depth)
+    }
+
+    /// Returns true if the workload's release has failed for good, or has a member that is blocked.
+    pub fn is_held_by_release(&self, status: &WorkloadStatus, depth: u32) -> bool {
+        let release = |status: &WorkloadStatus| {
+            let member = self.store.durable.records.get(&status.uid)?.release.as_ref()?;
+            Some((status.manifest.key.application.clone(), member.id))
+        };
+        let statuses = self.agent.iter().flat_map(|agent| agent.statuses.values());
+        let mut members = statuses.filter(|other| release(other) == release(status));
+        release(status).is_some()
+            && members.any(|other| {
+                let has_failed = other.rollout.failed_update.is_some();
+                has_failed && (!other.rollout.will_retry || self.update_failed_for_good(other))
+                    || other.desired == Desired::Running
+                        && (self.waits_for_dependency(other, depth.saturating_sub(3))
+                            || self.has_blocking_dependent(&other.manifest.key)
+                            || self.port_is_blocked(other, depth.saturating_sub(3)))
+            })
     }
 
     /// Returns true if a direct or indirect dependent is running and may not be stopped for an

@@ -77,6 +77,7 @@ pub fn cluster_details(
             generation: renumber(status, *generation),
             message: error.into(),
             will_retry: rollout.will_retry,
+            caused_by: rollout.failure_cause.as_deref().cloned(),
             output: rollout.failed_output.lines().map(str::to_owned).collect(),
             output_pending: rollout.output_pending,
         }),
@@ -203,6 +204,7 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
             generation: update.generation,
             message: visible_text(&update.message.join(), role),
             will_retry: update.will_retry,
+            caused_by: update.caused_by.map(|key| key.to_string()),
             kept: details.rollout_phase == Some(RolloutPhase::Failed),
             output: if role == Role::Admin { update.output } else { Vec::new() },
             output_pending: update.output_pending,
@@ -332,6 +334,8 @@ mod tests {
             stopped_locally: false,
             started_locally: false,
             stop_after_disconnect: None,
+            soak: None,
+            keep_snapshot: false,
         };
         status.instance = Some(Box::new(ClusterInstanceStatus {
             assignment,

@@ -65,6 +65,7 @@ mod quiesce;
 mod random_walk;
 mod rebuild;
 mod registries;
+mod releases;
 mod remove_first;
 mod requests;
 mod resize;

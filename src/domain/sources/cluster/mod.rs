@@ -4,13 +4,13 @@
 //! module decides whether the snapshot can be trusted, and keeps the status from which the node's
 //! reports are built.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use super::schedule::SyncSchedule;
 use super::update_condition;
 use crate::domain::admission::{
-    ChangeSet, PendingChange, Proposal, Requester, Verdict, summarize_changes,
+    ChangeSet, PendingChange, Proposal, Requester, Verdict, group_into_releases, summarize_changes,
 };
 use crate::domain::cluster::assignment::{
     AssignmentSnapshot, Head, HeartbeatLease, RemoteDependency,
@@ -41,6 +41,9 @@ pub(crate) struct ClusterSource {
     /// True if the node has left while its connection is open, which lasts until the agent has
     /// restarted. The assignments must not be applied again in that time.
     has_left: bool,
+    /// The rejected instances and generations that held back no other update when they arrived, and
+    /// so do not belong to a later release.
+    lone_rejections: BTreeSet<(InstanceId, u64)>,
 }
 
 impl ClusterSource {
@@ -49,7 +52,13 @@ impl ClusterSource {
         let cpus = u32::try_from(capacity.cpus.len()).unwrap_or(u32::MAX);
         let memory_bytes = capacity.memory_bytes;
         let status = ClusterNodeStatus { applied, cpus, memory_bytes, ..Default::default() };
-        Self { snapshot: None, schedule: SyncSchedule::default(), status, has_left: false }
+        Self {
+            snapshot: None,
+            schedule: SyncSchedule::default(),
+            status,
+            has_left: false,
+            lone_rejections: BTreeSet::new(),
+        }
     }
 
     pub fn status(&self) -> ClusterNodeStatus {
@@ -190,7 +199,9 @@ impl ClusterSource {
             self.status.removed.clear();
             return None;
         };
-        let plan::Plan { mut changes, rejections, gone } = plan::plan(cx, resources, snapshot);
+        let plan::Plan { mut changes, rejections, gone } =
+            plan::plan(cx, resources, snapshot, &mut self.lone_rejections);
+        group_into_releases(cx, Source::Cluster, &mut changes);
         for (instance, rejected @ (key, rejection)) in &rejections {
             if self.status.rejections.get(instance) != Some(rejected) {
                 cx.out.warn(format!(

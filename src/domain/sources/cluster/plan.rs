@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::domain::admission::{PendingChange, classify_change, inherited_revision};
 use crate::domain::cluster::assignment::{Assignment, AssignmentSnapshot, ParsedAssignment};
 use crate::domain::cluster::desired::Deletion;
-use crate::domain::ids::{InstanceId, Source, Uid, WorkloadKey};
+use crate::domain::ids::{DnsLabel, InstanceId, Source, Uid, WorkloadKey};
 use crate::domain::protocol::{Change, WorkloadAction};
 use crate::domain::record::{
     AppliedAssignment, Desired, DesiredRevision, OneOffRun, WorkloadRecord,
@@ -42,8 +42,14 @@ struct Candidate<'a> {
     rejection: Option<String>,
 }
 
-/// Plans the changes that bring the node's workloads in line with `snapshot`.
-pub(super) fn plan(cx: &Cx, resources: &ResourceManager, snapshot: &AssignmentSnapshot) -> Plan {
+/// Plans the changes that bring the node's workloads in line with `snapshot`. Updates
+/// `lone_rejections`, the rejected generations that hold back no others.
+pub(super) fn plan(
+    cx: &Cx,
+    resources: &ResourceManager,
+    snapshot: &AssignmentSnapshot,
+    lone_rejections: &mut BTreeSet<(InstanceId, u64)>,
+) -> Plan {
     let instances: BTreeMap<&InstanceId, &Workload> =
         cx.workloads.iter().filter_map(|one| Some((instance_of(one)?, one))).collect();
     let (mut removals, mut gone) = (Vec::new(), BTreeMap::new());
@@ -74,7 +80,17 @@ pub(super) fn plan(cx: &Cx, resources: &ResourceManager, snapshot: &AssignmentSn
         }
         candidates.push(candidate);
     }
-    let changes = admit(cx, resources, &removals, &mut candidates);
+    let mut changes = admit(cx, resources, &removals, &mut candidates);
+    let mut held = BTreeSet::new();
+    while let Some(application) = hold_incomplete_release(&mut candidates, lone_rejections) {
+        held.insert(application);
+        changes = admit(cx, resources, &removals, &mut candidates);
+    }
+    let rejected = candidates.iter().filter(|candidate| candidate.rejection.is_some());
+    let lone = rejected.filter(|candidate| {
+        !held.contains(&candidate.key().application) || lone_rejections.contains(&candidate.id())
+    });
+    *lone_rejections = lone.map(Candidate::id).collect();
     let rejections = candidates.into_iter().filter_map(|candidate| {
         let Assignment { workload, generation, .. } = candidate.assignment;
         let rejection =
@@ -82,6 +98,36 @@ pub(super) fn plan(cx: &Cx, resources: &ResourceManager, snapshot: &AssignmentSn
         Some((candidate.instance.clone(), (workload.clone(), rejection)))
     });
     Plan { changes, rejections: rejections.collect(), gone }
+}
+
+/// Finds an application that has both rejected and accepted new generations, and rejects those too,
+/// so that the node does not run half of a release. Returns the application.
+fn hold_incomplete_release(
+    candidates: &mut [Candidate],
+    lone_rejections: &BTreeSet<(InstanceId, u64)>,
+) -> Option<DnsLabel> {
+    let rejected = candidates.iter().filter(|one| one.rejection.is_some() && one.is_new());
+    let cause = rejected.filter(|one| !lone_rejections.contains(&one.id())).find(|cause| {
+        let application = &cause.key().application;
+        let mut others = candidates.iter().filter(|other| other.is_accepted_part_of(application));
+        // An application that only gets new workloads has no old release to stay on.
+        others.any(|other| other.existing.is_some() || cause.existing.is_some())
+    })?;
+    let application = cause.key().application.clone();
+    let message = format!(
+        "{}, which is part of the same release, was rejected: {}",
+        cause.key(),
+        cause.rejection.as_deref().unwrap_or_default()
+    );
+    for other in candidates.iter_mut().filter(|other| other.is_accepted_part_of(&application)) {
+        let is_pruned = other.assignment.controls.stopped
+            && !matches!(other.changes.first(), Some(PendingChange::UpdateSpec(..)));
+        other.reject_manifest(message.clone());
+        if is_pruned {
+            other.changes.clear();
+        }
+    }
+    Some(application)
 }
 
 fn instance_of(workload: &Workload) -> Option<&InstanceId> {
@@ -145,6 +191,22 @@ impl Admissible for Candidate<'_> {
 }
 
 impl<'a> Candidate<'a> {
+    fn id(&self) -> (InstanceId, u64) {
+        (self.instance.clone(), self.assignment.generation)
+    }
+
+    /// Returns true if the node has not applied the assigned generation. A `bargee run` job is
+    /// never part of a release, and does not count.
+    fn is_new(&self) -> bool {
+        let applied = self.existing.and_then(|workload| workload.record().assignment.as_ref());
+        self.assignment.one_off.is_none()
+            && applied.is_none_or(|applied| applied.generation != self.assignment.generation)
+    }
+
+    fn is_accepted_part_of(&self, application: &DnsLabel) -> bool {
+        self.rejection.is_none() && self.is_new() && self.key().application == *application
+    }
+
     /// Plans the changes that apply the assignment, or rejects it if the node cannot use its
     /// manifest.
     fn propose(&mut self, cx: &Cx, existing: Option<&'a Workload>, parsed: &ParsedAssignment) {
@@ -172,6 +234,10 @@ impl<'a> Candidate<'a> {
                     }
                     None if is_changed => {
                         self.changes.push(PendingChange::update(workload, manifest))
+                    }
+                    // A new generation with the same manifest is part of a new release.
+                    None if self.is_new() && workload.update_in_backoff() => {
+                        self.changes.push(PendingChange::RetryUpdate(record.uid.clone()))
                     }
                     None => {}
                 }
@@ -224,7 +290,11 @@ impl<'a> Candidate<'a> {
         let done = if old.instance == *self.instance { old.controls } else { wanted };
         let has_start = wanted.starts > done.starts;
         let stopped_locally = old.stopped_locally && !has_start;
-        let should_run = !wanted.stopped && !stopped_locally;
+        // The update may have cut the node off, so it starts a pruned workload again by itself.
+        let is_back = workload.stays_until_release()
+            && workload.release_failure().is_some()
+            && old.generation == generation;
+        let should_run = (!wanted.stopped || is_back) && !stopped_locally;
         let is_stopped = record.desired == Desired::Stopped;
         let actions = [
             (!should_run && !is_stopped, WorkloadAction::Stop),
@@ -258,6 +328,8 @@ impl<'a> Candidate<'a> {
             stopped_locally: false,
             started_locally: false,
             stop_after_disconnect: self.assignment.stop_after_disconnect,
+            soak: self.assignment.soak,
+            keep_snapshot: self.assignment.keep_snapshot,
         }
     }
 

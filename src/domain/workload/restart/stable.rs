@@ -42,21 +42,32 @@ impl Workload {
         let not_yet_stable = self.record.current.as_ref().is_some_and(|current| !current.stable);
         // A container that keeps running after a stop request does not become stable.
         let is_stopping = self.stop_is_recorded(Slot::Current);
-        let counts =
-            (not_yet_stable || self.has_failures_to_clear() || self.is_verifying_rollback())
+        let counts = (not_yet_stable || self.has_failures_to_clear() || self.is_verifying_rollback())
                 && !self.awaits_probe_result(context)
-                && !is_stopping;
+                && !is_stopping
+                // The update of a stable member waits for its release, not for a time.
+                && (not_yet_stable || !self.is_in_open_release());
         let run = self.active_run(context).filter(|_| counts);
         run.and_then(|run| self.ready_since(run)).map(|since| since + self.stable_period(context))
     }
 
     /// Returns how long the current container must be ready to count as stable. That is
     /// `update.verifyFor` if the outcome of an update or a rollback depends on it.
-    pub(in crate::domain::workload) fn stable_period(&self, context: Context) -> Millis {
+    /// The cluster's soak comes on top.
+    pub fn stable_period(&self, context: Context) -> Millis {
         let is_undecided = self.is_verifying_rollout()
+            || self.is_in_open_release()
             || self.is_verifying_rollback()
             || matches!(self.fallback(), Some(Fallback::Crashed | Fallback::Kept));
-        if is_undecided { self.verify_period(context) } else { context.timing.stable }
+        let period = if is_undecided { self.verify_period(context) } else { context.timing.stable };
+        let is_new = self.record.current.as_ref().is_none_or(|current| !current.stable);
+        let soak = self.soak().filter(|_| is_new && !self.update_in_backoff());
+        Millis(period.0.saturating_add(soak.map_or(0, |soak| soak.0)))
+    }
+
+    /// Returns how much longer than usual the cluster wants a new version to work.
+    pub fn soak(&self) -> Option<Millis> {
+        self.record.assignment.as_ref()?.soak
     }
 
     /// Returns true if the running container may be marked stable now.

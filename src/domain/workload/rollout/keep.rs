@@ -47,7 +47,7 @@ impl Workload {
                     && (has_run || previous.observed_generation != self.record.observed_generation)
             }
             None => {
-                self.fallback() == Some(Fallback::Crashed)
+                (self.fallback() == Some(Fallback::Crashed) || self.is_in_open_release())
                     && has_run
                     && !self.update_in_backoff()
                     && self.is_up_to_date()
@@ -66,6 +66,7 @@ impl Workload {
         if self.record.desired != Desired::Running {
             return;
         }
+        self.save_undo_target();
         self.retire_slot(Slot::Previous);
         if !self.is_up_to_date() {
             return;

@@ -5,11 +5,13 @@ pub mod failure_output;
 mod keep;
 mod progress;
 pub mod recreate;
+pub(super) mod release;
 pub(super) mod remove_first;
 mod report;
 pub(super) mod rollback;
 mod snapshot;
 mod undo;
+mod undo_target;
 pub(crate) mod verify;
 pub(super) mod window;
 
@@ -41,6 +43,8 @@ pub struct RolloutState {
     is_undone: bool,
     /// Whether `update.window` lets the update replace the container.
     pub(super) window: window::WindowState,
+    /// What the workload waits for, if it is a member of a release.
+    release: release::ReleaseState,
     /// The progress of the steps for `update.snapshot`.
     snapshot: snapshot::SnapshotState,
     /// True while the update must stay reversible, because it took a host port from a workload

@@ -18,7 +18,7 @@ impl Workload {
     pub(in crate::domain::workload) fn watch_new_limits(&mut self, context: Context) {
         let is_new = self.record.observed_generation < self.record.generation;
         if is_new && self.is_from_cluster() && self.needs_resize() {
-            self.rollout.limits_verified_at = Some(context.now.instant + context.timing.stable);
+            self.rollout.limits_verified_at = Some(self.end_of_watch(context));
         }
     }
 
@@ -28,7 +28,7 @@ impl Workload {
         let current = self.record.current.as_ref();
         let is_new = current.is_some_and(|current| current.resources.limits != self.limits());
         if is_new && self.is_from_cluster() {
-            self.rollout.limits_verified_at = Some(context.now.instant + context.timing.stable);
+            self.rollout.limits_verified_at = Some(self.end_of_watch(context));
         }
     }
 
@@ -36,9 +36,14 @@ impl Workload {
     /// earlier run, which says nothing about this one.
     pub(in crate::domain::workload) fn watch_restart(&mut self, context: Context) {
         if std::mem::take(&mut self.rollout.verifies_next_start) && self.is_from_cluster() {
-            let period = self.verify_period(context);
-            self.rollout.limits_verified_at = Some(context.now.instant + period);
+            let (period, soak) = (self.verify_period(context), self.soak().unwrap_or_default());
+            self.rollout.limits_verified_at = Some(context.now.instant + period + soak);
         }
+    }
+
+    /// Returns when a change that keeps the container, and is applied now, counts as verified.
+    fn end_of_watch(&self, context: Context) -> BootInstant {
+        context.now.instant + context.timing.stable + self.soak().unwrap_or_default()
     }
 
     /// Returns when the workload's new resource limits count as verified.
@@ -54,6 +59,9 @@ impl Workload {
         };
         if let Some(update) = self.failed_update() {
             return failed(update.reason.redacted());
+        }
+        if let Some(cause) = self.release_failure() {
+            return failed(super::release::failure_of_other(cause));
         }
         if record.desired != Desired::Running {
             return UpdateState::Stopped;
@@ -80,7 +88,9 @@ impl Workload {
             && status.health != Some(Health::Unhealthy);
         let works =
             status.state == State::SucceededOk || status.state == State::RunningOk && is_stable;
-        let is_latest = record.observed_generation == record.generation && !self.needs_update();
+        let is_latest = record.observed_generation == record.generation
+            && !self.needs_update()
+            && self.release().is_none();
         if works && is_latest { UpdateState::Verified } else { UpdateState::Progressing }
     }
 }

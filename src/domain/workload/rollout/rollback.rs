@@ -6,7 +6,7 @@ use crate::domain::ids::ContainerId;
 use crate::domain::message::Message;
 use crate::domain::record::{
     Backoff, BootScopedInstant, Desired, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback,
-    Retry, RollbackTarget,
+    ReleaseStage, Retry, RollbackTarget,
 };
 use crate::domain::runtime::{EngineError, EngineErrorKind, Observation};
 use crate::domain::spec::RestartPolicy;
@@ -187,6 +187,9 @@ impl Workload {
             self.record_failed_update(&failure, failed, context);
         } else {
             self.record_error(failure.message(), context);
+            if self.is_in_open_release() {
+                self.set_release_stage(ReleaseStage::Superseded);
+            }
         }
     }
 
@@ -203,7 +206,7 @@ impl Workload {
 
     /// Records a failed update and schedules its retry. `failed` is the update's container, if one
     /// was created.
-    fn record_failed_update(
+    pub(super) fn record_failed_update(
         &mut self,
         failure: &UpdateFailure,
         failed: Option<ContainerId>,
@@ -229,7 +232,7 @@ impl Workload {
         let failed = self.next_failed_update(failure, failed, context);
         self.record.edit().errors.failed_update = None;
         // Schedule no retry if the existing container already matches the manifest.
-        if self.needs_update() {
+        if self.needs_update() || self.release().is_some() && self.lacks_desired_version() {
             self.record.edit().errors.failed_update = Some(Box::new(failed));
         }
     }
@@ -268,16 +271,21 @@ impl Workload {
     /// Returns true if the update's container ran and failed, and must not run again unless the
     /// user asks for it.
     fn is_final_run(&self, failure: &UpdateFailure) -> bool {
-        matches!(failure, UpdateFailure::RunFailed(_))
-            && (self.record.manifest.spec.restart.policy == RestartPolicy::Never
-                || self.has_writable_data())
+        matches!(failure, UpdateFailure::RunFailed(_)) && self.may_not_run_twice()
+    }
+
+    /// Returns true if the desired version may do something that is not safe to repeat.
+    pub(super) fn may_not_run_twice(&self) -> bool {
+        self.record.manifest.spec.restart.policy == RestartPolicy::Never || self.has_writable_data()
     }
 
     /// Starts another attempt of a failed update once its backoff has expired. `waited_for_port` is
     /// true if the old revision could not start because another workload has its host port.
     pub fn retry_update(&mut self, waited_for_port: bool, context: Context) {
         let in_backoff = self.update_retry_at().is_none_or(|at| at > context.now.instant);
-        if in_backoff || self.must_restore_before_retry(waited_for_port) {
+        // The members of a release are retried together.
+        if in_backoff || self.release().is_some() || self.must_restore_before_retry(waited_for_port)
+        {
             return;
         }
         if let Some(failed) = &mut self.record.edit().errors.failed_update {
@@ -376,7 +384,7 @@ impl Workload {
         }
         let mut cause = exit.description();
         if exit.failure_message().is_none() {
-            cause += &format!(" before it had run for {}", self.verify_period(context));
+            cause += &format!(" before it had run for {}", self.stable_period(context));
         }
         UpdateFailure::RunFailed(cause.into())
     }

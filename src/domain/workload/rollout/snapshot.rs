@@ -28,7 +28,7 @@ pub(super) struct SnapshotState {
     write_error: Option<Box<str>>,
 }
 
-fn started_at_ns(container: &ContainerRecord) -> u64 {
+pub(super) fn started_at_ns(container: &ContainerRecord) -> u64 {
     container.run.as_ref().map_or(0, |run| run.started_at_ns)
 }
 
@@ -39,7 +39,7 @@ impl Workload {
         previous.or(self.record.current.as_ref())
     }
 
-    fn snapshot_in(&self, stage: SnapshotStage) -> Option<&DataSnapshot> {
+    pub(super) fn snapshot_in(&self, stage: SnapshotStage) -> Option<&DataSnapshot> {
         self.record.snapshot.as_deref().filter(|snapshot| snapshot.stage == stage)
     }
 
@@ -63,8 +63,10 @@ impl Workload {
     /// Returns the ID of the snapshot that the workload still needs. A snapshot that cannot be
     /// restored does not count, so that the user can give up on it by removing it.
     pub fn needed_snapshot(&self) -> Option<&SnapshotId> {
-        let snapshot = self.held_snapshot().or(self.snapshot_in(SnapshotStage::Restoring))?;
-        self.rollout.snapshot.restore_failures.is_none().then_some(&snapshot.id)
+        let snapshot = self.held_snapshot().or(self.snapshot_in(SnapshotStage::Restoring));
+        let for_undo = self.record.undo_targets.first().map(|undo| &undo.snapshot);
+        let id = snapshot.map(|snapshot| &snapshot.id).or(for_undo);
+        id.filter(|_| self.rollout.snapshot.restore_failures.is_none())
     }
 
     /// Returns the step that the pending update needs before its new container may start.

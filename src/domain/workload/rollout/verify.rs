@@ -112,6 +112,7 @@ impl Workload {
 
     /// Marks the current container as stable and queues the container kept for rollback for
     /// removal, which completes an update.
+    /// A member of a release keeps that container until all members are stable.
     pub(in crate::domain::workload) fn mark_stable(&mut self) {
         let is_desired = self.current_has_desired_spec();
         let Some(current) = self.edit_container(Slot::Current) else { return };
@@ -127,6 +128,25 @@ impl Workload {
         if is_desired && self.record.edit().errors.failed_update.take().is_some() {
             self.record.edit().errors.current = Message::default();
         }
+        if !self.is_in_open_release() {
+            self.retire_previous();
+        }
+    }
+
+    /// Completes an update whose container is already stable, once no release holds it open.
+    pub(in crate::domain::workload) fn complete_held_update(&mut self) {
+        if self.is_verifying_rollout()
+            && self.record.current.as_ref().is_some_and(|current| current.stable)
+            && !self.is_in_open_release()
+            && !self.is_returning_to_previous()
+            && !self.is_busy()
+        {
+            self.retire_previous();
+        }
+    }
+
+    fn retire_previous(&mut self) {
+        self.save_undo_target();
         if let Some(previous) = self.record.edit().previous.take() {
             let observation = self.take_previous_observation();
             self.retire(previous.container, observation);

@@ -36,11 +36,15 @@ impl Workload {
         inherited: Option<WorkloadKey>,
         context: Context,
     ) {
-        let was_closed = self.is_window_closed();
+        let was_closed = self.is_own_window_closed();
+        if self.is_release_switching() {
+            // A window that closes now must not leave the release half applied.
+            self.rollout.window = WindowState::Overridden;
+        }
         if self.rollout.window != WindowState::Overridden {
             self.rollout.window = self.own_window(is_clock_set, context);
         }
-        let is_own = self.is_window_closed() && self.record.desired == Desired::Running;
+        let is_own = self.is_own_window_closed() && self.record.desired == Desired::Running;
         let awaited = if is_own { Some(self.key().clone()) } else { inherited };
         if let Some(other) = awaited.as_ref().filter(|_| !is_own)
             && self.rollout.window != WindowState::Overridden
@@ -51,7 +55,7 @@ impl Workload {
             self.rollout.window = WindowState::Closed(wait, None);
         }
         self.dependencies.awaited_window = awaited.map(Box::new);
-        if was_closed && !self.is_window_closed() {
+        if was_closed && !self.is_own_window_closed() {
             // The check may be days old.
             self.rollout.preflight_generation = None;
         }
@@ -98,21 +102,31 @@ impl Workload {
         let was_allowed = self.rollout.window == WindowState::Open
             || next.is_some_and(|next| next.spec_hash == self.desired_hash);
         let is_stopping = self.is_being_stopped() || !self.may_be_running(Slot::Current);
-        was_allowed && is_stopping && !self.is_pulling()
+        was_allowed && is_stopping && !self.is_pulling() && !self.waits_for_release()
     }
 
     /// Returns true if the pending update may be prepared, but must not replace the container.
+    /// A release that is not ready has the same effect as a closed window.
     pub fn is_window_closed(&self) -> bool {
+        self.is_own_window_closed() || self.waits_for_release()
+    }
+
+    pub(super) fn is_own_window_closed(&self) -> bool {
         matches!(self.rollout.window, WindowState::Closed(..))
     }
 
     /// Returns why the update waits for its window, once it has nothing left to prepare. The
     /// strategy `remove-first` prepares nothing, because it must stop the old container to pull.
     pub fn window_wait(&self) -> Option<&WindowWait> {
-        let WindowState::Closed(wait, _) = &self.rollout.window else { return None };
+        let wait = match &self.rollout.window {
+            WindowState::Closed(wait, _) => wait,
+            _ => self.awaited_member()?,
+        };
         let removes_first =
             self.remove_first_stage().is_some_and(|stage| *stage != RemoveFirstStage::Declined);
-        (removes_first || self.preflight_passed() && !self.is_pulling()).then_some(wait)
+        let is_prepared =
+            self.previous_matches_desired() || self.preflight_passed() && !self.is_pulling();
+        (removes_first || is_prepared).then_some(wait)
     }
 
     /// Returns when the window that the update waits for opens.

@@ -91,6 +91,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             failed_output: Arc::default(),
             output_pending: false,
             will_retry: false,
+            failure_cause: None,
         },
     }
 }

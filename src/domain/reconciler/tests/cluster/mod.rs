@@ -19,6 +19,7 @@ mod dependencies;
 mod digests;
 mod disconnect;
 mod membership;
+mod releases;
 mod reports;
 mod update_state;
 

@@ -63,6 +63,7 @@ impl World {
             dry_run: false,
             prune: false,
             start: false,
+            atomic: false,
             overcommit: false,
             host_listeners: Vec::new(),
             image_choice: Default::default(),

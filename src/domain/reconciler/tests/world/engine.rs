@@ -244,7 +244,9 @@ impl Engine {
             }
             OperationKind::Snapshot(request) => {
                 self.calls.push(format!("data {:?}", request.step));
-                assert!(request.step == SnapshotStep::Check || self.running_count() == 0);
+                let is_live =
+                    self.model.all().any(|it| it.is_live() && it.owner() == Some(&request.uid));
+                assert!(request.step == SnapshotStep::Check || !is_live);
                 self.fail_if_injected(FaultPoint::Snapshot)?;
                 self.data.execute(request);
                 Ok(OperationResult::SnapshotStepDone)

@@ -1,0 +1,103 @@
+//! Groups the updates of one `deploy --atomic`, or of one snapshot of the cluster's assignments,
+//! into a release per application. `domain::releases` carries them out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::change::{PendingChange, keeps_generation};
+use crate::domain::ids::{DnsLabel, Source, Uid};
+use crate::domain::protocol::WorkloadAction;
+use crate::domain::record::{Desired, MemberChange, ReleaseMember, ReleaseStage};
+use crate::domain::state::Cx;
+use crate::domain::workload::Workload;
+
+type Members = BTreeMap<Uid, MemberChange>;
+
+/// Makes the workloads of `source` that `changes` create or update members of releases. An
+/// application that only gets new workloads has nothing to return to, and gets no release.
+pub(crate) fn group_into_releases(cx: &Cx, source: Source, changes: &mut Vec<PendingChange>) {
+    let mut applications: BTreeMap<DnsLabel, Members> = BTreeMap::new();
+    for change in changes.iter() {
+        let existing = change.uid().and_then(|uid| cx.workloads.get(uid));
+        let (record, kind) = match (change, existing) {
+            (PendingChange::Insert(record), _) => (&**record, Some(MemberChange::Created)),
+            (_, Some(workload)) => (workload.record(), member_change(workload, change)),
+            (_, None) => continue,
+        };
+        if let Some(kind) = kind.filter(|_| record.source == source && record.one_off.is_none()) {
+            let members = applications.entry(record.manifest.key.application.clone()).or_default();
+            members.entry(record.uid.clone()).or_insert(kind);
+        }
+    }
+    let mut joins = Vec::new();
+    for (application, mut members) in applications {
+        if members.keys().all(|uid| !cx.workloads.contains(uid)) {
+            continue;
+        }
+        add_unfinished(cx, &application, source, &mut members);
+        // A single update needs no release, unless it has a failure to forget.
+        let retries = |one: &Workload| one.release().is_some() || one.failed_update().is_some();
+        if members.len() == 1 && !cx.workloads.select(members.keys()).any(retries) {
+            continue;
+        }
+        let all = cx.workloads.of_application(&application);
+        let id = all.filter_map(|one| Some(one.record().release.as_ref()?.id + 1)).max();
+        let member = |change| {
+            Box::new(ReleaseMember { id: id.unwrap_or(1), change, stage: ReleaseStage::Preparing })
+        };
+        for change in changes.iter_mut() {
+            if let PendingChange::Insert(record) = change
+                && let Some(kind) = members.remove(&record.uid)
+            {
+                record.release = Some(member(kind));
+            }
+        }
+        let existing = members.into_iter();
+        joins.extend(existing.map(|(uid, kind)| PendingChange::JoinRelease(uid, member(kind))));
+    }
+    changes.splice(..0, joins);
+}
+
+/// Returns the part that `workload` has in a release because of `change`, if any. A change that
+/// keeps the container cannot be rolled back, so it only counts for a workload that is a member.
+fn member_change(workload: &Workload, change: &PendingChange) -> Option<MemberChange> {
+    let record = workload.record();
+    let is_update = match change {
+        PendingChange::UpdateSpec(_, manifest, revision) => {
+            revision.hash_for(manifest) != *workload.desired_hash()
+                || workload.release().is_some() && !keeps_generation(record, manifest, revision)
+        }
+        PendingChange::RetryUpdate(_) | PendingChange::Action(_, WorkloadAction::Rebuild) => true,
+        // Unlike a stop that an operator requests, the stop of a pruned workload is a generation.
+        PendingChange::Assign(_, new, _) => {
+            let old = record.assignment.as_ref().filter(|_| record.desired == Desired::Running)?;
+            let is_pruned = new.controls.stopped && new.generation > old.generation;
+            return is_pruned.then_some(MemberChange::Pruned);
+        }
+        _ => false,
+    };
+    let is_new = workload.release().is_some_and(|it| it.change == MemberChange::Created);
+    is_update.then_some(if is_new { MemberChange::Created } else { MemberChange::Updated })
+}
+
+/// Adds the application's updates that are under way, and the rest of each failed release that has
+/// one of `members`.
+fn add_unfinished(cx: &Cx, application: &DnsLabel, source: Source, members: &mut Members) {
+    let releases = cx.workloads.select(members.keys()).filter_map(Workload::release);
+    let releases: BTreeSet<u64> = releases.map(|member| member.id).collect();
+    for other in cx.workloads.of_application(application) {
+        let record = other.record();
+        let joins = match other.release() {
+            Some(member) => releases.contains(&member.id) || other.release_failure().is_none(),
+            None => {
+                record.source == source
+                    && record.desired == Desired::Running
+                    && other.failed_update().is_none()
+                    && (other.is_verifying_rollout() || other.needs_update())
+            }
+        };
+        if joins && record.source == source {
+            let change = other.release().map_or(MemberChange::Updated, |member| member.change);
+            members.entry(record.uid.clone()).or_insert(change);
+        }
+    }
+}

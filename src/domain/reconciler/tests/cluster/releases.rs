@@ -1,0 +1,100 @@
+//! Tests how a node applies, soaks and undoes a cluster's release.
+
+use super::*;
+use crate::domain::reconciler::tests::releases::{member, member_with, running, with_snapshot};
+use crate::domain::report::UpdateState;
+
+const MINUTE: u64 = 60_000;
+
+fn stable_node(manifests: &[Arc<WorkloadManifest>]) -> (World, Cluster) {
+    let (mut world, cluster) = node_with(&manifests.iter().collect::<Vec<_>>());
+    world.advance(MINUTE);
+    (world, cluster)
+}
+
+fn updates(world: &World) -> [UpdateState; 2] {
+    ["api", "ui"].map(|name| world.reported(name).update)
+}
+
+#[test]
+fn failure_during_the_soak_returns_all_and_a_fix_is_verified_only_after_it() {
+    let (mut world, mut cluster) = stable_node(&["api:1", "ui:1"].map(member));
+    for (name, image) in [("api", "api:2"), ("ui", "ui:2")] {
+        cluster.assign(&member(image)).edit(name, |it| it.soak = Some(Millis(3 * MINUTE)));
+    }
+    cluster.send(&mut world);
+    world.advance(2 * MINUTE);
+    world.exit("ui", 1);
+    assert_eq!(running(&world), "api:1 ui:1");
+    assert!(matches!(updates(&world), [UpdateState::Failed(_), UpdateState::Failed(_)]));
+
+    cluster.assign(&member("api:2")).assign(&member("ui:3")).send(&mut world);
+    world.advance(3 * MINUTE + 29_000);
+    assert_eq!(updates(&world), [UpdateState::Progressing, UpdateState::Progressing]);
+    world.advance(1_000);
+    assert_eq!(updates(&world), [UpdateState::Verified, UpdateState::Verified]);
+    world.exit("ui", 1);
+    assert_eq!(running(&world), "api:2 ui:3");
+}
+
+#[test]
+fn rejected_assignment_holds_its_release_but_not_a_later_one() {
+    let (mut world, mut cluster) = stable_node(&["api:1", "ui:1"].map(member));
+    cluster.assign_invalid("api").assign(&member("ui:2")).send(&mut world);
+    cluster.send(&mut world);
+    assert_eq!((running(&world).as_str(), world.rejected().len()), ("api:1 ui:1", 2));
+    cluster.assign(&member("api:2")).send(&mut world);
+    assert_eq!(running(&world), "api:2 ui:2");
+    cluster.assign_invalid("api").send(&mut world);
+    cluster.assign(&member("ui:3")).send(&mut world);
+    assert_eq!(running(&world), "api:2 ui:3");
+}
+
+#[test]
+fn pruned_member_runs_until_the_switch_and_gets_its_port_back_after_a_failure() {
+    let on_port = |image| member_with(image, |spec| spec.ports = vec![tcp_port(80)]);
+    let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);
+    world.engine.missing_images.push("new:1".to_owned());
+    world.faults.hanging_calls.push("pull");
+    cluster.assign(&on_port("old:1")).control("old", |it| it.stopped = true);
+    cluster.assign(&on_port("new:1")).send(&mut world);
+    assert_eq!(running(&world), "old:1");
+    world.release_responses();
+    assert_eq!(running(&world), "new:1");
+    world.exit("new", 1);
+    world.advance(120 * MINUTE);
+    assert_eq!(running(&world), "old:1");
+    for stopped in [false, true] {
+        cluster.control("old", |it| it.stopped = stopped).send(&mut world);
+    }
+    assert_eq!(running(&world), "");
+}
+
+#[test]
+fn undo_restores_the_snapshot_of_a_verified_update_until_the_rollout_completes() {
+    let db = |image| member_with(image, with_snapshot);
+    for (recreates, is_complete) in [(false, false), (true, false), (false, true)] {
+        let mut world = if recreates { World::with_recreate_on_restart() } else { World::new() };
+        let mut cluster = Cluster::new("a");
+        cluster.assign(&db("db:1")).send(&mut world);
+        for image in ["db:2", "db:3"] {
+            world.advance(MINUTE);
+            cluster.assign(&db(image)).edit("db", |it| it.keep_snapshot = true).send(&mut world);
+        }
+        world.advance(MINUTE);
+        assert_eq!(world.reported("db").update, UpdateState::Verified);
+        world.exit("db", 1);
+        world.crash_and_restart();
+        world.advance(MINUTE);
+        assert_eq!((running(&world).as_str(), world.container_count()), ("db:3", 1));
+        cluster.edit("db", |it| it.keep_snapshot = false);
+        if is_complete {
+            cluster.send(&mut world);
+        }
+        cluster.assign(&db("db:1")).send(&mut world);
+        world.advance(MINUTE);
+        assert_eq!(world.reported("db").update, UpdateState::Verified);
+        assert_eq!(running(&world), "db:1");
+        assert_eq!(world.engine.data.has_seen("db:1", "db:2"), is_complete);
+    }
+}

@@ -1,0 +1,51 @@
+//! The persisted state that ties a workload's update to those of other workloads.
+
+use crate::domain::ids::{SnapshotId, WorkloadKey};
+use crate::domain::record::RollbackTarget;
+
+/// A workload's part in a release: updates within one application that succeed or fail together.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReleaseMember {
+    /// Identifies the release among those of the application on this device.
+    pub id: u64,
+    /// What the release does to the workload.
+    pub change: MemberChange,
+    /// How far the release has come for the workload.
+    pub stage: ReleaseStage,
+}
+
+/// What a release does to one of its members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MemberChange {
+    /// The workload is new, and is stopped if the release fails.
+    Created,
+    /// The workload gets a new container, and is rolled back if the release fails.
+    Updated,
+    /// The cluster has pruned the workload. It is stopped when the other members are updated, and
+    /// started again if the release fails.
+    Pruned,
+}
+
+/// How far a release has come for one of its members.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ReleaseStage {
+    /// The member gets its image and is checked, but keeps its container.
+    Preparing,
+    /// All members were ready, so this one may replace its container.
+    Switching,
+    /// The member was rolled back from a version that a newer update had superseded. The other
+    /// members must return too, but the release has not failed.
+    Superseded,
+    /// The release has failed because of this workload, and the member has been dealt with.
+    Failed(WorkloadKey),
+}
+
+/// A version that a verified update has replaced, and the snapshot of its data. A node keeps these
+/// while the cluster's rollout can still be undone.
+#[derive(Clone, PartialEq, Debug)]
+pub struct UndoTarget {
+    /// The version, without a container.
+    pub target: RollbackTarget,
+    /// The snapshot that is restored if the version is assigned again.
+    pub snapshot: SnapshotId,
+}
