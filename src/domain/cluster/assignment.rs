@@ -151,10 +151,10 @@ pub struct Assignment {
     /// because the rollout may still be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_snapshot: bool,
-    /// Why the leader has stopped this instance of a workload that a failed release adds. Nodes
-    /// ignore this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub halted: Option<String>,
+    /// True if `controls` stop the instance because a release prunes it. The node keeps it running
+    /// until it updates the other members, and starts it again if that fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pruned: bool,
     /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
     /// there are any.
     pub stopped_for: BTreeSet<WorkloadKey>,

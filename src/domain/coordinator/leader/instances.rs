@@ -147,17 +147,13 @@ impl InstancePlanner<'_> {
             false => workload.stored.controls_at(self.name, new.generation),
         };
         rollout::set_options(self.view, workload, self.name, Some(old), &mut new);
-        match pruning {
-            Some(Pruning::Stop) => {
-                (new.controls.stopped, new.allocation) = (true, Allocation::default())
-            }
-            Some(Pruning::Remove) => new.controls = old.controls,
-            // The instance gets back the resources that it gave up while it was pruned.
-            _ if old.controls.stopped && new.allocation == Allocation::default() => {
-                let manifest = self.view.manifest_of(&new);
-                new.allocation = manifest.map(|it| Allocation::of(&it)).unwrap_or_default();
-            }
-            _ => {}
+        new.pruned = pruning == Some(Pruning::Stop) || pruning.is_some() && old.pruned;
+        new.controls.stopped |= new.pruned;
+        // A pruned instance leaves its host ports and memory to the workloads that replace it.
+        if new.pruned {
+            new.allocation = Allocation::default();
+        } else if let Some(manifest) = old.pruned.then(|| self.view.manifest_of(&new)).flatten() {
+            new.allocation = Allocation::of(&manifest);
         }
         keep(new)
     }
@@ -245,7 +241,7 @@ impl InstancePlanner<'_> {
                 .map(|after| Millis(after.0 + workload.manifest.spec.stop.grace.0)),
             soak: None,
             keep_snapshot: false,
-            halted: None,
+            pruned: false,
             stopped_for: BTreeSet::new(),
             one_off: stored.one_off,
             allocation: Allocation::of(&workload.manifest),

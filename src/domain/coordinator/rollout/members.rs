@@ -1,7 +1,7 @@
 //! Decides when a node gets the workloads that a release adds, and loses those that it prunes.
 
-use super::{NodeProgress, failure_message, instance_on, is_released, lacks_values};
-use crate::domain::cluster::assignment::{Assignment, Instance};
+use super::{NodeProgress, instance_on, is_released, lacks_values};
+use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
 use crate::domain::coordinator::scheduler::{self, NodeLoad};
 use crate::domain::coordinator::view::{ClusterView, NodeView, Strategy};
@@ -67,39 +67,12 @@ pub(super) fn progress(
     })
 }
 
-/// Returns why the instance of an added workload must stay stopped: its release has failed on the
-/// node, and it would be in the way of the pruned workloads that run again. A node stops it by
-/// itself only together with updated members, and even then keeps its host ports reserved.
-pub(super) fn halt_reason(
-    view: &ClusterView,
-    workload: &ParsedWorkload,
-    name: &NodeName,
-    old: &Assignment,
-) -> Option<String> {
-    let node = view.nodes().get(name).filter(|_| is_added(workload))?;
-    if old.halted.is_some() {
-        let is_started = old.controls.starts != workload.stored.controls_on(name).starts;
-        return old.halted.clone().filter(|_| !is_started);
-    }
-    node.instances.values().find(|instance| is_pruned_by(view, workload, instance))?;
-    let members = view.release_members(workload).into_iter();
-    let members = members.filter(|member| member.stored.deletion.is_none());
-    let placed: Vec<_> =
-        members.filter_map(|it| Some((it, instance_on(view, it, name)?))).collect();
-    if old.allocation.ports.is_empty() && !placed.iter().all(|(member, _)| is_added(member)) {
-        return None;
-    }
-    let has_failed = |member, placed| super::progress(view, member, placed) == NodeProgress::Failed;
-    let (_, failed) = placed.into_iter().find(|(member, placed)| has_failed(*member, *placed))?;
-    failure_message(failed).map(str::to_owned)
-}
-
 /// How far the removal of a pruned workload has come on one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Pruning {
-    /// The node runs the previous release, or has returned to it.
+    /// The node runs the previous release.
     Keep,
-    /// The node has the release, but may still return to the previous one.
+    /// The node has the release, but may return or have returned to the previous one.
     Stop,
     /// The rollout is complete, and the node has verified the release.
     Remove,
@@ -125,18 +98,17 @@ pub(crate) fn pruning(
     if workload.stored.member_change() != MemberChange::Pruned {
         return None;
     }
-    if node.is_pinned() || lacks_values(view, workload, name) {
+    let placed = view.assignment_on(&workload.manifest.key, name);
+    let is_stopped = placed.and_then(|placed| placed.assignment()).is_some_and(|it| it.pruned);
+    if !is_stopped && (node.is_pinned() || lacks_values(view, workload, name)) {
         return Some(Pruning::Keep);
     }
-    let (mut has_release, mut is_final) = (false, !awaits_release(view, workload));
+    let (mut has_release, mut is_final) = (is_stopped, !awaits_release(view, workload));
     let members = view.release_members(workload).into_iter();
     for member in members.filter(|member| member.stored.deletion.is_none()) {
         if let Some(placed) = instance_on(view, member, name) {
-            match super::progress(view, member, placed) {
-                NodeProgress::Failed => return Some(Pruning::Keep),
-                NodeProgress::Updated | NodeProgress::Stopped => {}
-                _ => is_final = false,
-            }
+            let progress = super::progress(view, member, placed);
+            is_final &= matches!(progress, NodeProgress::Updated | NodeProgress::Stopped);
             has_release |= is_released(view, member, placed);
         } else if is_due(view, member, name) {
             has_release |= admits(view, member, name);

@@ -155,7 +155,6 @@ pub(super) fn set_options(
     new.soak = old.and_then(|old| old.soak);
     if !has_latest(workload, new) {
         new.keep_snapshot = old.is_some_and(|old| old.keep_snapshot);
-        new.halted = old.and_then(|old| old.halted.clone());
     } else {
         let rollout = view.rollout(&workload.manifest.key);
         if let Some(rollout) = rollout.filter(|rollout| rollout.is_in_batch(name)) {
@@ -163,9 +162,7 @@ pub(super) fn set_options(
             new.soak = soaks.then_some(rollout.soak);
         }
         new.keep_snapshot = rollout.is_some() && !workload.manifest.spec.update.snapshot.is_empty();
-        new.halted = old.and_then(|old| members::halt_reason(view, workload, name, old));
     }
-    new.controls.stopped |= new.halted.is_some();
 }
 
 /// Returns true if an instance should be assigned the workload's latest generation.
@@ -323,11 +320,7 @@ fn is_awaited(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) ->
 
 /// Returns why the generation that an instance is assigned has failed on its node, if it has.
 pub(super) fn failure_message(placed: PlacedInstance<'_>) -> Option<&str> {
-    let assigned = placed.assignment()?;
-    if let Some(reason) = &assigned.halted {
-        return Some(reason.as_str());
-    }
-    let report = placed.node.trusted_report(placed.id)?;
+    let (assigned, report) = (placed.assignment()?, placed.node.trusted_report(placed.id)?);
     let rejection = report.rejection.as_ref().filter(|it| it.generation == assigned.generation);
     let status = report.status.as_ref().filter(|it| it.generation == assigned.generation);
     let message = match (rejection, status.map(|status| &status.update)) {

@@ -65,7 +65,7 @@ impl Cluster {
             stops_within: None,
             soak: None,
             keep_snapshot: false,
-            halted: None,
+            pruned: false,
             stopped_for: Default::default(),
             one_off: None,
             allocation: Allocation::default(),
