@@ -28,11 +28,13 @@ use super::workers::store_writer::StoreRead;
 use crate::api::backend::BackendError;
 use crate::catalog::Catalog;
 use crate::config::ImagesConfig;
-use crate::domain::ids::StoreId;
+use crate::domain::ids::{StoreId, Token};
 use crate::domain::protocol::{Event, Rejection, Request, Response};
 use crate::domain::runtime::EngineResult;
 use crate::domain::spec::trust::TrustPolicy;
-use crate::domain::spec::{DownloadSettings, Image, Spec, ValidationError, WorkloadManifest};
+use crate::domain::spec::{
+    DownloadSettings, Image, NewSecret, SecretDocument, Spec, ValidationError, WorkloadManifest,
+};
 use crate::domain::timing::Timing;
 use crate::limits;
 use crate::manifest::Documents;
@@ -177,6 +179,44 @@ impl AgentContext {
             })?;
         }
         Ok(documents)
+    }
+
+    /// Returns the version that each of the device's own `secrets` has once it is applied.
+    pub fn secret_versions(&self, secrets: &[SecretDocument]) -> Result<Vec<NewSecret>, String> {
+        let current = self.status_cache.status().secrets.clone();
+        let versions = secrets.iter().map(|SecretDocument { key, value }| {
+            let version =
+                self.secret_store.version_for(value, current.get(key).map(|it| &*it.version));
+            let failed = |error| format!("failed to generate a version for secret {key}: {error}");
+            Ok((key.clone(), Arc::new(version.map_err(failed)?)))
+        });
+        versions.collect()
+    }
+
+    /// Like [`Self::secret_versions`], but also writes the values to disk.
+    pub fn store_secrets(&self, secrets: &[SecretDocument]) -> Result<Vec<NewSecret>, String> {
+        let mut versions = self.secret_versions(secrets)?;
+        for ((key, version), secret) in versions.iter_mut().zip(secrets) {
+            let held = self.secret_store.write(version, &secret.value);
+            *version = held.map_err(|error| format!("failed to store secret {key}: {error}"))?;
+        }
+        Ok(versions)
+    }
+
+    /// Deletes the values that no secret, registry, workload or rollback target has.
+    pub fn delete_unused_secrets(&self) {
+        self.secret_store.delete_unused(|| {
+            // Read the secrets first: a version is replaced only after its users are published.
+            let secrets = self.status_cache.status().secrets.clone();
+            let mut used = self.credentials.secret_versions();
+            used.extend(secrets.values().map(|secret| Token::clone(&secret.version)));
+            for status in self.status_cache.workloads() {
+                for manifest in status.rollout.rollback_manifests.iter().chain([&status.manifest]) {
+                    used.extend(manifest.spec.secret_refs().filter_map(|it| it.version.clone()));
+                }
+            }
+            used
+        });
     }
 
     /// Fails if the workload's container could write the agent's own files.

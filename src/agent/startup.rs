@@ -374,6 +374,7 @@ fn create_reconciler(
         applied_change: opened.applied_change.take(),
         quiesce: opened.quiesce.take(),
         registries: opened.registries.clone(),
+        secrets: take(&mut opened.secrets),
         catalog: opened.catalog.clone(),
         pulled: take(&mut opened.managed_images),
         image_gc: ImageGcThresholds {

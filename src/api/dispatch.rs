@@ -6,7 +6,8 @@ use super::convert::deploy::applied;
 use super::error::ApiResult;
 use super::handlers::{
     attach, audit, catalog, cluster, control_plane, debug, deploy, events, exec, history,
-    inventory, journal, logs, node, output, provision, registries, setup, system, workloads,
+    inventory, journal, logs, node, output, provision, registries, secrets, setup, system,
+    workloads,
 };
 use super::http::body::{BodyReader, TimedReader};
 use super::http::decode;
@@ -48,6 +49,9 @@ pub fn unary(
         PullImage(name) => inventory::pull(backend, &name)?,
         ListRegistries => registries::list(backend),
         RemoveRegistry(name) => registries::remove(backend, &name)?,
+        ListSecrets => secrets::list(backend),
+        SetSecret(name) => secrets::set(backend, &name, &body)?,
+        RemoveSecret { name, force } => secrets::remove(backend, &name, force)?,
         Catalog(kind, route) => catalog::handle(backend, kind, route)?,
         ShowNodeResources => node::show_resources(backend, role)?,
         FixNodeResources => node::fix_resources(backend)?,

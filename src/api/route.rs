@@ -76,6 +76,13 @@ pub enum UnaryRoute {
     PullImage(String),
     ListRegistries,
     RemoveRegistry(String),
+    ListSecrets,
+    /// Set a secret to the request body.
+    SetSecret(String),
+    RemoveSecret {
+        name: String,
+        force: bool,
+    },
     Catalog(ItemKind, CatalogRoute),
     /// Report the node's resources, and containers whose actual limits differ from their spec.
     ShowNodeResources,
@@ -279,6 +286,11 @@ fn local_route(
         ["v1", "volumes", name] => ("DELETE", inventory(RemoveVolume(name.into()))),
         ["v1", "registries"] => ("GET", Unary(ListRegistries)),
         ["v1", "registries", name] => ("DELETE", Unary(RemoveRegistry(name.into()))),
+        ["v1", "secrets"] => ("GET", Unary(ListSecrets)),
+        ["v1", "secrets", name] if method == "DELETE" => {
+            ("DELETE", Unary(RemoveSecret { name: name.into(), force: query.flag("force")? }))
+        }
+        ["v1", "secrets", name] => ("PUT, DELETE", Unary(SetSecret(name.into()))),
         ["v1", "node", "resources"] => ("GET", Unary(ShowNodeResources)),
         ["v1", "node", "resources:fix"] => ("POST", Unary(FixNodeResources)),
         ["v1", "system", "status"] => ("GET", Unary(Status)),

@@ -9,8 +9,8 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use super::commands::{
     adopt, agent, alerts, audit, catalog, cluster, completion, config, confirm, controlplane,
     debug, deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
-    lifecycle, login, logs, node, pool, provision, ps, quiesce, registry, rollout, run, set, setup,
-    stats, status, token, ui, validate, version, volume,
+    lifecycle, login, logs, node, pool, provision, ps, quiesce, registry, rollout, run, secret,
+    set, setup, stats, status, token, ui, validate, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -124,6 +124,7 @@ pub(crate) enum ClientCommand {
     Volume(volume::Command),
     #[command(subcommand)]
     Registry(registry::Command),
+    Secret(secret::Args),
     /// Manage the machine learning models that workloads mount
     #[command(subcommand)]
     Model(catalog::Command),
@@ -190,6 +191,7 @@ impl ClientCommand {
             Self::Image(command) => command.run(cx),
             Self::Volume(command) => command.run(cx),
             Self::Registry(command) => command.run(cx),
+            Self::Secret(args) => args.run(cx),
             Self::Model(command) => {
                 Feature::Catalog.require()?;
                 command.run(cx, ItemKind::Model)

@@ -190,7 +190,7 @@ pub(crate) struct Contents {
     /// The name of the Compose project, if there is one.
     #[serde(skip)]
     pub(crate) project: Option<String>,
-    /// The number of registries, models, knowledge bases, control planes and nodes.
+    /// The number of registries, secrets, models, knowledge bases, control planes and nodes.
     pub(crate) other_objects: usize,
     /// The engine's names of the workloads' named volumes, except for external ones.
     #[serde(skip)]
@@ -231,12 +231,15 @@ impl Manifests {
         let parsed: Result<(Vec<WorkloadManifest>, usize), _> = if scope.is_cluster() {
             manifest::parse_for_cluster(&self.files, None).map(|all| {
                 let workloads = all.workloads.into_iter().map(|workload| workload.manifest);
-                (workloads.collect(), all.registries.len() + all.nodes.len())
+                (workloads.collect(), all.registries.len() + all.secrets.len() + all.nodes.len())
             })
         } else {
             manifest::parse(&self.files, engine).map(|all| {
                 let control_planes = usize::from(all.control_plane.is_some());
-                (all.workloads, all.registries.len() + all.items.len() + control_planes)
+                (
+                    all.workloads,
+                    all.registries.len() + all.secrets.len() + all.items.len() + control_planes,
+                )
             })
         };
         let (workloads, other_objects) = parsed.map_err(|errors| {

@@ -60,6 +60,8 @@ pub enum DeployReason {
     SpecRejected,
     /// A model or knowledge base could not be downloaded or mounted.
     CatalogItemFailed,
+    /// A secret that the workload refers to does not exist.
+    SecretMissing,
     /// A dependency will not be met without the user's help.
     DependencyBlocked,
     /// The workload is being removed.
@@ -85,6 +87,7 @@ impl DeployReason {
             | Self::ContainerFailed
             | Self::SpecRejected
             | Self::CatalogItemFailed
+            | Self::SecretMissing
             | Self::DependencyBlocked
             | Self::Removing
             | Self::NotScheduled
@@ -202,6 +205,11 @@ fn failure(status: &WorkloadStatus) -> Option<DeployResult> {
         && wait.is_failure()
     {
         return Some(DeployReason::CatalogItemFailed.because(status.reason.message(None)));
+    }
+    if let StatusReason::Blocked(Blocker::Secret(_))
+    | StatusReason::Updating(_, UpdateStep::Blocked(Blocker::Secret(_))) = &status.reason
+    {
+        return Some(DeployReason::SecretMissing.because(status.reason.message(None)));
     }
     let reason = match (status.state, status.runtime_state) {
         (State::FailedExecFailed | State::FailedLost, _) if !status.rollout.is_outdated => {

@@ -40,6 +40,8 @@ pub const COMPOSE_REFERENCE_DEPTH: usize = 16;
 pub const COMPOSE_PROJECT_BYTES: usize = 8 * BODY_BYTES;
 /// Maximum number of registries configured on one device.
 pub const MAX_REGISTRIES: usize = 64;
+/// Maximum number of secrets of one device, not counting those of its cluster.
+pub const MAX_LOCAL_SECRETS: usize = 1_000;
 /// Maximum value of any duration in a manifest.
 pub const MAX_MANIFEST_DURATION_MS: u64 = 24 * 3_600_000;
 /// Minimum value of `restart.delay`. A delay of zero would restart a crashing container in a busy

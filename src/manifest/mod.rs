@@ -9,7 +9,7 @@ use self::placement::ClusterFields;
 use crate::domain::cluster::desired::{ClusterDocuments, Placement, WorkloadDocument};
 use crate::domain::ids::EngineKind;
 use crate::domain::spec::{
-    CatalogItem, Registry, SecretDocument, ValidationError, WorkloadManifest,
+    CatalogItem, NewSecret, Registry, SecretDocument, ValidationError, WorkloadManifest,
 };
 use crate::domain::status::RegistryStatus;
 use crate::limits::{BODY_BYTES, MANIFEST_ERRORS, STORED_MANIFEST_BYTES};
@@ -63,6 +63,8 @@ pub struct Documents {
     pub items: Vec<CatalogItem>,
     /// The secrets defined in the manifest files. No two have the same application and name.
     pub secrets: Vec<SecretDocument>,
+    /// The versions of `secrets`, which the agent fills in when it has stored their values.
+    pub new_secrets: Vec<NewSecret>,
     /// The workload that a manifest of kind `ControlPlane` defines. It is not in `workloads`.
     pub control_plane: Option<WorkloadManifest>,
     /// The line of `kind: ControlPlane` in its file, or 0 if there is no control plane.

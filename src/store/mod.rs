@@ -18,7 +18,7 @@ use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::record::{
     AppliedChange, EngineMigration, Entry, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
-use crate::domain::spec::{Registries, WorkloadManifest};
+use crate::domain::spec::{LocalSecrets, Registries, WorkloadManifest};
 use crate::store::rows::meta::Meta;
 
 mod checksum;
@@ -99,6 +99,8 @@ pub struct OpenedStore {
     pub quiesce: Option<Quiesce>,
     /// The configured image registries.
     pub registries: Arc<Registries>,
+    /// The names and versions of the device's own secrets.
+    pub secrets: Arc<LocalSecrets>,
     /// The declared models and knowledge bases, and their last downloads.
     pub catalog: Arc<StoredCatalog>,
     /// The ID of the last change to its cluster assignments that this node applied.

@@ -19,12 +19,13 @@ use super::rows::catalog::{self, ItemRow};
 use super::rows::common::{self, OneOffRunRow, OriginRow, SecretDigests, SubmissionRow};
 use super::rows::meta;
 use super::rows::registry::{self, RegistryRow};
+use super::rows::secret::{self, SecretRow};
 use super::{StoredManifestParser, migrate};
 use crate::domain::ids::{Origin, Source, SpecHash, Uid};
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{AppliedAssignment, AppliedChange, Desired, OneOffRun, WorkloadRecord};
-use crate::domain::spec::Registries;
+use crate::domain::spec::{LocalSecrets, Registries};
 use crate::limits::{MAX_STORE_SNAPSHOT_BYTES, SEQ_BLOCK};
 use crate::os::atomic_file;
 
@@ -46,6 +47,7 @@ pub struct Snapshot {
     /// entry.
     pub last_seq: u64,
     pub registries: Arc<Registries>,
+    pub secrets: Arc<LocalSecrets>,
     pub catalog: Arc<StoredCatalog>,
     /// The ID of the last change to its cluster assignments that this node applied.
     pub applied_change: Option<AppliedChange>,
@@ -127,7 +129,8 @@ impl Snapshot {
     pub fn from_records(id: RandomId, revision: u64, records: &[WorkloadRecord]) -> Self {
         let entries = records.iter().map(|record| (record.uid.clone(), Entry::from_record(record)));
         let (registries, catalog, entries) = (Arc::default(), Arc::default(), entries.collect());
-        Self { id, revision, last_seq: 0, registries, catalog, applied_change: None, entries }
+        let (secrets, applied_change) = (Arc::default(), None);
+        Self { id, revision, last_seq: 0, registries, secrets, catalog, applied_change, entries }
     }
 
     /// Returns true if the upper bound on journal sequence numbers in `workloads.json` should be
@@ -152,6 +155,7 @@ impl Snapshot {
                 .get(uid)
                 .is_some_and(|old| commit.changes_desired_state || old.desired != Desired::Deleted),
             Write::Registries(all) => commit.changes_desired_state && **all != *self.registries,
+            Write::Secrets(all) => **all != *self.secrets,
             Write::Catalog(all) => **all != *self.catalog,
             Write::SetAppliedChange(applied) => *applied != self.applied_change,
             _ => false,
@@ -167,6 +171,7 @@ impl Snapshot {
             }
             Write::Delete(uid) => drop(self.entries.remove(uid)),
             Write::Registries(all) => self.registries = all.clone(),
+            Write::Secrets(all) => self.secrets = all.clone(),
             Write::Catalog(all) => self.catalog = all.clone(),
             Write::SetAppliedChange(applied) => self.applied_change.clone_from(applied),
             _ => {}
@@ -201,6 +206,9 @@ impl Snapshot {
         write!(out, "\"lastSeq\":{last_seq},\"schema\":{},", migrate::latest_version())?;
         if !self.registries.is_empty() {
             write!(out, "\"registries\":{},", registry::encode(&self.registries))?;
+        }
+        if !self.secrets.is_empty() {
+            write!(out, "\"secrets\":{},", secret::encode(&self.secrets))?;
         }
         if !self.catalog.is_empty() {
             write!(out, "\"catalog\":{},", catalog::encode(&self.catalog))?;
@@ -238,7 +246,8 @@ impl Snapshot {
             .into();
         let (revision, last_seq, registries) = (file.revision, file.last_seq, registries.into());
         let applied_change = meta::decode_applied_change(&file.applied_change);
-        Ok(Self { id, revision, last_seq, registries, catalog, applied_change, entries })
+        let secrets = secret::from_rows(file.secrets).into();
+        Ok(Self { id, revision, last_seq, registries, secrets, catalog, applied_change, entries })
     }
 }
 
@@ -322,6 +331,9 @@ struct SnapshotJson<'a> {
     /// The configured image registries. Absent from `workloads.json` if there are none.
     #[serde(default)]
     registries: Vec<RegistryRow>,
+    /// The device's own secrets. Absent from `workloads.json` if there are none.
+    #[serde(default)]
+    secrets: Vec<SecretRow>,
     /// The models and knowledge bases. Absent from `workloads.json` if there are none.
     #[serde(default)]
     catalog: Vec<ItemRow>,

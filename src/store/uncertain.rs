@@ -10,7 +10,7 @@ use crate::domain::ids::Uid;
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::Seq;
-use crate::domain::spec::Registries;
+use crate::domain::spec::{LocalSecrets, Registries};
 
 /// Rows and journal entries whose stored state may differ from what the agent believes.
 #[derive(Debug, Default)]
@@ -25,6 +25,8 @@ pub struct UncertainWrites {
     pub damaged: BTreeSet<Uid>,
     /// The registries to restore, if a commit with an unknown outcome may have overwritten them.
     registries: Option<Arc<Registries>>,
+    /// The secrets to restore, if a commit with an unknown outcome may have overwritten them.
+    secrets: Option<Arc<LocalSecrets>>,
     /// The models and knowledge bases to restore, if a commit with an unknown outcome may have
     /// overwritten them.
     catalog: Option<Arc<StoredCatalog>>,
@@ -40,6 +42,7 @@ impl UncertainWrites {
                 Write::Update(record) => drop(self.updated.insert(record.uid.clone())),
                 Write::JournalAppend(entry) => drop(self.appended_entries.insert(entry.seq)),
                 Write::Registries(_) => self.registries = Some(before.registries.clone()),
+                Write::Secrets(_) => self.secrets = Some(before.secrets.clone()),
                 Write::Catalog(_) => self.catalog = Some(before.catalog.clone()),
                 // The remaining kinds of database write need no undo: they are idempotent, and the
                 // agent retries them after a failure.
@@ -49,7 +52,7 @@ impl UncertainWrites {
     }
 
     /// Undoes what commits with an unknown outcome may have written: inserts, journal appends, and
-    /// changes to registries, models and knowledge bases.
+    /// changes to registries, secrets, models and knowledge bases.
     ///
     /// Must run before the other writes of a transaction.
     pub fn undo(&self, writer: &Writer<'_>) -> Result<(), WriteError> {
@@ -61,6 +64,9 @@ impl UncertainWrites {
         }
         if let Some(registries) = &self.registries {
             writer.write(&Write::Registries(registries.clone()))?;
+        }
+        if let Some(secrets) = &self.secrets {
+            writer.write(&Write::Secrets(secrets.clone()))?;
         }
         if let Some(catalog) = &self.catalog {
             writer.write(&Write::Catalog(catalog.clone()))?;
@@ -80,6 +86,7 @@ impl UncertainWrites {
         self.inserted.clear();
         self.appended_entries.clear();
         self.registries = None;
+        self.secrets = None;
         self.catalog = None;
         for write in group.iter().flat_map(|commit| &commit.writes) {
             match write {

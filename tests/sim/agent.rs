@@ -110,6 +110,7 @@ impl World {
             known_engine: durable.engine_id.clone(),
             known_engine_kind: durable.engine_kind,
             quiesce: durable.quiesce.clone(),
+            secrets: Default::default(),
             registries: durable.registries.clone(),
             catalog: Default::default(),
             image_gc: Default::default(),

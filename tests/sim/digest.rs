@@ -68,6 +68,7 @@ pub fn encode_write(write: &Write) -> String {
         Write::SetEngineId(id) => format!("engine-id {id}"),
         Write::SetEngineKind(_) => "engine-kind".to_owned(),
         Write::Registries(_) => "registries".to_owned(),
+        Write::Secrets(_) => "secrets".to_owned(),
         Write::Catalog(_) => "catalog".to_owned(),
         Write::PulledImages(_) => "pulled-images".to_owned(),
         Write::SetEngineMigration(_) => "engine-migration".to_owned(),

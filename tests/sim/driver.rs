@@ -182,6 +182,7 @@ impl World {
             start,
             atomic: self.is_atomic && !prune,
             overcommit: false,
+            secrets: Vec::new(),
             host_listeners: Vec::new(),
             image_choice: Default::default(),
             found: Default::default(),

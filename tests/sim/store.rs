@@ -164,6 +164,7 @@ impl Store {
             Write::SetEngineId(id) => durable.engine_id = Some(id.clone()),
             Write::SetEngineKind(name) => durable.engine_kind = Some(*name),
             Write::Registries(all) => durable.registries = all.clone(),
+            Write::Secrets(_) => return Err("the simulation sets no local secrets"),
             Write::Catalog(_) => return Err("the simulation declares no catalog items"),
             Write::PulledImages(all) => durable.managed_images = all.clone(),
             Write::SetEngineMigration(migration) => durable.migration.clone_from(migration),

@@ -8,6 +8,7 @@ use std::{fs, io, mem};
 
 use crossbeam_channel::{Receiver, Select};
 
+use crate::agent::credentials::secret_store::is_local;
 use crate::agent::{AgentContext, now};
 use crate::api;
 use crate::cluster::Platform;
@@ -22,6 +23,7 @@ use crate::domain::ids::{Source, Token};
 use crate::domain::protocol::Event;
 use crate::domain::report::PullSampler;
 use crate::domain::report::build::{instance_reports, node_report};
+use crate::domain::spec::Registry;
 use crate::domain::spec::{HeldVersion, SecretValue};
 use crate::domain::status::{ClusterConnection, State};
 use crate::domain::time::{BootInstant, Millis};
@@ -198,6 +200,14 @@ impl LocalNode for LocalAgent<'_> {
                     .and(self.context.check_mounts(manifest))
             {
                 assignment.manifest = Err(error);
+            }
+            let registry = assignment.stored.registry.as_ref().map(Registry::from);
+            let password = registry.as_ref().and_then(|registry| registry.secret_ref()?.1);
+            let refs = assignment.manifest.iter().flat_map(|manifest| manifest.spec.secret_refs());
+            if refs.filter_map(|it| it.version.as_ref()).chain(password).any(is_local) {
+                assignment.stored.registry = None;
+                assignment.manifest =
+                    Err("a cluster cannot use the device's own secrets".to_owned());
             }
             if let Ok(manifest) = &mut assignment.manifest
                 && manifest.spec.secret_files().next().is_some()

@@ -1,6 +1,7 @@
 //! Provides registry credentials and TLS trust settings for image pulls. Every pull gets its
 //! credentials here, and only this module tells the engine which registries to trust.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use super::secret_files;
 use super::secret_store::SecretStore;
 use crate::agent::policy::Policy;
 use crate::config::ImagesConfig;
-use crate::domain::ids::DnsLabel;
+use crate::domain::ids::{DnsLabel, Token};
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::host_of;
 use crate::domain::spec::{
@@ -52,6 +53,11 @@ impl RegistryCredentials {
             policy,
             secrets: secrets.clone(),
         }
+    }
+
+    /// Returns the versions of the secrets that hold the registries' passwords.
+    pub fn secret_versions(&self) -> BTreeSet<Token> {
+        self.registries.lock().values().filter_map(|it| it.secret_ref()?.1.cloned()).collect()
     }
 
     pub fn set_logins(&self, logins: Logins) {

@@ -89,15 +89,17 @@ impl SecretStore {
     }
 
     /// Deletes the values that are neither held nor in use. `in_use` is called only if values
-    /// exist. If it returns `None`, the users are unknown and nothing is deleted.
-    pub fn delete_unused(&self, in_use: impl FnOnce() -> Option<BTreeSet<Token>>) {
+    /// exist.
+    pub fn delete_unused(&self, in_use: impl FnOnce() -> BTreeSet<Token>) {
         // Read the handles first: one is dropped only after its version's users are published.
         let mut held = self.held.lock();
         held.retain(|_, handle| handle.strong_count() > 0);
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let mut unused: BTreeSet<PathBuf> = entries.map(|entry| entry.path()).collect();
-        let Some(used) = (!unused.is_empty()).then(in_use).flatten() else { return };
-        for version in used.iter().chain(held.keys()) {
+        if unused.is_empty() {
+            return;
+        }
+        for version in in_use().iter().chain(held.keys()) {
             unused.remove(&self.dir.join(version.as_str()));
         }
         for path in unused {
@@ -124,18 +126,17 @@ mod tests {
     }
 
     #[test]
-    fn value_is_kept_while_it_is_held_or_used_or_its_users_are_unknown() {
+    fn value_is_kept_while_it_is_held_or_used() {
         let directory = tempfile::tempdir().unwrap();
         let (store, version) = (SecretStore::new(directory.path()), Token::new("one"));
         let held = store.put(&version, &value("hunter2")).unwrap();
         let mode = fs::metadata(store.path(&version).unwrap()).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        store.delete_unused(|| Some(BTreeSet::new()));
+        store.delete_unused(BTreeSet::new);
         drop(held);
-        store.delete_unused(|| Some([version.clone()].into()));
-        store.delete_unused(|| None);
+        store.delete_unused(|| [version.clone()].into());
         assert_eq!(store.get(&version).unwrap(), value("hunter2"));
-        store.delete_unused(|| Some(BTreeSet::new()));
+        store.delete_unused(BTreeSet::new);
         assert_eq!(store.get(&version).unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 

@@ -21,21 +21,24 @@ use crate::api::backend::counters::Counters;
 use crate::api::backend::role::Role;
 use crate::api::backend::usage_history::UsageHistory;
 use crate::api::backend::{
-    ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity, LogEntries,
-    LogRequest, ManifestFile, NumberedTransition, PendingAttach, ProvisionRequest, SetupRequest,
-    StatusReader, Streams, Usage,
+    AppliedSecret, ApplyOptions, BackendError, BackendResult, Changes, Commands, Exec, Identity,
+    LogEntries, LogRequest, ManifestFile, NumberedTransition, PendingAttach, ProvisionRequest,
+    SetupRequest, StatusReader, Streams, Usage,
 };
 use crate::api::wire::{Accepted, MessageResponse, Settings, SetupResult};
 use crate::config::Config;
+use crate::domain::admission::secrets::{bind_secrets, merge_secrets};
 use crate::domain::ids::{ContainerId, Source, TaskId, Uid};
 use crate::domain::protocol::catalog::CatalogRequest;
-use crate::domain::protocol::{Apply, Event, Found, HostListener, Rejection, Request, Response};
+use crate::domain::protocol::{
+    Apply, Change, Event, Found, HostListener, Rejection, Request, Response,
+};
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
 use crate::domain::runtime::{
     Attach, EngineErrorKind, EngineResult, ExecCommand, Size, StaleMount,
 };
-use crate::domain::spec::{ItemKind, WorkloadManifest};
+use crate::domain::spec::{ItemKind, NewSecret, WorkloadManifest};
 use crate::domain::status::{ItemStatus, NodeStatus, Task, WorkloadStatus};
 use crate::domain::time::{Millis, Now};
 use crate::engine::LogOptions;
@@ -129,6 +132,26 @@ impl AgentBackend {
         }
     }
 
+    /// Returns `manifests` as admission will bind them, and the change to each of the `new` secrets.
+    fn preview_secrets(
+        &self,
+        manifests: &[Arc<WorkloadManifest>],
+        new: &[NewSecret],
+    ) -> Result<(Vec<Arc<WorkloadManifest>>, Vec<AppliedSecret>), Rejection> {
+        let (before, workloads) = (self.status().secrets.clone(), self.workloads());
+        let after = merge_secrets(&before, new, 0)?;
+        let stored: BTreeMap<_, _> =
+            workloads.iter().map(|status| (&status.manifest.key, &*status.manifest)).collect();
+        let bound =
+            manifests.iter().map(|it| bind_secrets(it, stored.get(&it.key).copied(), &after));
+        let changes = new.iter().map(|(key, version)| match before.get(key) {
+            None => (key.clone(), Change::Created),
+            Some(old) if old.version == *version => (key.clone(), Change::Unchanged),
+            Some(_) => (key.clone(), Change::UpdatedInPlace),
+        });
+        Ok((bound.collect(), changes.collect()))
+    }
+
     /// Parses and validates the manifest files.
     fn parse(&self, files: &[ManifestFile]) -> Result<Documents, BackendError> {
         let files: Vec<(String, String)> =
@@ -147,6 +170,7 @@ impl AgentBackend {
                 items,
                 revision,
                 manifests: Vec::new(),
+                secrets: Vec::new(),
                 found: Found::default(),
             }),
             (other, _) => Err(unexpected(&other)),
@@ -155,8 +179,12 @@ impl AgentBackend {
 
     /// Parses manifest files that must contain one workload and nothing else.
     fn parse_one_workload(&self, files: &[ManifestFile]) -> BackendResult<Arc<WorkloadManifest>> {
-        let Documents { workloads, registries, items, control_plane, .. } = self.parse(files)?;
-        let is_alone = registries.is_empty() && items.is_empty() && control_plane.is_none();
+        let Documents { workloads, registries, items, secrets, control_plane, .. } =
+            self.parse(files)?;
+        let is_alone = registries.is_empty()
+            && secrets.is_empty()
+            && items.is_empty()
+            && control_plane.is_none();
         match <[_; 1]>::try_from(workloads) {
             Ok([workload]) if is_alone => Ok(Arc::new(workload)),
             _ => {
@@ -234,7 +262,7 @@ impl StatusReader for AgentBackend {
 
 impl Commands for AgentBackend {
     fn apply(&self, files: &[ManifestFile], options: ApplyOptions) -> BackendResult<Changes> {
-        let Documents { mut workloads, registries, items, control_plane, .. } =
+        let Documents { mut workloads, registries, items, secrets, control_plane, .. } =
             self.parse(files)?;
         let control_plane_key = control_plane.as_ref().map(|manifest| manifest.key.clone());
         workloads.splice(..0, control_plane);
@@ -245,10 +273,17 @@ impl Commands for AgentBackend {
         let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();
         let ApplyOptions { dry_run, prune, start, atomic, overcommit, image_choice } = options;
         let found = Found { replaced_paths, ..outdated::find(&self.context, self, &manifests) };
+        let secrets = match dry_run {
+            true => self.context.secret_versions(&secrets),
+            false => self.context.store_secrets(&secrets),
+        };
+        let secrets = secrets.map_err(Rejection::Store)?;
+        let (bound, secret_changes) = self.preview_secrets(&manifests, &secrets)?;
         let source = Source::Local;
         let apply = Apply {
             source,
-            manifests: manifests.clone(),
+            manifests,
+            secrets,
             control_plane: control_plane_key,
             registries,
             items,
@@ -262,9 +297,13 @@ impl Commands for AgentBackend {
             image_choice: image_choice.clone(),
             found: found.clone(),
         };
-        let changes = self.send_apply(Request::Apply(apply))?;
+        let changes = self.send_apply(Request::Apply(apply));
+        if !secret_changes.is_empty() {
+            self.context.delete_unused_secrets();
+        }
+        let changes = changes?;
         outdated::restore_tags(&self.context, &image_choice, &found);
-        Ok(Changes { manifests, found, ..changes })
+        Ok(Changes { manifests: bound, secrets: secret_changes, found, ..changes })
     }
 
     fn set_resources(
@@ -314,7 +353,12 @@ impl Commands for AgentBackend {
     }
 
     fn submit(&self, request: Request) -> BackendResult<MessageResponse> {
-        match self.context.send_request(request)? {
+        let removes_secret = matches!(request, Request::RemoveSecret { .. });
+        let response = self.context.send_request(request)?;
+        if removes_secret {
+            self.context.delete_unused_secrets();
+        }
+        match response {
             (Response::Done(message), _) => Ok(MessageResponse::new(message)),
             (other, _) => Err(unexpected(&other)),
         }

@@ -120,6 +120,7 @@ fn redact_secrets(context: &AgentContext, mut outcome: OperationResult) -> Opera
 /// interpret the list: the engine's ID, if requested, and which other agents are running on this
 /// host. Fails if the engine's ID cannot be read.
 fn list(context: &AgentContext) -> EngineResult<Vec<ContainerSummary>> {
+    context.delete_unused_secrets();
     let engine = context.engine.get()?;
     if context.engine.identity_requested.swap(false, Ordering::AcqRel) {
         // The agent has just connected, so it has missed the engine's events until now.
@@ -371,7 +372,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             engine.signal(id, signal.as_str()).map(|()| OperationResult::Signaled)
         }
         OperationKind::ReadOutput(id, manifest) => {
-            failure_output::read(engine, id, &manifest.spec).map(OperationResult::Output)
+            failure_output::read(context, id, &manifest.spec).map(OperationResult::Output)
         }
         OperationKind::Remove(container) => {
             let stays = |uid: &Uid| {

@@ -26,6 +26,8 @@ fn unary(route: &UnaryRoute) -> Role {
         Live | Ready | Metrics | Status | Version | ShowControlPlane => Role::ReadOnly,
         ListWorkloads(_) | ShowWorkload(_) | ShowHistory(_) | ShowTask(_) => Role::ReadOnly,
         ShowNodeResources | ListJournal | ShowJournalEntry(_) | ListRegistries => Role::ReadOnly,
+        ListSecrets => Role::ReadOnly,
+        SetSecret(_) | RemoveSecret { .. } => Role::Admin,
         Catalog(_, CatalogRoute::List | CatalogRoute::Show(_)) => Role::ReadOnly,
         ChangeWorkload { .. } | SetResources(_) | RollBack { .. } => Role::Admin,
         Apply(_) | Run { .. } | ListSessions(_) | EndSession { .. } => Role::Admin,

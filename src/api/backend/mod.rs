@@ -18,7 +18,7 @@ use self::usage_history::UsageHistory;
 use super::wire::{Accepted, JoinErrorReason, MessageResponse, Settings, SetupResult};
 use crate::domain::ids::{ContainerId, TaskId, Uid, WorkloadKey};
 use crate::domain::protocol::{
-    Applied, AppliedItem, AppliedRegistry, Found, ImageChoice, Rejection, Request,
+    Applied, AppliedItem, AppliedRegistry, Change, Found, ImageChoice, Rejection, Request,
 };
 use crate::domain::record::history::HistoryEntry;
 use crate::domain::record::{Entry, OneOffRun};
@@ -27,7 +27,7 @@ use crate::domain::runtime::{
     Attach, EngineError, EngineResult, ExecCommand, Input, LogItem, Output, Size, StoredImage,
     StoredVolume, UserName,
 };
-use crate::domain::spec::{ItemKind, ValidationError, WorkloadManifest};
+use crate::domain::spec::{ItemKind, SecretKey, ValidationError, WorkloadManifest};
 use crate::domain::status::{
     ControllerError, ItemStatus, NodeStatus, Task, Transition, WorkloadStatus,
 };
@@ -196,6 +196,9 @@ pub trait Streams {
 /// The result of a request to the agent.
 pub type BackendResult<T> = Result<T, BackendError>;
 
+/// The name of an applied secret, and whether it was created, updated or left as it was.
+pub type AppliedSecret = (SecretKey, Change);
+
 /// The changes that applying manifests made, or would make in a dry run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Changes {
@@ -205,6 +208,8 @@ pub struct Changes {
     pub registries: Vec<AppliedRegistry>,
     /// The change that applying the manifests made to each model and knowledge base.
     pub items: Vec<AppliedItem>,
+    /// The change that applying the manifests made to each secret.
+    pub secrets: Vec<AppliedSecret>,
     /// The revision (count of changes) of the desired state that includes the applied manifests.
     pub revision: u64,
     /// The workload manifests parsed from the files of a [`Commands::apply`] request. Empty in the

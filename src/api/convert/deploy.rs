@@ -13,7 +13,7 @@ use crate::domain::protocol::{Applied, Change, Found};
 use crate::domain::record::Desired;
 use crate::domain::spec::ambiguity::host_name_warnings;
 use crate::domain::spec::{ItemKind, WorkloadManifest, image_ref};
-use crate::domain::status::WorkloadStatus;
+use crate::domain::status::{Blocker, WorkloadStatus};
 use crate::manifest::diff::{self, FieldChange};
 
 /// Converts the result of applying manifests, or of a dry run, to its JSON form.
@@ -23,6 +23,10 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     warnings.extend(unresolved_aliases_warning(backend, &changes.workloads));
     warnings.extend(health_check_warnings(backend, changes));
     warnings.extend(ambiguous_name_warnings(backend, changes));
+    for manifest in &changes.manifests {
+        let missing = manifest.missing_secret().map(Blocker::Secret);
+        warnings.extend(missing.map(|blocker| format!("{}: {blocker}", manifest.key)));
+    }
     let mut converted = wire::Applied { warnings, ..changes_to_wire(changes) };
     for (item, applied) in converted.items.iter_mut().zip(&changes.workloads) {
         if let Some(path) = changes.found.replaced_paths.get(&applied.uid)
@@ -140,7 +144,11 @@ pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
         converted.collect()
     });
     let (items, registries) = (items.collect(), registries.collect());
-    let (nodes, secrets, warnings) = (Vec::new(), Vec::new(), Vec::new());
+    let secrets = changes.secrets.iter().map(|(key, change)| wire::AppliedRegistry {
+        name: key.to_string(),
+        change: (*change).into(),
+    });
+    let (nodes, secrets, warnings) = (Vec::new(), secrets.collect(), Vec::new());
     wire::Applied {
         revision,
         items,

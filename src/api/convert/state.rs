@@ -60,6 +60,7 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         }
         Detail::StaleMount(StaleMount::Replaced(_)) => Reason::StaleMount,
         Detail::StaleMount(StaleMount::Unavailable { .. }) => Reason::HostPathUnavailable,
+        Detail::SecretRemoved(_) => Reason::SecretMissing,
         Detail::Updating(..) => Reason::Updating,
         Detail::Verifying { .. } | Detail::AwaitingHealth { .. } => Reason::VerifyingRollout,
         Detail::UpdateKept { .. } => Reason::UpdateFailed,
@@ -92,6 +93,7 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::Dependencies(_) => Reason::WaitingForDependency,
         Blocker::HostPath(_) => Reason::HostPathUnavailable,
         Blocker::Volume(_) => Reason::VolumeNotFound,
+        Blocker::Secret(_) => Reason::SecretMissing,
         Blocker::DataInUse(_) => Reason::DataInUse,
         Blocker::Policy(_) => Reason::PolicyViolation,
         Blocker::OldWorkload | Blocker::Predecessor(_) | Blocker::PredecessorRemoval(_) => {

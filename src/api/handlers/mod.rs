@@ -19,6 +19,7 @@ pub mod node;
 pub mod output;
 pub mod provision;
 pub mod registries;
+pub mod secrets;
 pub mod setup;
 pub mod system;
 #[cfg(feature = "dashboard")]

@@ -142,7 +142,7 @@ api_enum! {
         Pending, WaitingForHealth, WaitingForUptime, Verifying, WaitingForNode,
         Ready, Completed, Stopped,
         RolledBack, UpdateFailed, ContainerFailed, SpecRejected, CatalogItemFailed,
-        DependencyBlocked, Removing, NotScheduled, RejectedByNode,
+        SecretMissing, DependencyBlocked, Removing, NotScheduled, RejectedByNode,
     }
 }
 

@@ -244,6 +244,7 @@ fn is_failure(reason: Reason) -> bool {
         HostPathUnavailable
         | StaleMount
         | VolumeNotFound
+        | SecretMissing
         | DataInUse
         | PolicyViolation
         | ForeignContainer

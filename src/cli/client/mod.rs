@@ -42,6 +42,8 @@ pub(crate) enum Request<'a> {
     Get(&'a str),
     Delete(&'a str),
     Post(&'a str, &'a [u8]),
+    /// The body is sent as it is.
+    Put(&'a str, &'a [u8]),
 }
 
 #[derive(Clone, Copy)]
@@ -158,7 +160,10 @@ impl Client {
     }
 
     fn send(&self, request: Request, kind: ResponseKind) -> Result<Response<Body>, ApiError> {
-        let (Request::Get(path) | Request::Delete(path) | Request::Post(path, _)) = request;
+        let (Request::Get(path)
+        | Request::Delete(path)
+        | Request::Post(path, _)
+        | Request::Put(path, _)) = request;
         let mut response = self.with_failover(|Target { endpoint, agent, .. }| {
             let mut builder = http::Request::builder().uri(format!("http://local{path}"));
             for (name, value) in endpoint.headers() {
@@ -167,6 +172,9 @@ impl Client {
             match request {
                 Request::Get(_) => self.execute(agent, builder.method(Method::GET), (), kind),
                 Request::Delete(_) => self.execute(agent, builder.method(Method::DELETE), (), kind),
+                Request::Put(_, body) => {
+                    self.execute(agent, builder.method(Method::PUT), body, kind)
+                }
                 Request::Post(_, json) => {
                     let builder = builder.header("content-type", "application/json");
                     self.execute(agent, builder.method(Method::POST), json, kind)

@@ -35,6 +35,7 @@ pub(crate) mod quiesce;
 pub(crate) mod registry;
 pub(crate) mod rollout;
 pub(crate) mod run;
+pub(crate) mod secret;
 pub(crate) mod set;
 pub(crate) mod setup;
 pub(crate) mod stats;

@@ -36,6 +36,7 @@ pub(crate) fn describe_other_objects(applied: &Applied, dry_run: bool) -> Vec<(C
         ("model/", &applied.models),
         ("knowledge/", &applied.knowledge),
         ("registry ", &applied.registries),
+        ("secret ", &applied.secrets),
         ("node ", &applied.nodes),
     ];
     let mut lines = Vec::new();

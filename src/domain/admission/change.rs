@@ -12,7 +12,9 @@ use crate::domain::record::{
     MemberChange, NextStart, OneOffRun, ReleaseMember, Retry, WorkloadRecord,
 };
 use crate::domain::spec::hash::needs_new_container;
-use crate::domain::spec::{Digest, ItemKey, Registries, RestartPolicy, WorkloadManifest};
+use crate::domain::spec::{
+    Digest, ItemKey, LocalSecrets, Registries, RestartPolicy, WorkloadManifest,
+};
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
@@ -44,6 +46,8 @@ pub(crate) enum PendingChange {
     AcceptEngine(Uid),
     /// Replaces the full set of configured registries.
     Registries(Arc<Registries>),
+    /// Replaces the full set of the device's own secrets.
+    Secrets(Arc<LocalSecrets>),
     /// Replaces the full set of models and knowledge bases.
     Catalog(Arc<StoredCatalog>),
     /// Retries the failed download of a model or knowledge base. Needs no store write of its own.
@@ -81,6 +85,7 @@ impl PendingChange {
         match self {
             Self::Insert(_)
             | Self::Registries(_)
+            | Self::Secrets(_)
             | Self::Catalog(_)
             | Self::RetryItem(_)
             | Self::SkipCleanup(_)
@@ -110,6 +115,7 @@ impl PendingChange {
         match self {
             Self::Insert(record) => Some(Write::Insert(Arc::new((**record).clone()))),
             Self::Registries(all) => Some(Write::Registries(all.clone())),
+            Self::Secrets(all) => Some(Write::Secrets(all.clone())),
             Self::Catalog(all) => Some(Write::Catalog(all.clone())),
             Self::SkipCleanup(state) => Some(Write::SetEngineMigration(state.clone())),
             Self::SetAppliedChange(applied) => Some(Write::SetAppliedChange(applied.clone())),
@@ -138,10 +144,10 @@ impl PendingChange {
     }
 
     /// Returns true if this change frees a workload name, a host port or CPUs, or changes a
-    /// dependency or a registry, so that a manifest rejected earlier may now be acceptable.
+    /// dependency, registry or secret, so that a manifest rejected earlier may now be acceptable.
     pub fn may_resolve_conflicts(&self) -> bool {
         matches!(self, Self::UpdateSpec(..) | Self::SetResources(..) | Self::Registries(_))
-            || matches!(self, Self::Action(_, WorkloadAction::Stop))
+            || matches!(self, Self::Secrets(_) | Self::Action(_, WorkloadAction::Stop))
             || matches!(self, Self::Action(_, action) if action.is_removal())
     }
 
@@ -186,6 +192,7 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             PendingChange::Abandon(uid, _) => ("rolled back", key(uid)),
             PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
+            PendingChange::Secrets(_) => ("secrets changed", None),
             PendingChange::Registries(_) => ("registries changed", None),
             PendingChange::Catalog(_) | PendingChange::RetryItem(_) => {
                 ("models or knowledge bases changed", None)
@@ -235,6 +242,7 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
     match change {
         PendingChange::Insert(_)
         | PendingChange::Registries(_)
+        | PendingChange::Secrets(_)
         | PendingChange::Catalog(_)
         | PendingChange::RetryItem(_)
         | PendingChange::SkipCleanup(_)

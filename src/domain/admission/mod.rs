@@ -21,6 +21,7 @@ mod checks;
 mod control_plane;
 mod deploy;
 mod release;
+pub(crate) mod secrets;
 mod snapshots;
 mod validator;
 

@@ -9,7 +9,7 @@ use super::checks::{
     changed_manifests, check_ports, check_projects, check_workloads, find_blocked_removal,
     plan_registry_change, port_claims,
 };
-use super::{Proposal, Reply, Verdict, control_plane, deploy, group_into_releases};
+use super::{Proposal, Reply, Verdict, control_plane, deploy, group_into_releases, secrets};
 use crate::domain::catalog::Catalog;
 use crate::domain::ids::{DnsLabel, Origin, Source, Uid, WorkloadKey, format_names};
 use crate::domain::mode::NodeMode;
@@ -20,9 +20,9 @@ use crate::domain::protocol::{
 use crate::domain::record::{Desired, OneOffRun, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
 use crate::domain::runtime::StaleMount;
-use crate::domain::spec::{Registries, Registry, RestartPolicy, WorkloadManifest};
+use crate::domain::spec::{LocalSecrets, Registries, Registry, RestartPolicy, WorkloadManifest};
 use crate::domain::state::Cx;
-use crate::domain::status::ConditionType;
+use crate::domain::status::{Blocker, ConditionType};
 use crate::domain::tasks::Tasks;
 use crate::domain::workload::Workload;
 
@@ -44,12 +44,13 @@ pub(crate) struct Validator<'a> {
 
 impl Validator<'_> {
     /// Plans an apply of workload and registry manifests. A dry run has a response but no changes.
-    pub fn apply(&self, apply: Apply) -> Verdict {
+    pub fn apply(&self, mut apply: Apply) -> Verdict {
         if let Some(key) = &apply.control_plane {
             control_plane::check_singleton(self.cx, key)?;
         }
         let mut changes = Vec::new();
         let mut applied = Vec::new();
+        let all_secrets = self.bind_secrets(&mut apply)?;
         check_projects(self.cx, &apply.manifests)?;
         let pruned = self.records_to_prune(&apply);
         check_atomic_removals(apply.atomic, &pruned)?;
@@ -121,7 +122,10 @@ impl Validator<'_> {
             changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Remove));
             applied.push(Applied { key, uid, generation, change: Change::Removed });
         }
-        let (registries, all) = self.merge_registries(apply.registries)?;
+        let keys = apply.secrets.into_iter().map(|(key, _)| key).collect();
+        let (registries, mut all) = self.merge_registries(apply.registries)?;
+        secrets::bind_registries(all.values_mut(), &all_secrets);
+        applied.extend(secrets::plan_secret_change(self.cx, all_secrets, &keys, &mut changes)?);
         let items = self.apply_items(apply.items, &all, &mut changes)?;
         changes.extend(plan_registry_change(self.registries, all)?);
         check_workloads(self.cx, &changes)?;
@@ -134,6 +138,23 @@ impl Validator<'_> {
             changes.clear();
         }
         Ok(Proposal::new(changes, Response::Applied(applied, registries, items)))
+    }
+
+    /// Binds the manifests and registries in `apply` to the secrets as they will be after it, and
+    /// returns those secrets.
+    fn bind_secrets(&self, apply: &mut Apply) -> Result<LocalSecrets, Rejection> {
+        let env = &self.cx.env;
+        let all = secrets::merge_secrets(&env.secrets, &apply.secrets, env.now.wall_ms)?;
+        let is_rollback =
+            matches!(apply.image_choice, ImageChoice::Running | ImageChoice::Earlier(_));
+        for manifest in &mut apply.manifests {
+            *manifest = match self.cx.workloads.by_key(&manifest.key).map(Workload::record) {
+                Some(record) if is_rollback => secrets::bind_for_rollback(manifest, record, &all),
+                record => secrets::bind_secrets(manifest, record.map(|it| &*it.manifest), &all),
+            };
+        }
+        secrets::bind_registries(&mut apply.registries, &all);
+        Ok(all)
     }
 
     /// Plans `deploy --start` for an existing workload whose manifest has the given `change`:
@@ -196,6 +217,10 @@ impl Validator<'_> {
         let response = Response::Applied(vec![applied], Vec::new(), Vec::new());
         if is_retry {
             return Ok(response.into());
+        }
+        let manifest = secrets::bind_secrets(&manifest, None, &self.cx.env.secrets);
+        if let Some(secret) = manifest.missing_secret() {
+            return Err(Rejection::Manifest(Blocker::Secret(secret).to_string()));
         }
         let record = WorkloadRecord::new(uid, Source::Local, manifest, self.cx.env.now.wall_ms);
         let record = WorkloadRecord { one_off: Some(one_off), ..record };

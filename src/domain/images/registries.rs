@@ -25,6 +25,7 @@ impl ImageManager {
             kind: registry.kind,
             host: registry.host.clone(),
             source: registry.source,
+            secret: registry.secret_ref().map(|(key, _)| key.clone()),
             last: self.last_pull.get(&registry.name).copied(),
         };
         self.registries.values().map(to_status).collect()

@@ -8,7 +8,7 @@ use crate::domain::record::{
     AppliedChange, Desired, EngineMigration, Entry, ManagedImages, Quiesce, Seq, SnapshotStage,
     WorkloadRecord,
 };
-use crate::domain::spec::Registries;
+use crate::domain::spec::{LocalSecrets, Registries};
 
 /// One store transaction.
 #[derive(Clone, PartialEq, Debug)]
@@ -98,6 +98,8 @@ pub enum Write {
     SetEngineKind(EngineKind),
     /// Replace the stored set of registries.
     Registries(Arc<Registries>),
+    /// Replace the stored names and versions of the device's own secrets.
+    Secrets(Arc<LocalSecrets>),
     /// Replace the stored set of models and knowledge bases.
     Catalog(Arc<StoredCatalog>),
     /// Replace the stored set of images that the agent pulled and has not removed.

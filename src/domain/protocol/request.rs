@@ -7,7 +7,7 @@ use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
 use crate::domain::protocol::catalog::CatalogRequest;
 use crate::domain::record::{OneOffRun, Seq};
 use crate::domain::spec::{
-    CatalogItem, Digest, Image, Port, Registry, StringMap, WorkloadManifest,
+    CatalogItem, Digest, Image, NewSecret, Port, Registry, SecretKey, StringMap, WorkloadManifest,
 };
 use crate::domain::status::{ConditionType, TaskAction};
 use crate::domain::time::Millis;
@@ -46,6 +46,13 @@ pub enum Request {
     Confirm(Option<ConditionType>),
     /// Remove a registry definition.
     RemoveRegistry(DnsLabel),
+    /// Remove one of the device's own secrets.
+    RemoveSecret {
+        /// The secret's `application/name`.
+        key: SecretKey,
+        /// If true, remove the secret even if a workload or registry refers to it.
+        force: bool,
+    },
     /// Pull an image for the client, independently of any workload.
     Pull(Image),
     /// Cancel the pulls of this image that clients requested.
@@ -73,6 +80,8 @@ pub struct Apply {
     pub control_plane: Option<WorkloadKey>,
     /// The registries to apply along with the workloads. Their names are unique.
     pub registries: Vec<Registry>,
+    /// The secrets to set. The workloads that use them are updated too.
+    pub secrets: Vec<NewSecret>,
     /// The models and knowledge bases to apply along with the workloads. No two have the same kind
     /// and name.
     pub items: Vec<CatalogItem>,

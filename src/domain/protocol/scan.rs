@@ -5,7 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Uid, WorkloadKey};
-use crate::domain::spec::{CatalogItem, ItemKey, Registry, ValidationError, WorkloadManifest};
+use crate::domain::spec::{
+    CatalogItem, ItemKey, NewSecret, Registry, SecretKey, ValidationError, WorkloadManifest,
+};
 
 /// The location of the manifests directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -74,6 +76,8 @@ pub struct FileContents {
     /// The models and knowledge bases that one manifest file defines. Their `source` and `origin`
     /// fields are ignored.
     pub items: Arc<[CatalogItem]>,
+    /// The secrets that one manifest file defines.
+    pub secrets: Arc<[NewSecret]>,
 }
 
 impl FromIterator<Arc<WorkloadManifest>> for FileContents {
@@ -86,7 +90,8 @@ impl FileContents {
     pub(crate) fn names(&self) -> impl Iterator<Item = UniqueName<'_>> {
         let workloads = self.workloads.iter().map(|one| UniqueName::Workload(&one.key));
         let items = self.items.iter().map(|one| UniqueName::Item(&one.key));
-        workloads.chain(items).chain(self.registries.iter().flat_map(|one| {
+        let secrets = self.secrets.iter().map(|(key, _)| UniqueName::Secret(key));
+        workloads.chain(items).chain(secrets).chain(self.registries.iter().flat_map(|one| {
             let host = one.default_for_host().map(UniqueName::Host);
             [UniqueName::Registry(&one.name)].into_iter().chain(host)
         }))
@@ -94,11 +99,12 @@ impl FileContents {
 }
 
 /// Something that only one manifest file may define: a registry host, or the name of a workload,
-/// Registry resource, model or knowledge base.
+/// Registry resource, secret, model or knowledge base.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum UniqueName<'a> {
     Workload(&'a WorkloadKey),
     Item(&'a ItemKey),
+    Secret(&'a SecretKey),
     Registry(&'a DnsLabel),
     /// A registry host, which may only be defined under one registry name.
     Host(&'a str),
@@ -109,6 +115,7 @@ impl fmt::Display for UniqueName<'_> {
         match self {
             Self::Workload(key) => key.fmt(f),
             Self::Item(key) => key.fmt(f),
+            Self::Secret(key) => write!(f, "secret {key}"),
             Self::Registry(name) => write!(f, "registry {name}"),
             Self::Host(host) => write!(f, "the registry at {host}"),
         }

@@ -35,6 +35,7 @@ pub(super) fn find_blocker(workload: &Workload, query: Query, context: Context) 
     let blockers = [
         (workload.snapshot_wait().map(Blocker::Snapshot), Holds::UntilRechecked),
         (lease.filter(|_| will_start).map(Blocker::Cluster), Holds::NewRun),
+        (missing_secret(workload, context), Holds::CreateOrStart),
         (workload.release_blocker().filter(|_| will_start), Holds::NewRun),
         (other_window(workload), Holds::UntilRechecked),
         (unmet_dependencies(workload, query), Holds::NewRun),
@@ -59,6 +60,17 @@ pub(super) fn find_blocker(workload: &Workload, query: Query, context: Context) 
 fn stays_down(workload: &Workload, context: Context) -> bool {
     let has_ended = workload.record().current.is_some() || workload.is_finished_one_off();
     has_ended && workload.will_not_restart(context)
+}
+
+/// Returns the missing secret of the workload's next container. An old container that is being
+/// restarted has its own secrets.
+fn missing_secret(workload: &Workload, context: Context) -> Option<Blocker> {
+    let is_restart = || !workload.may_be_running(Slot::Current) && !stays_down(workload, context);
+    let secret = match workload.record().current {
+        None => workload.record().manifest.missing_secret(),
+        Some(_) => workload.update_secret_wait().filter(|_| !is_restart()),
+    };
+    secret.map(Blocker::Secret)
 }
 
 /// Returns the window behind a wait for a dependency or a host port, if the workload has no old

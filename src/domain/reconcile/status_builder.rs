@@ -376,7 +376,9 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
         };
         return running(reason).until(workload.update_retry_at());
     }
-    let is_postponed = workload.update_catalog_wait().is_some() || workload.window_wait().is_some();
+    let is_postponed = workload.update_catalog_wait().is_some()
+        || workload.update_secret_wait().is_some()
+        || workload.window_wait().is_some();
     if workload.needs_update() || is_postponed {
         return summary(State::RunningOk, RuntimeState::Updating, updating(workload, context));
     }

@@ -42,7 +42,7 @@ use crate::domain::sources::Sources;
 use crate::domain::sources::cluster::ClusterSource;
 use crate::domain::sources::directory::DirectorySource;
 use crate::domain::sources::managed::ManagedSource;
-use crate::domain::spec::Registries;
+use crate::domain::spec::{LocalSecrets, Registries};
 use crate::domain::state::{Cx, Env, Outbox, WorkloadTable};
 use crate::domain::status::{ConditionType, NodeStatus, TransitionReason};
 use crate::domain::tasks::Tasks;
@@ -108,6 +108,8 @@ pub struct InitialState {
     pub quiesce: Option<Quiesce>,
     /// The configured image registries.
     pub registries: Arc<Registries>,
+    /// The names and versions of the device's own secrets.
+    pub secrets: Arc<LocalSecrets>,
     /// The declared models and knowledge bases, and their last downloads.
     pub catalog: Arc<StoredCatalog>,
     /// The images that bargee pulled and may prune.
@@ -162,6 +164,7 @@ impl Reconciler {
             store,
             cluster_identifier: initial.cluster_identifier,
             boot,
+            secrets: initial.secrets,
             now,
             is_clock_set: false,
             timing,

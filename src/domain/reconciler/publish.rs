@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use super::Reconciler;
+use crate::domain::admission::secrets::removed_secret;
 use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
 use crate::domain::reconcile::status_builder;
 use crate::domain::status::{
-    ClusterNodeStatus, NodeStatus, PullTraffic, State, Transition, TransitionReason, WorkloadStatus,
+    ClusterNodeStatus, NodeStatus, PullTraffic, State, StatusReason, Transition, TransitionReason,
+    WorkloadStatus,
 };
 use crate::domain::workload::Workload;
 use crate::limits::TRANSITION_INFO_BYTES;
@@ -19,6 +21,11 @@ impl Reconciler {
         let pull = self.images.pull_progress(uid);
         let context = self.cx.env.context();
         let mut status = status_builder::build_status(workload, context, pull);
+        if let StatusReason::Running { unhealthy: None, .. } = status.reason
+            && let Some(key) = removed_secret(&self.cx, workload.record())
+        {
+            status.reason = StatusReason::SecretRemoved(key);
+        }
         status.instance = self.dependencies.instance_status(&self.cx, workload, &status);
         let before = workload.status();
         if before.is_some_and(|before| **before == status) {
@@ -86,6 +93,7 @@ impl Reconciler {
             tasks: self.tasks.open_count(),
             quiesced: self.mode.quiesced().cloned(),
             registries: self.images.registry_statuses(),
+            secrets: self.cx.env.secrets.clone(),
             managed_images: self.images.managed(),
             pull_traffic: self.images.traffic(),
             manifests: self.sources.directory.status(),

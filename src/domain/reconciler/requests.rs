@@ -2,6 +2,7 @@
 //! behalf of API clients, the workload sources and the agent itself.
 
 use super::Reconciler;
+use crate::domain::admission::secrets::remove_secret;
 use crate::domain::admission::{
     PendingChange, Proposal, Reply, Requester, Validator, Verdict, change_record, summarize_changes,
 };
@@ -41,6 +42,9 @@ impl Reconciler {
             }
             Request::Run(manifest, uid, one_off) => self.validator().run(manifest, uid, one_off),
             Request::RemoveRegistry(name) => self.validator().remove_registry(&name),
+            Request::RemoveSecret { key, force } => {
+                remove_secret(cx, images.registries(), &key, force)
+            }
             Request::Catalog(request) => self.validator().catalog_request(request),
             Request::LeaveCluster => self.sources.cluster.leave(cx, images.registries()),
             Request::Action(action, uid) => self.handle_action(&action, &uid),
@@ -328,6 +332,12 @@ impl Reconciler {
             PendingChange::Registries(all) => {
                 self.catalog.on_registries_changed(cx, self.images.registries(), all);
                 return self.images.set_registries(cx, all.clone());
+            }
+            PendingChange::Secrets(all) => {
+                cx.env.secrets = all.clone();
+                return cx
+                    .workloads
+                    .mark_if(|it| it.record().manifest.secret_refs().next().is_some());
             }
             PendingChange::Catalog(all) => {
                 self.sources.directory.on_catalog_changed();

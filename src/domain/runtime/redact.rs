@@ -91,6 +91,19 @@ impl Environment {
     }
 }
 
+/// Adds the contents of secret `files` to `secrets`. Of a file with several lines, only those of at
+/// least `MIN_UNMARKED_SECRET_BYTES` bytes count, because the others are syntax such as `{`.
+pub fn with_secret_files<'a>(mut secrets: Vec<&'a str>, files: &'a [String]) -> Vec<&'a str> {
+    for file in files {
+        let mut lines = secret_fragments(&[file.as_str()]);
+        if lines.len() > 1 {
+            lines.retain(|line| line.len() >= MIN_UNMARKED_SECRET_BYTES);
+        }
+        secrets.extend(lines);
+    }
+    secrets
+}
+
 /// Splits `secrets` into the fragments to redact from output, longest first because one may contain
 /// another. Fragments are needed because output may start in the middle of a multi-line secret, be
 /// trimmed, or have its tabs replaced by spaces.
@@ -224,6 +237,12 @@ mod tests {
         assert!(end.len() <= limits::FAILED_OUTPUT_BYTES, "{}", end.len());
         assert!(end.len() > limits::FAILED_OUTPUT_BYTES - 4 && end.ends_with("ääend"), "{end}");
         assert_eq!(last_lines(b"\xffend", &[]), "\u{fffd}end");
+    }
+
+    #[test]
+    fn secret_files_are_redacted_except_for_their_syntax() {
+        let files = ["pin\n".to_owned(), "{\n  hunter2\n}\n".to_owned()];
+        assert_eq!(kept("{pin, hunter2}", &with_secret_files(Vec::new(), &files)), "{***, ***}");
     }
 
     #[test]

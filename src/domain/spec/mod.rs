@@ -34,7 +34,8 @@ pub use network::{Attachment, HostAddress, Network, NetworkOptions, StaticAddres
 pub use registry::{CaCertificate, Login, Password, Registries, Registry, RegistryKind, Secret};
 pub(crate) use registry::{PEM_CERTIFICATE_HEADER, registry_for};
 pub use secret::{
-    HeldVersion, SecretDocument, SecretKey, SecretRef, SecretValue, is_secret_version,
+    HeldVersion, LocalSecret, LocalSecrets, NewSecret, SecretDocument, SecretKey, SecretRef,
+    SecretValue, is_secret_version,
 };
 pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
 pub use update::{OnUpdateFailure, UpdateSpec, UpdateStrategy};

@@ -4,6 +4,7 @@
 //! current version, a random ID that is part of the stored manifest and of the spec hash. A changed
 //! secret is therefore an ordinary update, and a rollback gets the old value.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use serde_json::Value;
 use super::mount::ConfigContent;
 use super::registry::{Login, Password, Registry};
 use super::workload::{Spec, WorkloadManifest};
-use crate::domain::ids::{DnsLabel, Token, WorkloadKey};
+use crate::domain::ids::{DnsLabel, Origin, Source, Token, WorkloadKey};
 use crate::limits::SECRET_BYTES;
 
 /// A secret's full name, `application/name`.
@@ -64,6 +65,37 @@ pub struct SecretDocument {
 /// this handle exists, which covers the time until a workload's record refers to the version.
 pub type HeldVersion = Arc<Token>;
 
+/// A secret whose value the agent has written to disk, but that admission has not accepted yet.
+pub type NewSecret = (SecretKey, HeldVersion);
+
+/// The device's own secrets. Those of a cluster exist on a node only as versions.
+pub type LocalSecrets = BTreeMap<SecretKey, LocalSecret>;
+
+/// One of the device's own secrets, without its value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LocalSecret {
+    /// The current version.
+    pub version: HeldVersion,
+    /// When the version was accepted, in Unix milliseconds.
+    pub updated_at_ms: u64,
+    /// The file in the manifests directory that defines the secret, if any.
+    pub origin: Option<Origin>,
+}
+
+impl LocalSecret {
+    /// Returns the secret that replaces `old` when `version` is set at `wall_ms`.
+    pub fn new(version: &HeldVersion, old: Option<&Self>, wall_ms: u64) -> Self {
+        let same = old.filter(|old| old.version == *version);
+        let updated_at_ms = same.map_or(wall_ms, |old| old.updated_at_ms);
+        Self { version: version.clone(), updated_at_ms, origin: None }
+    }
+
+    /// Returns whether the secret came from the API or from the manifests directory.
+    pub fn source(&self) -> Source {
+        if self.origin.is_some() { Source::Directory } else { Source::Local }
+    }
+}
+
 /// A workload's reference to a secret of its own application.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SecretRef {
@@ -111,6 +143,11 @@ impl WorkloadManifest {
     pub fn secret_refs(&self) -> impl Iterator<Item = (SecretKey, Option<&Token>)> {
         let refs = self.spec.secret_refs();
         refs.map(|secret| (secret.key(&self.key.application), secret.version.as_ref()))
+    }
+
+    /// Returns a secret that the workload refers to, and that did not exist when it was bound.
+    pub fn missing_secret(&self) -> Option<SecretKey> {
+        self.secret_refs().find_map(|(key, version)| version.is_none().then_some(key))
     }
 
     /// Returns this manifest with each reference to a secret bound to the version that `lookup`

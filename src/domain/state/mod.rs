@@ -1,10 +1,13 @@
 //! The state that all components of the reconciler share while they handle an event.
 
+use std::sync::Arc;
+
 use crate::domain::ids::{BootId, CommitId, StoreId, Uid};
 use crate::domain::message::Message;
 use crate::domain::persistence::{CommitKind, Persistence};
 use crate::domain::protocol::{Effect, Write};
 use crate::domain::runtime::Capabilities;
+use crate::domain::spec::LocalSecrets;
 use crate::domain::status::{ConditionType, PullTraffic, Transition, TransitionReason};
 use crate::domain::time::{BootInstant, Millis, Now};
 use crate::domain::timing::{Context, Timing};
@@ -32,6 +35,8 @@ pub(crate) struct Env {
     /// joins after the agent's start.
     pub cluster_identifier: Option<String>,
     pub boot: BootId,
+    /// The device's own secrets. Only a committed change replaces them.
+    pub secrets: Arc<LocalSecrets>,
     /// The time of the event that the reconciler is handling.
     pub now: Now,
     /// True once the wall clock is known to show the real time.

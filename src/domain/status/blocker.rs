@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
-use crate::domain::spec::UnmetDependency;
+use crate::domain::spec::{SecretKey, UnmetDependency};
 use crate::domain::status::catalog::CatalogWait;
 use crate::domain::status::cluster::LeaseProblem;
 use crate::limits;
@@ -27,6 +27,8 @@ pub enum Blocker {
     HostPath(String),
     /// The external volume with this name does not exist.
     Volume(String),
+    /// This secret does not exist, or the device does not have its value.
+    Secret(SecretKey),
     /// A container that bargee does not manage uses the workload's data, as the string explains.
     DataInUse(String),
     /// The device's `policy` forbids the container, as the string explains.
@@ -71,6 +73,9 @@ impl fmt::Display for Blocker {
                 f.write_str(error)
             }
             Self::Volume(name) => write!(f, "external volume {name} does not exist; create it"),
+            Self::Secret(key) => {
+                write!(f, "secret {key} is missing; set it with `bargee secret set`")
+            }
             Self::OldWorkload => {
                 f.write_str("an earlier workload with this name or network is still being removed")
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::domain::ids::{DnsLabel, EngineKind, Source};
 use crate::domain::record::{ManagedImages, Quiesce};
 use crate::domain::runtime::EngineInfo;
-use crate::domain::spec::RegistryKind;
+use crate::domain::spec::{LocalSecrets, RegistryKind, SecretKey};
 use crate::domain::status::catalog::ItemStatus;
 use crate::domain::status::cluster::ClusterNodeStatus;
 use crate::domain::status::condition::Conditions;
@@ -50,6 +50,8 @@ pub struct NodeStatus {
     pub quiesced: Option<Quiesce>,
     /// The configured registries, sorted by name.
     pub registries: Vec<RegistryStatus>,
+    /// The names and versions of the device's own secrets.
+    pub secrets: Arc<LocalSecrets>,
     /// The images that the agent pulled and has not removed.
     pub managed_images: Arc<ManagedImages>,
     /// The traffic of all attempts to pull an image that have ended since the agent started.
@@ -114,6 +116,8 @@ pub struct RegistryStatus {
     pub host: String,
     /// Where the registry's manifest came from: the API or the manifests directory.
     pub source: Source,
+    /// The secret that holds the password, if any.
+    pub secret: Option<SecretKey>,
     /// The result of the last pull from this registry. `None` if there was none since the agent
     /// started or the registry's settings changed.
     pub last: Option<LastPull>,

@@ -6,6 +6,7 @@ use std::fmt;
 use crate::domain::message::Message;
 use crate::domain::record::Exit;
 use crate::domain::runtime::{PullErrorReason, StaleMount};
+use crate::domain::spec::SecretKey;
 use crate::domain::status::blocker::{Blocker, BlockingDependents, after_dependents};
 use crate::domain::time::Millis;
 use crate::limits;
@@ -61,6 +62,8 @@ pub enum StatusReason {
     },
     /// The container is running, but one of its host paths has changed since it started.
     StaleMount(StaleMount),
+    /// The container is running with the last value of this secret, which was removed.
+    SecretRemoved(SecretKey),
     /// The update to this generation is preparing the workload's new container.
     Updating(u64, UpdateStep),
     /// The new container must run, or be healthy, for `period` to complete the rollout.
@@ -291,6 +294,11 @@ impl StatusReason {
                 let crash_loop = crash_looping.then(still_crash_looping).unwrap_or_default();
                 unhealthy.clone().unwrap_or_default().and(crash_loop)
             }
+            Self::SecretRemoved(key) => format!(
+                "secret {key} was removed; the workload keeps its value, but an update has to wait \
+                 for `bargee secret set`"
+            )
+            .into(),
             Self::StaleMount(stale) => stale.to_string().into(),
             Self::Updating(generation, step) => {
                 format!("update to generation {generation}: {step}").into()

@@ -190,6 +190,8 @@ pub enum Reason {
     StaleMount,
     /// An external volume does not exist.
     VolumeNotFound,
+    /// A secret that the workload refers to does not exist. A container that runs keeps running.
+    SecretMissing,
     /// A container outside bargee writes to the workload's data, or belongs to its Compose project.
     DataInUse,
     /// The device's `policy` forbids the container's access to the host.

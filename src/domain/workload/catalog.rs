@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::domain::ids::Uid;
 use crate::domain::protocol::catalog::MountKey;
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::{SecretKey, WorkloadManifest};
 use crate::domain::status::CatalogWait;
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, Workload};
@@ -82,12 +82,18 @@ impl Workload {
         self.catalog_gate.as_ref()?.new_revision.as_ref().filter(|_| self.awaits_new_revision())
     }
 
-    /// Returns true if the workload's update may have to wait for models or knowledge bases for a
-    /// long time. Until then the old container is kept running, and is restarted if it exits.
+    /// Returns the missing secret that postpones the workload's update, if any.
+    pub fn update_secret_wait(&self) -> Option<SecretKey> {
+        self.record.manifest.missing_secret().filter(|_| self.awaits_new_revision())
+    }
+
+    /// Returns true if the workload's update may have to wait for secrets, models or knowledge bases
+    /// for a long time. Until then the old container keeps running, and is restarted if it exits.
     pub(super) fn is_update_postponed(&self) -> bool {
         let wait = self.update_catalog_wait();
         wait.is_some_and(|wait| !matches!(wait, CatalogWait::Mounting(_)))
             && (!self.rollout.stopped_until_pulled || self.may_be_running(Slot::Current))
+            || self.update_secret_wait().is_some()
     }
 
     /// Returns true if the workload has a container with an outdated spec, and the creation of its

@@ -70,6 +70,7 @@ impl Workload {
                 | EngineErrorKind::Pull(_)
                 | EngineErrorKind::HostPath
                 | EngineErrorKind::VolumeNotFound
+                | EngineErrorKind::SecretMissing
                 | EngineErrorKind::DataInUse
                 | EngineErrorKind::PolicyViolation
         );

@@ -8,7 +8,7 @@ use crate::domain::record::{ContainerRecord, ResourceUpdate};
 use crate::domain::runtime::{
     ContainerDetails, ContainerState, EngineError, EngineErrorKind, Observation, PullErrorReason,
 };
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::{SecretKey, WorkloadManifest};
 use crate::domain::status::Blocker;
 use crate::domain::time::Millis;
 use crate::domain::timing::Context;
@@ -31,8 +31,8 @@ impl Workload {
         self.blocked_on.as_deref()
     }
 
-    /// Returns true if the workload is waiting for a host path or a volume to be available, or for
-    /// the device's policy to allow its container.
+    /// Returns true if the workload is waiting for a host path, a volume or the value of a secret, or
+    /// for the device's policy to allow its container.
     pub fn awaits_host_path(&self) -> bool {
         matches!(
             self.blocked_on(),
@@ -41,6 +41,7 @@ impl Workload {
                     | Blocker::Volume(_)
                     | Blocker::DataInUse(_)
                     | Blocker::Policy(_)
+                    | Blocker::Secret(_)
             )
         )
     }
@@ -138,6 +139,7 @@ impl Workload {
             EngineErrorKind::HostPath
             | EngineErrorKind::VolumeNotFound
             | EngineErrorKind::PolicyViolation
+            | EngineErrorKind::SecretMissing
             | EngineErrorKind::DataInUse => self.on_host_path_missing(error, context),
             // The create failed because the engine needs a restart, so an update waits for that
             // restart instead of failing.
@@ -185,10 +187,12 @@ impl Workload {
 
     fn wait_for_host_path(&mut self, error: &EngineError, context: Context) {
         self.release_reserved_name();
-        self.block(Some(match error.kind {
-            EngineErrorKind::VolumeNotFound => Blocker::Volume(error.object.clone()),
-            EngineErrorKind::DataInUse => Blocker::DataInUse(error.message.clone()),
-            EngineErrorKind::PolicyViolation => Blocker::Policy(error.message.clone()),
+        let secret = SecretKey::parse(&format!("{}/{}", self.key().application, error.object));
+        self.block(Some(match (error.kind, secret) {
+            (EngineErrorKind::SecretMissing, Ok(key)) => Blocker::Secret(key),
+            (EngineErrorKind::VolumeNotFound, _) => Blocker::Volume(error.object.clone()),
+            (EngineErrorKind::DataInUse, _) => Blocker::DataInUse(error.message.clone()),
+            (EngineErrorKind::PolicyViolation, _) => Blocker::Policy(error.message.clone()),
             _ => Blocker::HostPath(format!("{}: {}", error.object, error.message)),
         }));
         self.postpone_until(context.now.instant + Millis(limits::HOST_PATH_POLL_INTERVAL_MS));
@@ -264,6 +268,7 @@ impl Workload {
             EngineErrorKind::HostPathSlow => return self.wait_for_host_path(error, context),
             EngineErrorKind::HostPath
             | EngineErrorKind::PolicyViolation
+            | EngineErrorKind::SecretMissing
             | EngineErrorKind::DataInUse => {
                 return self.on_host_path_missing(error, context);
             }

@@ -22,6 +22,7 @@ fn registry(spec: &str) -> String {
 /// Parses `text` on a node that has the registry `registry-4` at `old.example`.
 fn read(text: &str, engine: Option<EngineKind>) -> Result<Documents, Vec<String>> {
     let configured = RegistryStatus {
+        secret: None,
         name: DnsLabel::parse("registry-4").unwrap(),
         kind: RegistryKind::Oci,
         host: "old.example".to_owned(),

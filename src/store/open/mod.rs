@@ -16,14 +16,14 @@ use super::events::EventBuffer;
 use super::identity::RandomId;
 use super::journal::{Journal, JournalContents};
 use super::reserve::ReserveFile;
-use super::rows::{catalog, meta, registry};
+use super::rows::{catalog, meta, registry, secret};
 use super::snapshot::{Snapshot, SnapshotFile};
 use super::uncertain::UncertainWrites;
 use super::{OpenedStore, Settings, Store, StoredManifestParser, history, migrate, to_store_error};
 use crate::domain::ids::{EngineId, EngineKind};
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::record::{AppliedChange, Entry, Seq, WorkloadRecord};
-use crate::domain::spec::Registries;
+use crate::domain::spec::{LocalSecrets, Registries};
 use crate::store::rows::meta::Meta;
 use crate::util::text::join_limited;
 
@@ -82,6 +82,7 @@ struct Loaded {
     /// An upper bound on the journal sequence numbers ever used.
     last_seq: u64,
     registries: Arc<Registries>,
+    secrets: Arc<LocalSecrets>,
     catalog: Arc<StoredCatalog>,
     applied_change: Option<AppliedChange>,
     /// Messages for the operator about stored data that was dropped or ignored.
@@ -198,6 +199,14 @@ impl Opener<'_> {
                 registry::decode,
                 registry::encode,
             )?,
+            secrets: load_with_backup(
+                connection,
+                Meta::Secrets,
+                snapshot.map(|snapshot| &snapshot.secrets),
+                is_behind,
+                secret::decode,
+                secret::encode,
+            )?,
             catalog: load_with_backup(
                 connection,
                 Meta::Catalog,
@@ -271,6 +280,7 @@ impl Opener<'_> {
         self.ensure_id_file(&id);
         let mut snapshot = Snapshot::from_records(id.clone(), loaded.revision, &records);
         snapshot.registries = registries.clone();
+        snapshot.secrets = loaded.secrets.clone();
         snapshot.catalog = catalog.clone();
         snapshot.applied_change.clone_from(&applied_change);
         snapshot.last_seq = self.snapshot_for(&id).map_or(0, |found| found.last_seq);
@@ -307,6 +317,7 @@ impl Opener<'_> {
             next_seq: Seq(last_seq.saturating_add(1)),
             quiesce,
             registries,
+            secrets: loaded.secrets,
             catalog,
             applied_change,
             managed_images,
@@ -349,6 +360,7 @@ impl Opener<'_> {
         let file = self.files.snapshot.display();
         let is_empty = snapshot.entries.is_empty()
             && snapshot.registries.is_empty()
+            && snapshot.secrets.is_empty()
             && snapshot.catalog.is_empty()
             && snapshot.applied_change.is_none();
         let problem = match &self.sidecars.snapshot {
@@ -374,8 +386,8 @@ impl Opener<'_> {
     }
 }
 
-/// Loads either the Registry resources or the models and knowledge bases from the `meta` row `key`.
-/// Uses their `backup` from `workloads.json` if the database lost them or is out of date.
+/// Loads the Registry resources, the secrets, or the models and knowledge bases from the `meta` row
+/// `key`. Uses their `backup` from `workloads.json` if the database lost them or is out of date.
 fn load_with_backup<T: Default + PartialEq>(
     connection: &Connection,
     key: Meta,

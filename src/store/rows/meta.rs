@@ -1,6 +1,6 @@
 //! The keys of the `meta` table, and the text formats of their values.
 
-use super::{catalog, registry};
+use super::{catalog, registry, secret};
 use crate::domain::ids::{BootId, EngineKind, Token};
 use crate::domain::protocol::Write;
 use crate::domain::record::{
@@ -33,6 +33,8 @@ pub enum Meta {
     EngineKind,
     /// The configured image registries.
     Registries,
+    /// The names and versions of the device's own secrets.
+    Secrets,
     /// The declared models and knowledge bases, and their last downloads.
     Catalog,
     /// The images that bargee pulled and may therefore prune.
@@ -60,6 +62,7 @@ impl Meta {
             Self::EngineId => "engine",
             Self::EngineKind => "engineName",
             Self::Registries => "registries",
+            Self::Secrets => "secrets",
             Self::Catalog => "catalog",
             Self::ManagedImages => "pulled",
             Self::EngineMigration => "changeover",
@@ -81,6 +84,7 @@ pub fn encode(write: &Write) -> Option<(Meta, String)> {
         Write::SetEngineId(id) => (Meta::EngineId, id.to_string()),
         Write::SetEngineKind(kind) => (Meta::EngineKind, kind.as_str().to_owned()),
         Write::Registries(registries) => (Meta::Registries, registry::encode(registries)),
+        Write::Secrets(all) => (Meta::Secrets, secret::encode(all)),
         Write::Catalog(all) => (Meta::Catalog, catalog::encode(all)),
         Write::PulledImages(images) => (Meta::ManagedImages, encode_images(images)),
         Write::SetEngineMigration(migration) => {

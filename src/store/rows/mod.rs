@@ -8,5 +8,6 @@ pub(crate) mod meta;
 pub(crate) mod registry;
 mod release;
 pub(crate) mod resources;
+pub(crate) mod secret;
 mod snapshot;
 pub(crate) mod workload;

@@ -181,6 +181,7 @@ impl FakeState {
             if last { self.apply_results.front().cloned() } else { self.apply_results.pop_front() };
         let workloads = result.transpose()?.unwrap_or_default();
         Ok(Changes {
+            secrets: Vec::new(),
             workloads,
             registries: Vec::new(),
             items: self.applied_items.clone(),

@@ -84,11 +84,14 @@ pub fn start(context: &AgentContext, config: &Config) -> io::Result<(Watcher, Jo
 fn watch_directory(context: &AgentContext, location: &ManifestDirPath, mut watch: DirectoryWatch) {
     let parser_context = context.clone();
     let parse = Box::new(move |files: &[(String, String)]| {
-        let documents = parser_context.parse_manifests(files)?;
-        parser_context.policy.admit_all(&documents).map_err(|message| {
+        let invalid = |message| {
             let file = files.first().map(|(name, _)| name.clone()).unwrap_or_default();
             vec![ValidationError::new(file, 0, String::new(), message)]
-        })?;
+        };
+        let mut documents = parser_context.parse_manifests(files)?;
+        parser_context.policy.admit_all(&documents).map_err(invalid)?;
+        documents.new_secrets =
+            parser_context.store_secrets(&documents.secrets).map_err(invalid)?;
         Ok(documents)
     });
     let (mut reader, mut last_sent) = (Reader::new(Path::new(&*location.path), parse), None);

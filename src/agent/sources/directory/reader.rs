@@ -405,11 +405,13 @@ fn parse(name: String, bytes: Vec<u8>, parser: &ManifestParser) -> FileState {
     }
 }
 
-pub(super) fn valid_file(Documents { workloads, registries, items, .. }: Documents) -> FileState {
+pub(super) fn valid_file(documents: Documents) -> FileState {
+    let Documents { workloads, registries, items, new_secrets, .. } = documents;
     FileState::Valid(FileContents {
         workloads: workloads.into_iter().map(Arc::new).collect(),
         registries: registries.into(),
         items: items.into(),
+        secrets: new_secrets.into(),
     })
 }
 

@@ -206,8 +206,15 @@ pub fn execute(coordinator: &Coordinator, request: ClusterRequest) -> ApiResult<
         change: (*change).into(),
     });
     let (items, manifests, found) = Default::default();
-    let applied =
-        changes_to_wire(&Changes { workloads, registries, items, revision, manifests, found });
+    let applied = changes_to_wire(&Changes {
+        workloads,
+        registries,
+        items,
+        secrets: Vec::new(),
+        revision,
+        manifests,
+        found,
+    });
     let instances = instances.into_iter().map(Into::into).collect();
     Ok(wire::Applied {
         nodes: nodes.collect(),

@@ -9,6 +9,7 @@ use std::mem;
 
 use super::schedule::SyncSchedule;
 use super::update_condition;
+use crate::domain::admission::secrets::adopt_cluster_secrets;
 use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Requester, Verdict, group_into_releases, summarize_changes,
 };
@@ -256,6 +257,7 @@ impl ClusterSource {
             workloads.map(|workload| PendingChange::MakeLocal(workload.uid().clone())).collect();
         let count = count_of(changes.len(), "workload", "workloads");
         changes.extend(registries::make_local(registries));
+        changes.extend(adopt_cluster_secrets(cx, registries));
         if changes.is_empty() && self.status.applied.is_none() && !self.has_left {
             return Ok(Response::Done("this node is not in a cluster".to_owned()).into());
         }

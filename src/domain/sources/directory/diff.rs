@@ -14,7 +14,9 @@ use crate::domain::ids::{Origin, Source, Uid, WorkloadKey};
 use crate::domain::message::Message;
 use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{DirectoryListing, FileContents, FileState, ScanResult, UniqueName};
-use crate::domain::spec::{CatalogItem, Registries, Registry, ValidationError, WorkloadManifest};
+use crate::domain::spec::{
+    CatalogItem, LocalSecret, LocalSecrets, Registries, Registry, ValidationError, WorkloadManifest,
+};
 use crate::limits;
 
 #[cfg(test)]
@@ -83,6 +85,9 @@ pub struct SyncPlan {
     pub registries: Registries,
     /// The models and knowledge bases that come from the manifests directory after syncing with it.
     pub items: Vec<CatalogItem>,
+    /// The complete set of the device's own secrets after syncing. The caller sets the time of the
+    /// new versions.
+    pub secrets: LocalSecrets,
     /// The errors of each rejected manifest file. The workloads that a rejected file defined before
     /// remain unchanged.
     pub rejected: BTreeMap<Arc<str>, Vec<ValidationError>>,
@@ -124,8 +129,9 @@ pub fn plan_sync(
     existing: &BTreeMap<&WorkloadKey, ExistingWorkload<'_>>,
     registries: &Registries,
     catalog: &StoredCatalog,
+    secrets: &LocalSecrets,
 ) -> SyncPlan {
-    let mut planner = SyncPlanner::new(path, listing, existing, registries, catalog);
+    let mut planner = SyncPlanner::new(path, listing, existing, registries, catalog, secrets);
     while planner.reject_conflicting_files() {}
     let mut changes = Vec::new();
     let mut kept = BTreeSet::new();
@@ -154,7 +160,8 @@ pub fn plan_sync(
         }
     }
     let (registries, items) = (registries_after_sync(&planner), items_after_sync(&planner));
-    SyncPlan { changes, registries, items, rejected: planner.rejected }
+    let secrets = secrets_after_sync(&planner);
+    SyncPlan { changes, registries, items, secrets, rejected: planner.rejected }
 }
 
 /// Returns the manifest files that define any of the workloads in `keys`, each marked invalid with
@@ -250,6 +257,26 @@ fn items_after_sync(planner: &SyncPlanner<'_>) -> Vec<CatalogItem> {
     items.map(|(item, origin)| CatalogItem { origin: Some(origin), ..item.clone() }).collect()
 }
 
+fn secrets_after_sync(planner: &SyncPlanner<'_>) -> LocalSecrets {
+    let mount = &planner.listing.mount;
+    let mut all = planner.secrets.clone();
+    all.retain(|key, secret| {
+        let Some(origin) = &mut secret.origin else { return true };
+        if !mount.is_empty() {
+            origin.mount = mount.clone();
+        }
+        !planner.is_gone(UniqueName::Secret(key), origin)
+    });
+    for (file, contents) in planner.valid_files().filter(|(file, _)| planner.is_accepted(file)) {
+        for (key, version) in contents.secrets.iter() {
+            let origin = Some(Origin { file: file.clone(), mount: mount.clone() });
+            let secret = LocalSecret::new(version, planner.secrets.get(key), 0);
+            all.insert(key.clone(), LocalSecret { origin, ..secret });
+        }
+    }
+    all
+}
+
 /// Working state for evaluating one scan of the manifests directory.
 struct SyncPlanner<'a> {
     path: &'a str,
@@ -257,6 +284,7 @@ struct SyncPlanner<'a> {
     existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
     registries: &'a Registries,
     catalog: &'a StoredCatalog,
+    secrets: &'a LocalSecrets,
     /// For each workload name, registry name and registry host, the parsable manifest files that
     /// define it, including files that are rejected for a conflict.
     claims: BTreeMap<UniqueName<'a>, Vec<&'a Arc<str>>>,
@@ -283,14 +311,24 @@ impl<'a> SyncPlanner<'a> {
         existing: &'a BTreeMap<&'a WorkloadKey, ExistingWorkload<'a>>,
         registries: &'a Registries,
         catalog: &'a StoredCatalog,
+        secrets: &'a LocalSecrets,
     ) -> Self {
         let rejected = listing.files.iter().filter_map(|(file, content)| match content {
             FileState::Invalid(errors) => Some((file.clone(), errors.to_vec())),
             _ => None,
         });
         let (claims, rejected, waiting) = (BTreeMap::new(), rejected.collect(), BTreeSet::new());
-        let mut planner =
-            Self { path, listing, existing, registries, catalog, claims, rejected, waiting };
+        let mut planner = Self {
+            path,
+            listing,
+            existing,
+            registries,
+            catalog,
+            secrets,
+            claims,
+            rejected,
+            waiting,
+        };
         for (file, contents) in planner.valid_files() {
             for name in contents.names() {
                 planner.claims.entry(name).or_default().push(file);
@@ -354,6 +392,10 @@ impl<'a> SyncPlanner<'a> {
                 let item = &self.catalog.get(key)?.item;
                 let removal = format!("bargee {} rm {}", key.kind.as_str(), key.name);
                 return Some((item.source, item.origin.as_ref(), removal));
+            }
+            UniqueName::Secret(key) => {
+                let (secret, removal) = (self.secrets.get(key)?, format!("bargee secret rm {key}"));
+                return Some((secret.source(), secret.origin.as_ref(), removal));
             }
             UniqueName::Registry(name) => self.registries.get(name)?,
             UniqueName::Host(host) => self

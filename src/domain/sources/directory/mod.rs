@@ -2,12 +2,13 @@
 //! means; this module validates the result and reports problems as node conditions.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
 use super::schedule::SyncSchedule;
 use super::update_condition;
+use crate::domain::admission::secrets::{bind_registries, bind_secrets, plan_secret_change};
 use crate::domain::admission::{
     ChangeSet, PendingChange, Proposal, Requester, changed_manifests, check_workloads,
     classify_change, find_blocked_removal, find_problem, inherited_revision, plan_registry_change,
@@ -22,7 +23,7 @@ use crate::domain::protocol::{
 use crate::domain::record::{Desired, WorkloadRecord};
 use crate::domain::resources::ResourceManager;
 use crate::domain::spec::ambiguity::host_name_warnings;
-use crate::domain::spec::{CatalogItem, Registries, Registry};
+use crate::domain::spec::{CatalogItem, LocalSecrets, Registries, Registry};
 use crate::domain::state::Cx;
 use crate::domain::status::{ConditionType, ManifestDirStatus};
 use crate::domain::time::BootInstant;
@@ -206,7 +207,8 @@ impl DirectorySource {
         let registry_origins =
             directory_registries(registries).filter_map(|registry| registry.origin.as_ref());
         let item_origins = directory_items(catalog).filter_map(|item| item.origin.as_ref());
-        let origins = origins.chain(registry_origins).chain(item_origins);
+        let secret_origins = cx.env.secrets.values().filter_map(|secret| secret.origin.as_ref());
+        let origins = origins.chain(registry_origins).chain(item_origins).chain(secret_origins);
         let suspend_reason = diff::suspend_reason(&scan.result, origins, self.had_files);
         match (&suspend_reason, &scan.result) {
             (None, ScanResult::Present(listing)) => self.had_files |= !listing.files.is_empty(),
@@ -234,13 +236,14 @@ impl DirectorySource {
         let path = &self.location.path;
         let all = listing;
         let mut listing = Cow::Borrowed(all);
-        let (plan, mut changes) = loop {
+        let (items, secrets) = (catalog.items(), &cx.env.secrets);
+        let (mut plan, mut changes) = loop {
             let new_uids = diff::uids_for_remaining(all, &listing, new_uids);
             let mut plan =
-                diff::plan_sync(path, &listing, &new_uids, &owners, registries, catalog.items());
+                diff::plan_sync(path, &listing, &new_uids, &owners, registries, items, secrets);
             let mut changes = Vec::new();
             for change in mem::take(&mut plan.changes) {
-                add_changes(cx, change, &mut changes);
+                add_changes(cx, change, &plan.secrets, &mut changes);
             }
             // Reject only the manifest files that cause a dependency cycle, port conflict or CPU
             // shortage, then plan the directory's changes again without those files.
@@ -255,8 +258,10 @@ impl DirectorySource {
         };
         self.has_rejected_files = !plan.rejected.is_empty();
         let mut message = diff::summarize_rejected(&plan.rejected);
+        bind_registries(plan.registries.values_mut(), &plan.secrets);
         let validation = plan_registry_change(registries, plan.registries).and_then(|change| {
             changes.extend(change);
+            add_secret_changes(cx, plan.secrets, &mut changes)?;
             if let Some(all) = catalog.plan_source(Source::Directory, &plan.items) {
                 check_item_count(&all)?;
                 changes.push(PendingChange::Catalog(all));
@@ -298,17 +303,40 @@ fn directory_records(cx: &Cx) -> impl Iterator<Item = &WorkloadRecord> {
     records.filter(|record| record.source == Source::Directory)
 }
 
-/// Returns the display names of all workloads, registries, models and knowledge bases that come
-/// from the manifests directory.
+/// Returns the display names of all objects that come from the manifests directory.
 fn object_names(cx: &Cx, registries: &Registries, catalog: &Catalog) -> Vec<String> {
     let workloads = directory_records(cx).map(|record| record.manifest.key.to_string());
     let registries =
         directory_registries(registries).map(|registry| format!("registry {}", registry.name));
     let items = directory_items(catalog).map(|item| item.key.to_string());
-    workloads.chain(registries).chain(items).collect()
+    let secrets = cx.env.secrets.iter().filter(|(_, secret)| secret.origin.is_some());
+    let secrets = secrets.map(|(key, _)| format!("secret {key}"));
+    workloads.chain(registries).chain(items).chain(secrets).collect()
 }
 
-fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange>) {
+/// Adds the change of the secrets to `all`, and the updates of the workloads outside the accepted
+/// files that use a secret with a new version.
+fn add_secret_changes(
+    cx: &Cx,
+    mut all: LocalSecrets,
+    changes: &mut Vec<PendingChange>,
+) -> Result<(), Rejection> {
+    let mut keys = BTreeSet::new();
+    for (key, secret) in &mut all {
+        if cx.env.secrets.get(key).is_none_or(|old| old.version != secret.version) {
+            secret.updated_at_ms = cx.env.now.wall_ms;
+            keys.insert(key.clone());
+        }
+    }
+    plan_secret_change(cx, all, &keys, changes).map(drop)
+}
+
+fn add_changes(
+    cx: &Cx,
+    change: DirectoryChange,
+    secrets: &LocalSecrets,
+    changes: &mut Vec<PendingChange>,
+) {
     match change {
         DirectoryChange::Move(uid, origin) => changes.push(PendingChange::SetOrigin(uid, origin)),
         DirectoryChange::Remove(uid) => {
@@ -316,6 +344,8 @@ fn add_changes(cx: &Cx, change: DirectoryChange, changes: &mut Vec<PendingChange
         }
         DirectoryChange::Apply { existing: owner, new_uid, manifest, origin } => {
             let existing = owner.and_then(|uid| cx.workloads.get(&uid));
+            let manifest =
+                bind_secrets(&manifest, existing.map(|it| &*it.record().manifest), secrets);
             let blocked_removal = || find_blocked_removal(cx, &manifest.key, Source::Directory);
             let Some(workload) = existing.or_else(blocked_removal) else {
                 let (wall_ms, revision) = (cx.env.now.wall_ms, inherited_revision(cx, &manifest));

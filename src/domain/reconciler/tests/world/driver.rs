@@ -65,6 +65,7 @@ impl World {
             start: false,
             atomic: false,
             overcommit: false,
+            secrets: Vec::new(),
             host_listeners: Vec::new(),
             image_choice: Default::default(),
             found: Found { image_ids: self.engine.tags.clone(), ..Found::default() },

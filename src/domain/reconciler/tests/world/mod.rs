@@ -179,6 +179,7 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         cluster_identifier: None,
         applied_change: store.durable.applied_change.clone(),
         quiesce: store.durable.quiesce.clone(),
+        secrets: store.durable.secrets.clone(),
         registries: store.durable.registries.clone(),
         catalog: store.durable.catalog.clone(),
         image_gc: Default::default(),

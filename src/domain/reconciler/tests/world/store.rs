@@ -10,7 +10,7 @@ use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
     AppliedChange, EngineMigration, Entry, Intent, ManagedImages, Quiesce, Seq, WorkloadRecord,
 };
-use crate::domain::spec::Registries;
+use crate::domain::spec::{LocalSecrets, Registries};
 
 /// The contents of the fake store that survive an agent crash.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,6 +27,7 @@ pub struct DurableState {
     /// The kind of engine that answered last.
     pub engine_name: Option<EngineKind>,
     pub registries: Arc<Registries>,
+    pub secrets: Arc<LocalSecrets>,
     pub catalog: Arc<StoredCatalog>,
     pub managed_images: Arc<ManagedImages>,
     /// The generation numbers that the reconciler marked as failed, across all workloads.
@@ -137,6 +138,7 @@ impl UndoLog {
             | Write::SetEngineId(_)
             | Write::SetEngineKind(_)
             | Write::Registries(_)
+            | Write::Secrets(_)
             | Write::Catalog(_)
             | Write::PulledImages(_)
             | Write::SetAppliedChange(_)
@@ -203,6 +205,7 @@ fn apply(durable: &mut DurableState, write: &Write, token: &str) -> Result<(), &
         Write::SetEngineId(id) => durable.engine = Some(id.clone()),
         Write::SetEngineKind(name) => durable.engine_name = Some(*name),
         Write::Registries(all) => durable.registries = all.clone(),
+        Write::Secrets(all) => durable.secrets = all.clone(),
         Write::Catalog(all) => durable.catalog = all.clone(),
         Write::PulledImages(all) => durable.managed_images = all.clone(),
         Write::JournalAppend(entry) => {

@@ -56,6 +56,7 @@ fn sync_summary(rows: &[StoredWorkload], files: &[(&str, FileState)]) -> String 
         &existing.collect(),
         &Registries::new(),
         &BTreeMap::new(),
+        &BTreeMap::new(),
     );
     let changes = plan.changes.iter().map(|change| match change {
         DirectoryChange::Apply { existing: owner, manifest, origin, .. } => {
@@ -175,6 +176,7 @@ fn registry_summary(before: &[(&str, &str, Option<&str>)], files: &[(&str, FileS
         &BTreeMap::new(),
         &before.collect(),
         &BTreeMap::new(),
+        &BTreeMap::new(),
     );
     let all = plan.registries.values().map(|entry| {
         let file = entry.origin.as_ref().map_or("", |origin| &origin.file);
@@ -247,7 +249,15 @@ fn rejected_file_does_not_shift_uids_of_other_workloads() {
     let existing = BTreeMap::from([(&rows, owner)]);
     let files = listing(&[("a.yaml", valid(&["own", "x"])), ("b.yaml", valid(&["web"]))]);
     let new_uids: Vec<Uid> = (0..3).map(|n| Uid::new(format!("fresh-{n}"))).collect();
-    let plan = plan_sync("/m", &files, &new_uids, &existing, &Registries::new(), &BTreeMap::new());
+    let plan = plan_sync(
+        "/m",
+        &files,
+        &new_uids,
+        &existing,
+        &Registries::new(),
+        &BTreeMap::new(),
+        &BTreeMap::new(),
+    );
     let DirectoryChange::Apply { new_uid: new_uids, .. } = &plan.changes[0] else {
         panic!("{plan:?}")
     };
@@ -266,6 +276,7 @@ fn origin_is_updated_after_confirmed_file_system_change() {
         &[],
         &existing,
         &Registries::new(),
+        &BTreeMap::new(),
         &BTreeMap::new(),
     );
     assert_eq!(plan.changes, [DirectoryChange::Move(uid.clone(), origin("a.yaml"))]);
