@@ -1152,6 +1152,80 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/secrets:
+    get:
+      description: Lists the device's own secrets, without their values.
+      responses:
+        "200":
+          description: The secrets, sorted by name.
+          content:
+            application/json:
+              schema:
+                type: object
+                additionalProperties: false
+                required: [items]
+                properties:
+                  items: {type: array, items: {$ref: "#/components/schemas/Secret"}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/secrets/{name}:
+    put:
+      description: Sets a secret to the request body. If its value changes, the workloads that use it are updated.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: The secret's `application/name`, URL-encoded, or a name in the application `default`.
+          schema: {type: string, minLength: 1}
+      requestBody:
+        content:
+          application/octet-stream:
+            schema: {type: string, format: binary, maxLength: 65536}
+      responses:
+        "200":
+          description: The change to the secret, and the updated workloads.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "409": {$ref: "#/components/responses/409"}
+        "413": {$ref: "#/components/responses/413"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+    delete:
+      description: Removes a secret. Workloads keep the value that they have.
+      parameters:
+        - name: name
+          in: path
+          required: true
+          example: none
+          description: The secret's `application/name`, URL-encoded, or a name in the application `default`.
+          schema: {type: string, minLength: 1}
+        - name: force
+          in: query
+          example: false
+          description: Removes the secret even if a workload or registry refers to it.
+          schema: {type: boolean}
+      responses:
+        "200":
+          description: The secret was removed.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/models:
     get:
       description: Lists the models.
