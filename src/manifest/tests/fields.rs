@@ -86,8 +86,8 @@ fn validates_top_level_fields() {
     );
     assert_rejected(
         "apiVersion: bargee/v1\nkind: Pod\n",
-        &["f.yaml:2: kind: must be Workload, Registry, Model, Knowledge, ControlPlane or Node, \
-             found \"Pod\""],
+        &["f.yaml:2: kind: must be Workload, Registry, Model, Knowledge, ControlPlane, Node or \
+             Secret, found \"Pod\""],
     );
     assert_rejected("a: 1\n", &["f.yaml:1: apiVersion: is missing", "f.yaml:1: kind: is missing"]);
     assert_rejected(

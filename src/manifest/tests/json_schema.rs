@@ -35,9 +35,10 @@ fn json_schema_has_the_same_fields_as_the_parser() {
         &[&schema::CLUSTER_SPEC, &schema::NODE_ENV_VALUE, &schema::PLACEMENT, &schema::ROLLOUT],
     ]
     .concat();
-    let kinds: [(&str, &[&Schema]); 4] = [
+    let kinds: [(&str, &[&Schema]); 5] = [
         ("Workload", &workload),
         ("Registry", &[&schema::REGISTRY_METADATA, &schema::REGISTRY, &schema::PASSWORD]),
+        ("Secret", &[&schema::SECRET_METADATA, &schema::SECRET]),
         ("CatalogItem", &[&schema::ITEM_METADATA, &schema::ITEM]),
         ("Node", &[&schema::NODE_METADATA, &schema::NODE]),
     ];

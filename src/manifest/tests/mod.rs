@@ -20,6 +20,7 @@ mod mounts;
 mod networks;
 mod registry;
 mod round_trip;
+mod secrets;
 
 /// Returns a minimal workload manifest with the extra lines `spec`, which must be indented by two
 /// spaces.

@@ -84,11 +84,11 @@ pub fn node_env(field: &Field, is_allowed: bool) -> Option<BTreeMap<String, Stri
     keys.collect::<Vec<_>>().into_iter().collect()
 }
 
-/// Parses `spec.envFile`: a host file or a secret with `NAME=value` lines, or a list of them.
+/// Parses `spec.envFile`: a host file with `NAME=value` lines, or a list of such files and secrets.
 pub fn dotenv_files(field: &Field) -> Option<(Vec<EnvFile>, Vec<SecretRef>)> {
     let (mut files, mut secrets) = (Vec::<EnvFile>::new(), Vec::new());
     let mut add = |item: &Field| {
-        if item.is_mapping() {
+        if item.is_mapping() && field.is_list() {
             secrets.push(secret::reference(&item.members(&schema::ENV_FILE)?, None)?);
             return Some(());
         }

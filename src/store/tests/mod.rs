@@ -39,6 +39,7 @@ mod journal;
 mod other_versions;
 mod readback;
 mod registries;
+mod secrets;
 mod unreadable_entries;
 
 /// A fixed wall-clock time, used in the names of damaged files.

@@ -28,6 +28,7 @@ const READ_ONLY_ROUTES: &[&str] = &[
     "/v1/journal",
     "/v1/journal/{seq}",
     "/v1/registries",
+    "/v1/secrets",
     "/v1/models",
     "/v1/models/{name}",
     "/v1/knowledge",

@@ -46,6 +46,7 @@ mod resource_recovery;
 mod restart_policy;
 mod rollback;
 mod run;
+mod secrets;
 mod signatures;
 mod snapshots;
 mod store_corruption;

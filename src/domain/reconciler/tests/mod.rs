@@ -72,6 +72,7 @@ mod resize;
 mod restart;
 mod rollout;
 mod scale;
+mod secrets;
 mod shutdown;
 mod snapshots;
 mod starts;

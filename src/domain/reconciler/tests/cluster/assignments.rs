@@ -166,6 +166,19 @@ fn local_registry_takes_precedence_until_it_is_removed() {
 }
 
 #[test]
+fn secrets_of_the_cluster_become_local_only_by_leaving() {
+    let (mut world, _) = node_with(&[&super::super::secrets::user("web", Some("one"))]);
+    assert_eq!(world.status_of("web").reason, RUNS_NORMALLY);
+    assert!(world.status.secrets.is_empty());
+    world.send_request(Request::LeaveCluster);
+    assert_eq!(world.status_of("web").reason, RUNS_NORMALLY);
+    assert_eq!(
+        Vec::from_iter(world.status.secrets.values().map(|it| it.version.as_str())),
+        ["one"]
+    );
+}
+
+#[test]
 fn leaving_makes_workloads_and_registries_local_without_a_restart() {
     let (mut world, mut cluster) = node_with(&[]);
     use_registry(&mut cluster, "web", "one", "one.example");
