@@ -35,6 +35,7 @@ mod validate_set;
 mod workload;
 
 pub use cluster::{export, with_node_env};
+pub use placement::override_rollout;
 pub use secret::{parse_secret_key, render_secret};
 use validate_set::ParseContext;
 use workload::decode::{self, Document};

@@ -220,8 +220,10 @@ pub const PLACEMENT: Schema = Schema {
 };
 
 /// The keys allowed under `spec.rollout` in a cluster workload's manifest.
-pub const ROLLOUT: Schema =
-    Schema { path: "spec.rollout", keys: &["batch", "onFailure", "progressDeadline"] };
+pub const ROLLOUT: Schema = Schema {
+    path: "spec.rollout",
+    keys: &["batch", "canary", "soak", "maxFailures", "onFailure", "progressDeadline"],
+};
 
 /// The keys allowed under `metadata` in a `Node` manifest.
 pub const NODE_METADATA: Schema = Schema { path: "metadata", keys: &["name", "labels"] };

@@ -60,6 +60,11 @@ fn invalid_placements_and_rollouts_are_rejected() {
         ),
         ("rollout:\n    batch: 0", "8: spec.rollout.batch: must be a number of nodes"),
         ("rollout: {batch: 101%}", "7: spec.rollout.batch: must be a number of nodes"),
+        ("rollout: {batch: [1, 0%]}", "7: spec.rollout.batch[1]: must be a number of nodes"),
+        ("rollout: {batch: []}", "7: spec.rollout.batch: must have 1 to"),
+        ("rollout: {canary: {}}", "7: spec.rollout.canary: must have a label or a pool"),
+        ("rollout: {canary: {pool: A b}}", "7: spec.rollout.canary.pool: "),
+        ("rollout: {maxFailures: 101%}", "7: spec.rollout.maxFailures: must be a number"),
         ("rollout: {progressDeadline: 59s}", "7: spec.rollout.progressDeadline: must be at least"),
         ("placment: {node: a}", "7: spec.placment: is unknown; did you mean placement?"),
     ] {
@@ -139,16 +144,10 @@ fn export_parses_to_the_same_objects() {
         named("d", "  placement: {selector: {site: oslo}, pool: edge}"),
         named("e", "  placement: {replicas: 2, rescheduleAfter: 31s, stopAfterDisconnect: 20s}"),
         named("f", "  rollout: {batch: 10%, onFailure: rollback, progressDeadline: 90s}"),
-        named("g", "  rollout: {batch: 3}"),
+        named("g", "  rollout: {batch: [3, 50%], soak: 3m, maxFailures: 5%}"),
+        named("h", "  rollout: {canary: {ring: test, pool: lab}, maxFailures: 2}"),
     ];
     let documents = for_cluster(&text.join("\n---\n"), None).unwrap();
     assert_eq!((documents.nodes.len(), documents.registries.len()), (2, 2));
     assert_eq!(for_cluster(&export(&documents), None), Ok(documents));
-}
-
-#[test]
-fn cluster_may_not_roll_back_an_update_that_is_to_be_kept() {
-    let text = workload("  update: {onFailure: keep}\n  rollout: {onFailure: rollback}\n");
-    let errors = for_cluster(&text, Some(&on_node("a"))).err().unwrap();
-    assert!(errors[0].contains("spec.rollout.onFailure: "), "{errors:?}");
 }

@@ -279,7 +279,6 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     let spec = networks::depend_on_owner(&members, members.if_valid(spec)?, context)?;
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     placement::check_reschedule_after(field, &cluster_fields, &spec)?;
-    placement::check_on_failure(field, &cluster_fields, &spec)?;
     volumes::check_snapshot_paths(field, &spec)?;
     Some((spec, cluster_fields))
 }
