@@ -2358,6 +2358,102 @@ paths:
         "501": {$ref: "#/components/responses/501"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/applications/{application}/rollout:
+    get:
+      description: Shows the rollouts of an application's workloads, and their sum by node.
+      parameters:
+        - name: application
+          in: path
+          required: true
+          example: shop
+          description: The application's name.
+          schema: {type: string, pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"}
+      responses:
+        "200":
+          description: The application's rollouts.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClusterRelease"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/applications/{application}/rollout:pause:
+    post:
+      description: Pauses the application's unfinished releases. Returns 409 if it has none.
+      parameters:
+        - name: application
+          in: path
+          required: true
+          example: shop
+          description: The application's name.
+          schema: {type: string, pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/applications/{application}/rollout:resume:
+    post:
+      description: Continues the application's paused releases.
+      parameters:
+        - name: application
+          in: path
+          required: true
+          example: shop
+          description: The application's name.
+          schema: {type: string, pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/MessageResponse"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
+  /v1/cluster/applications/{application}/rollout:undo:
+    post:
+      description: Undoes the application's unfinished releases, or else its latest one.
+      parameters:
+        - name: application
+          in: path
+          required: true
+          example: shop
+          description: The application's name.
+          schema: {type: string, pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"}
+      responses:
+        "200":
+          description: The change was stored.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Applied"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "404": {$ref: "#/components/responses/404"}
+        "409": {$ref: "#/components/responses/409"}
+        "422": {$ref: "#/components/responses/422"}
+        "429": {$ref: "#/components/responses/429"}
+        "431": {$ref: "#/components/responses/431"}
+        "501": {$ref: "#/components/responses/501"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/cluster/rollouts:
     get:
       description: Lists the rollout of each cluster workload.
@@ -2608,6 +2704,36 @@ paths:
           description: >-
             The placement of manifests that have none, as `KEY=VALUE,KEY=VALUE`. The key `pool`
             selects a pool.
+          schema: {type: string}
+        - name: batch
+          in: query
+          example: "2"
+          description: Overrides `spec.rollout.batch` in all manifests, as `SIZE,SIZE`.
+          schema: {type: string}
+        - name: canary
+          in: query
+          example: ""
+          description: Overrides `spec.rollout.canary` in all manifests, as `KEY=VALUE,KEY=VALUE`.
+          schema: {type: string}
+        - name: soak
+          in: query
+          example: "3m"
+          description: Overrides `spec.rollout.soak` in all manifests.
+          schema: {type: string}
+        - name: maxFailures
+          in: query
+          example: "1"
+          description: Overrides `spec.rollout.maxFailures` in all manifests.
+          schema: {type: string}
+        - name: onFailure
+          in: query
+          example: "pause"
+          description: Overrides `spec.rollout.onFailure` in all manifests.
+          schema: {type: string}
+        - name: progressDeadline
+          in: query
+          example: "10m"
+          description: Overrides `spec.rollout.progressDeadline` in all manifests.
           schema: {type: string}
       requestBody:
         required: true

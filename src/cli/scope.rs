@@ -3,6 +3,8 @@
 //! A coordinator serves the route `/v1/X` of a device as `/v1/cluster/X`, with the same types. A
 //! command therefore builds its local path and lets its [`Scope`] translate it.
 
+use clap::builder::NonEmptyStringValueParser as NonEmpty;
+
 use super::client::{ApiError, workload_path};
 use super::context::Context;
 use super::error::{CliError, Result};
@@ -139,5 +141,46 @@ impl PlacementArgs {
             path += &format!("&selector={}", encode(&self.selector.join(",")));
         }
         path
+    }
+}
+
+// The options that override `spec.rollout` in all manifests. The coordinator validates them.
+#[derive(clap::Args)]
+pub(crate) struct RolloutArgs {
+    /// With --cluster, the nodes per batch; the last size repeats [default: 1,25%]
+    #[arg(long, value_name = "SIZES", requires = "cluster", value_parser = NonEmpty::new())]
+    batch: Option<String>,
+    /// With --cluster, a label of the nodes that go first, or 'pool=NAME' (repeatable)
+    #[arg(long, value_name = "KEY=VALUE", requires = "cluster")]
+    #[arg(value_delimiter = ',', value_parser = parse_selector)]
+    canary: Vec<String>,
+    /// With --cluster, how long each batch must stay healthy [default: 0s]
+    #[arg(long, value_name = "TIME", requires = "cluster", value_parser = NonEmpty::new())]
+    soak: Option<String>,
+    /// With --cluster, the number or percentage of nodes that may fail [default: 0]
+    #[arg(long, value_name = "N", requires = "cluster", value_parser = NonEmpty::new())]
+    max_failures: Option<String>,
+    /// With --cluster, the response to a failed rollout [default: pause]
+    #[arg(long, value_name = "ACTION", requires = "cluster", value_parser = ["pause", "rollback"])]
+    on_failure: Option<String>,
+    /// With --cluster, how long a batch may take [default: 10m]
+    #[arg(long, value_name = "TIME", requires = "cluster", value_parser = NonEmpty::new())]
+    progress_deadline: Option<String>,
+}
+
+impl RolloutArgs {
+    /// Returns the query parameters for the options that are set, each preceded by `&`.
+    pub(crate) fn query(&self) -> String {
+        let canary = (!self.canary.is_empty()).then(|| self.canary.join(","));
+        let options = [
+            ("batch", &self.batch),
+            ("canary", &canary),
+            ("soak", &self.soak),
+            ("maxFailures", &self.max_failures),
+            ("onFailure", &self.on_failure),
+            ("progressDeadline", &self.progress_deadline),
+        ];
+        let given = options.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+        given.map(|(name, value)| format!("&{name}={}", encode(value))).collect()
     }
 }

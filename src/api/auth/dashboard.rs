@@ -160,6 +160,7 @@ fn is_used_by_dashboard(route: &Route) -> bool {
         | Unary(RollBack { .. } | ShowTask(_))
         | Unary(Coordinator(ClusterRoute::PauseRollout(_) | ClusterRoute::ResumeRollout(_)))
         | Unary(Coordinator(ClusterRoute::UndoRollout { .. }))
+        | Unary(Coordinator(ClusterRoute::ControlApplicationRollout(..)))
         | Streaming(Logs(_) | CoordinatorStream(ClusterStream::Logs(..))) => true,
         _ => false,
     }

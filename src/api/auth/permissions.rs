@@ -53,10 +53,12 @@ fn cluster(route: &ClusterRoute) -> Role {
     match route {
         Info | ListInstances(..) | ShowInstance(_) | ListRegistries => Role::ReadOnly,
         ListRollouts | ShowRollout { .. } | ShowHistory(_) => Role::ReadOnly,
+        ShowApplicationRollout(_) => Role::ReadOnly,
         ListNodes { .. } | ShowNode(_) | ShowDrain(_) | ListPools => Role::ReadOnly,
         // The handler of `Apply` also checks the documents.
         Apply { .. } | Run { .. } | ChangeWorkload { .. } | SetResources(_) => Role::Operator,
         PauseRollout(_) | ResumeRollout(_) | UndoRollout { .. } => Role::Operator,
+        ControlApplicationRollout(..) => Role::Operator,
         RemoveRegistry(_) | Export => Role::Operator,
         ListSecrets => Role::ReadOnly,
         SetSecret(_) | RemoveSecret { .. } => Role::Operator,

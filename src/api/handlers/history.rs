@@ -38,6 +38,7 @@ pub fn entries(
         let previous = history[..index].last().filter(|_| role == Role::Admin);
         wire::HistoryEntry {
             generation: *generation,
+            release: 0,
             applied_at: entry.applied_at_ms,
             image: manifest.spec.image.clone(),
             image_digest: entry.digest.as_ref().map(ToString::to_string).unwrap_or_default(),

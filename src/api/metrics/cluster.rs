@@ -87,7 +87,7 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
     families
 }
 
-fn rollout_metrics(coordinator: &Coordinator) -> [Family; 5] {
+fn rollout_metrics(coordinator: &Coordinator) -> [Family; 6] {
     let rollouts = coordinator.read(|view| {
         let values = view.workloads().keys().filter_map(|key| {
             let RolloutStatus { phase, failed_generation, counts, .. } =
@@ -111,9 +111,12 @@ fn rollout_metrics(coordinator: &Coordinator) -> [Family; 5] {
         per_workload("cluster_rollout_failed", "1 if the latest rollout has failed.", |one| {
             one.failed_generation.is_some().into()
         }),
-        per_workload("cluster_rollout_nodes", "Nodes with the workload.", |one| one.counts.total),
+        per_workload("cluster_rollout_nodes", "Nodes that were asked for.", |one| one.counts.total),
         per_workload("cluster_rollout_updated_nodes", "Nodes that are up to date.", |one| {
             one.counts.updated
+        }),
+        per_workload("cluster_rollout_failed_nodes", "Nodes with a failed instance.", |one| {
+            one.counts.failed
         }),
     ]
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::{Map, Value};
+
 use super::Route::{Streaming, Unary};
 use super::coordinator::{
     ClusterRoute::*, ClusterStream::*, MembershipRoute::*, Target, TokenRoute,
@@ -13,7 +15,7 @@ use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
 use crate::domain::cluster::api_token::TokenRole;
 use crate::domain::cluster::desired::{Deletion, NodeSelector, Placement, check_label};
-use crate::domain::coordinator::admission::ClusterAction;
+use crate::domain::coordinator::admission::{ClusterAction, RolloutAction};
 use crate::domain::ids::{DnsLabel, NodeName};
 use crate::domain::time::Millis;
 use crate::limits;
@@ -78,8 +80,8 @@ pub(super) fn route(
         }
         ["deploy", "microservices:apply"] => {
             let (options, placement) = (parameters::apply(query)?, placement(query)?);
-            let allow_removal = query.flag("allowRemoval")?;
-            ("POST", unary(Apply { options, placement, allow_removal }))
+            let (allow_removal, rollout) = (query.flag("allowRemoval")?, rollout_options(query)?);
+            ("POST", unary(Apply { options, placement, allow_removal, rollout }))
         }
         ["deploy", "microservices:run"] => {
             let (one_off, id) = parameters::run(query)?;
@@ -87,6 +89,7 @@ pub(super) fn route(
         }
         ["events"] => ("GET", stream(Events(parameters::events(query)?, node(query)?))),
         ["rollouts"] => ("GET", unary(ListRollouts)),
+        ["applications", name, action] => application_rollout(url, name, action)?,
         ["registries"] => ("GET", unary(ListRegistries)),
         ["registries", name] => ("DELETE", unary(RemoveRegistry(name.into()))),
         ["secrets"] => ("GET", unary(ListSecrets)),
@@ -94,8 +97,8 @@ pub(super) fn route(
             ("DELETE", unary(RemoveSecret { name: name.into(), force: query.flag("force")? }))
         }
         ["secrets", name] => ("PUT, DELETE", unary(SetSecret(name.into()))),
-        ["nodes"] => ("GET", unary(ListNodes(selector(query)?))),
-        ["nodes:set"] => ("POST", unary(SetNodes(selector(query)?))),
+        ["nodes"] => ("GET", unary(ListNodes(selector(query, "selector")?))),
+        ["nodes:set"] => ("POST", unary(SetNodes(selector(query, "selector")?))),
         ["nodes", node] if method == "DELETE" => {
             ("DELETE", unary(RemoveNode { node: node_name(node)?, force: query.flag("force")? }))
         }
@@ -149,6 +152,36 @@ fn token(method: &str, name: &str, query: &mut Query) -> ApiResult<TokenRoute> {
     Ok(TokenRoute::Create { name, role, ttl })
 }
 
+fn application_rollout(url: &str, name: &str, action: &str) -> ApiResult<(&'static str, Route)> {
+    let name = DnsLabel::parse(name)
+        .map_err(|rule| ApiError::invalid(format!("application '{name}': {rule}")))?;
+    let (methods, route) = match action {
+        "rollout" => ("GET", ShowApplicationRollout(name)),
+        "rollout:pause" => ("POST", ControlApplicationRollout(name, RolloutAction::Pause)),
+        "rollout:resume" => ("POST", ControlApplicationRollout(name, RolloutAction::Resume)),
+        "rollout:undo" => ("POST", ControlApplicationRollout(name, RolloutAction::Undo(None))),
+        _ => return Err(not_found(url)),
+    };
+    Ok((methods, Unary(UnaryRoute::Coordinator(route))))
+}
+
+/// Returns the query parameters that override `spec.rollout`, in the form of that field. The
+/// manifest parser validates them.
+fn rollout_options(query: &mut Query) -> ApiResult<Map<String, Value>> {
+    let mut options = Map::new();
+    if let Some(sizes) = query.text("batch") {
+        options.insert("batch".to_owned(), sizes.split(',').collect());
+    }
+    if let Some(NodeSelector { labels, pool }) = selector(query, "canary")? {
+        let pool = pool.map(|pool| ("pool".to_owned(), pool.to_string()));
+        options.insert("canary".to_owned(), labels.into_iter().chain(pool).collect());
+    }
+    for name in ["soak", "maxFailures", "onFailure", "progressDeadline"] {
+        options.extend(query.text(name).map(|text| (name.to_owned(), text.into())));
+    }
+    Ok(options)
+}
+
 fn setup(route: SetupRoute) -> (&'static str, Route) {
     ("POST", Streaming(StreamingRoute::Setup(route)))
 }
@@ -189,7 +222,7 @@ fn target(name: &str, query: &mut Query) -> ApiResult<Target> {
 
 /// Returns the placement that the query parameter `node=NAME` or `selector=KEY=VALUE,...` gives.
 fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
-    match (node(query)?, selector(query)?) {
+    match (node(query)?, selector(query, "selector")?) {
         (Some(_), Some(_)) => Err(ApiError::invalid("node and selector are mutually exclusive")),
         (None, Some(NodeSelector { labels, pool })) => {
             Ok(Some(Placement::Selector { labels, pool, replicas: None }))
@@ -198,12 +231,12 @@ fn placement(query: &mut Query) -> ApiResult<Option<Placement>> {
     }
 }
 
-/// Parses the query parameter `selector=KEY=VALUE,...`. The key `pool` selects a pool.
-fn selector(query: &mut Query) -> ApiResult<Option<NodeSelector>> {
-    let Some(selector) = query.text("selector") else { return Ok(None) };
+/// Parses the query parameter `name` as `KEY=VALUE,...`. The key `pool` selects a pool.
+fn selector(query: &mut Query, name: &'static str) -> ApiResult<Option<NodeSelector>> {
+    let Some(selector) = query.text(name) else { return Ok(None) };
     let mut labels = BTreeMap::new();
     for term in selector.split(',') {
-        let invalid = |rule: &str| ApiError::invalid(format!("selector '{term}': {rule}"));
+        let invalid = |rule: &str| ApiError::invalid(format!("{name} '{term}': {rule}"));
         let (key, value) = term.split_once('=').ok_or_else(|| invalid("must be KEY=VALUE"))?;
         if key != "pool" {
             check_label(key, value).map_err(invalid)?;

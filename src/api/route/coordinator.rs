@@ -4,7 +4,7 @@ use super::query::{EventsQuery, Filter, LogsQuery};
 use crate::api::backend::ApplyOptions;
 use crate::domain::cluster::api_token::TokenRole;
 use crate::domain::cluster::desired::{NodeSelector, Placement};
-use crate::domain::coordinator::admission::ClusterAction;
+use crate::domain::coordinator::admission::{ClusterAction, RolloutAction};
 use crate::domain::ids::{DnsLabel, NodeName};
 use crate::domain::record::OneOffRun;
 use crate::domain::time::Millis;
@@ -36,11 +36,15 @@ pub enum ClusterRoute {
         name: String,
         to: Option<u64>,
     },
+    ShowApplicationRollout(DnsLabel),
+    ControlApplicationRollout(DnsLabel, RolloutAction),
     /// Apply manifests. The placement is the default for manifests that have none.
     Apply {
         options: ApplyOptions,
         placement: Option<Placement>,
         allow_removal: bool,
+        /// The options that override `spec.rollout` in all manifests.
+        rollout: serde_json::Map<String, serde_json::Value>,
     },
     Run {
         one_off: OneOffRun,

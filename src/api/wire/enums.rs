@@ -236,15 +236,15 @@ api_enum! {
     /// missing, or why the workload does not follow its tag.
     RolloutReason from rollout::Reason {
         PausedByOperator, NodeFailed, DeadlineExceeded, NodesUnreachable, NodesRemoved,
-        WaitingForNodes, WaitingForStart,
+        WaitingForNodes, WaitingForStart, WaitingForCanary,
     } and { NotScheduled, PollingPaused, OlderImageRefused, }
 }
 
 api_enum! {
     /// Why a node that a workload's placement asks for does not get the latest generation.
-    MissingReason {
+    MissingReason from rollout::MissingReason {
         Down, NeedsConfirm, PendingApproval, Cordoned, DoesNotFit, Pinned, Unhealthy,
-        MissingSecret, MissingNodeValue,
+        AlreadyFailing, Kept, MissingSecret, MissingNodeValue,
     }
 }
 

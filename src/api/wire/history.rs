@@ -13,6 +13,9 @@ use super::deploy::FieldChange;
 pub struct HistoryEntry {
     /// The generation that the workload had with this manifest.
     pub generation: u64,
+    /// In a cluster, the number of the application's release that created the generation, if any.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub release: u64,
     /// When the manifest was applied, in Unix milliseconds on the device's clock. Omitted if
     /// unknown.
     #[serde(skip_serializing_if = "is_zero")]

@@ -38,7 +38,7 @@ fn schemas() -> BTreeMap<String, Schema> {
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
         Image JournalEntry ClusterJournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool
         PrunedImages Registry ResourceCheck Status Task ThreadSamples Token Transition Version
-        ClusterConfirmation NodesChanged Secret SetupResult Volume Workload
+        ClusterConfirmation ClusterRelease NodesChanged Secret SetupResult Volume Workload
     }
     // In the other enums, `Unknown` is only a client's fallback.
     schemas["Substate"]["enum"].as_array_mut().unwrap().push("Unknown".into());

@@ -50,6 +50,7 @@ pub struct ClusterRollout {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_digest: String,
     /// How long a batch may take before the rollout fails, in milliseconds. Includes the soak.
+    /// 0 once the rollout has ended.
     pub progress_deadline_ms: u64,
     /// Number of nodes that the placement asks for: all that it matches, or `replicas`.
     pub total: usize,
@@ -73,9 +74,6 @@ pub struct ClusterRollout {
     /// The first few nodes on which the update failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<RolloutFailure>,
-    /// The names of the first few unreachable nodes.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unreachable_nodes: Vec<String>,
     /// The first few of the `unreachable`, `skipped` and `unscheduled` nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<MissingNode>,
@@ -89,6 +87,21 @@ impl ClusterRollout {
     /// Returns true if the leader is releasing a generation, or waits to do so.
     pub fn is_in_progress(&self) -> bool {
         matches!(self.phase, ClusterRolloutPhase::Progressing | ClusterRolloutPhase::RollingBack)
+    }
+
+    /// Returns the number of nodes that cannot get the generation now.
+    pub fn left_out(&self) -> usize {
+        self.unreachable + self.skipped + self.unscheduled
+    }
+
+    /// Describes the parts of [`Self::left_out`] that are not zero, such as `2 unreachable`.
+    pub fn left_out_counts(&self) -> impl Iterator<Item = String> {
+        let counts = [
+            (self.unreachable, "unreachable"),
+            (self.skipped, "skipped"),
+            (self.unscheduled, "not scheduled"),
+        ];
+        counts.into_iter().filter(|it| it.0 > 0).map(|(count, state)| format!("{count} {state}"))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::cli::error::{CliError, Result};
 use crate::cli::global::parse_duration;
 use crate::cli::input::{InputArgs, Manifests};
 use crate::cli::output::changes;
-use crate::cli::scope::PlacementArgs;
+use crate::cli::scope::{PlacementArgs, RolloutArgs};
 use crate::cli::wait::catalog::wait_for_items;
 use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::deploy::wait_for_rollouts;
@@ -38,15 +38,16 @@ The wait fails early if a dependency cannot be met. Models and knowledge bases i
 are awaited first, and their download counts toward TIME.
 
 With --cluster, --node or --selector is the placement of manifests that have none, and an update \
-is released in batches of nodes. --wait follows that rollout, by default for as long as it \
-advances, and skips nodes that are down.
+is released in batches of nodes. --batch, --soak and the like override spec.rollout. --wait \
+follows the rollout, by default for as long as it advances, and names the nodes that it leaves out.
 
 Examples:
   bargee deploy -f web.yaml
   bargee deploy -f compose.yaml -f compose.prod.yaml -p shop
   bargee deploy -f manifests/ --prune --dry-run
   cat web.yaml | bargee deploy -f - --wait=5m
-  bargee deploy --cluster -f web.yaml --selector site=oslo --wait";
+  bargee deploy --cluster -f web.yaml --selector site=oslo --wait
+  bargee deploy --cluster -f compose.yaml --canary ring=test --soak 3m --on-failure rollback";
 
 /// Create or update workloads from manifests or Compose files
 #[derive(clap::Args)]
@@ -89,6 +90,8 @@ pub(crate) struct Args {
     wait_for: Option<WaitFor>,
     #[command(flatten)]
     placement: PlacementArgs,
+    #[command(flatten)]
+    rollout: RolloutArgs,
 }
 
 impl Args {
@@ -168,6 +171,7 @@ impl Args {
         let atomic = if self.atomic { "&atomic=true" } else { "" };
         let removal = if self.allow_removal { "&allowRemoval=true" } else { "" };
         let query = format!("dryRun={dry_run}&prune={prune}&start={start}{overcommit}{pull}");
+        let query = query + &self.rollout.query();
         self.placement.path(&format!("/v1/deploy/microservices:apply?{query}{atomic}{removal}"))
     }
 

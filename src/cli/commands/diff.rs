@@ -5,7 +5,7 @@ use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::input::InputArgs;
 use crate::cli::output::changes;
-use crate::cli::scope::PlacementArgs;
+use crate::cli::scope::{PlacementArgs, RolloutArgs};
 
 const HELP: &str = "\
 Environment values, the content of config files and driver options are shown as ***. Commands and \
@@ -31,6 +31,8 @@ pub(crate) struct Args {
     overcommit: bool,
     #[command(flatten)]
     placement: PlacementArgs,
+    #[command(flatten)]
+    rollout: RolloutArgs,
 }
 
 impl Args {
@@ -53,7 +55,8 @@ impl Args {
     fn dry_run(&self, cx: &mut Context) -> Result<Applied> {
         let overcommit = if self.overcommit { "&overcommit=true" } else { "" };
         let query = format!("dryRun=true&prune={}{overcommit}", self.prune);
-        let path = self.placement.path(&format!("/v1/deploy/microservices:apply?{query}"));
+        let path = self.placement.path(&format!("/v1/deploy/microservices:apply?{query}"))
+            + &self.rollout.query();
         self.input.read_for_agent(cx, &self.placement.scope())?.apply(cx, &path)
     }
 }

@@ -1,6 +1,8 @@
 //! Implements `bargee history` and `bargee rollback`, which list a workload's earlier manifests and
 //! apply one of them again. With `--cluster`, they are `rollout history` and `rollout undo`.
 
+use std::collections::BTreeMap;
+
 use serde::de::IgnoredAny;
 
 use crate::api::wire::{Applied, Change, HistoryEntry, List};
@@ -37,6 +39,8 @@ pub(crate) enum Command {
     /// List the recent generations of a workload's manifest
     #[command(after_help = HISTORY_HELP)]
     History {
+        /// Workload name or UID
+        name: String,
         #[command(flatten)]
         args: HistoryArgs,
         /// Use the workloads of the cluster instead of this device's
@@ -46,6 +50,8 @@ pub(crate) enum Command {
     /// Apply an earlier manifest of a workload again
     #[command(after_help = ROLLBACK_HELP)]
     Rollback {
+        /// Workload name or UID
+        name: String,
         #[command(flatten)]
         args: RollbackArgs,
         /// Allow memory reservations to exceed the node's capacity
@@ -59,8 +65,6 @@ pub(crate) enum Command {
 
 #[derive(clap::Args)]
 pub(crate) struct HistoryArgs {
-    /// Workload name or UID
-    name: String,
     /// Print the manifest of this generation
     #[arg(long, alias = "revision", value_name = "N")]
     generation: Option<u64>,
@@ -68,8 +72,6 @@ pub(crate) struct HistoryArgs {
 
 #[derive(clap::Args)]
 pub(crate) struct RollbackArgs {
-    /// Workload name or UID
-    name: String,
     /// Generation to restore [default: the newest different one that did not fail]
     #[arg(long, alias = "to-revision", value_name = "N")]
     to: Option<u64>,
@@ -81,46 +83,78 @@ pub(crate) struct RollbackArgs {
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
-            Self::History { args, cluster } => args.run(cx, &Scope::without_node(cluster)),
-            Self::Rollback { args, overcommit, cluster } => {
-                args.run(cx, &Scope::without_node(cluster), overcommit)
+            Self::History { name, args, cluster } => {
+                args.run(cx, &Scope::without_node(cluster), &name)
+            }
+            Self::Rollback { name, args, overcommit, cluster } => {
+                args.run(cx, &Scope::without_node(cluster), &name, overcommit)
             }
         }
     }
 }
 
 impl HistoryArgs {
-    pub(super) fn run(self, cx: &mut Context, scope: &Scope) -> Result {
-        let path = scope.path(&format!("{}/history", workload_path(&self.name)));
-        let history = cx.get(&path).map_err(|error| scope.error(error))?;
+    pub(super) fn run(self, cx: &mut Context, scope: &Scope, name: &str) -> Result {
+        let history = fetch(cx, scope, name)?;
         match self.generation {
-            Some(generation) => print_manifest(cx, scope, &self.name, &history, generation),
-            None => print_history(cx, &history),
+            Some(generation) => print_manifest(cx, scope, name, &history, generation),
+            None if cx.format.is_structured() => cx.print_data(&history),
+            None => {
+                let header = ["GENERATION", "APPLIED", "IMAGE", "STATUS", "CHANGED"];
+                cx.print_table(header, history.items.iter().map(row).collect())
+            }
         }
+    }
+
+    /// Prints the histories of the cluster workloads `keys` in one table, oldest first.
+    pub(super) fn run_for_all(self, cx: &mut Context, keys: Vec<String>) -> Result {
+        reject_without_name("--generation", self.generation)?;
+        let mut all = BTreeMap::new();
+        for key in keys {
+            let history = fetch(cx, &Scope::without_node(true), &key)?;
+            all.insert(key, history);
+        }
+        if cx.format.is_structured() {
+            return cx.print_data(&all);
+        }
+        let entries = all.iter().flat_map(|(key, it)| it.items.iter().map(move |it| (key, it)));
+        let mut entries: Vec<_> = entries.collect();
+        entries.sort_by_key(|(_, entry)| (entry.release, entry.applied_at));
+        let rows = entries.into_iter().map(|(key, entry)| {
+            let [generation, applied, image, status, changed] = row(entry);
+            let release = if entry.release == 0 { "-".into() } else { entry.release.to_string() };
+            [release, key.clone(), generation, applied, image, status, changed]
+        });
+        let header = ["RELEASE", "NAME", "GENERATION", "APPLIED", "IMAGE", "STATUS", "CHANGED"];
+        cx.print_table(header, rows.collect())
     }
 }
 
-fn print_history(cx: &mut Context, history: &List<HistoryEntry>) -> Result {
-    if cx.format.is_structured() {
-        return cx.print_data(history);
-    }
-    let rows = history.items.iter().map(|entry| {
-        let states =
-            [(entry.current, "current"), (entry.running, "running"), (entry.failed, "failed")];
-        let paths = entry.fields.iter().map(|field| field.path.trim_start_matches("spec."));
-        [
-            entry.generation.to_string(),
-            if entry.applied_at == 0 { "-".to_owned() } else { rfc3339::utc(entry.applied_at) },
-            // The first 12 digits, as the engines' tools show them.
-            match entry.image_digest.get(..19) {
-                Some(short) => format!("{} ({short})", entry.image),
-                None => entry.image.clone(),
-            },
-            join_nonempty(&states.map(|(is_set, name)| if is_set { name } else { "" }), ", "),
-            join_limited(&paths.collect::<Vec<_>>(), MAX_FIELDS_LISTED),
-        ]
-    });
-    cx.print_table(["GENERATION", "APPLIED", "IMAGE", "STATUS", "CHANGED"], rows.collect())
+/// Fails if `option` has a value, because each workload numbers its own generations.
+fn reject_without_name(option: &str, generation: Option<u64>) -> Result {
+    let message = format!("'{option}' needs the name of a workload");
+    generation.map_or(Ok(()), |_| Err(CliError::new(Exit::Usage, message)))
+}
+
+fn fetch(cx: &mut Context, scope: &Scope, name: &str) -> Result<List<HistoryEntry>> {
+    let path = scope.path(&format!("{}/history", workload_path(name)));
+    cx.get(&path).map_err(|error| scope.error(error))
+}
+
+fn row(entry: &HistoryEntry) -> [String; 5] {
+    let states = [(entry.current, "current"), (entry.running, "running"), (entry.failed, "failed")];
+    let paths = entry.fields.iter().map(|field| field.path.trim_start_matches("spec."));
+    [
+        entry.generation.to_string(),
+        if entry.applied_at == 0 { "-".to_owned() } else { rfc3339::utc(entry.applied_at) },
+        // The first 12 digits, as the engines' tools show them.
+        match entry.image_digest.get(..19) {
+            Some(short) => format!("{} ({short})", entry.image),
+            None => entry.image.clone(),
+        },
+        join_nonempty(&states.map(|(is_set, name)| if is_set { name } else { "" }), ", "),
+        join_limited(&paths.collect::<Vec<_>>(), MAX_FIELDS_LISTED),
+    ]
 }
 
 fn print_manifest(
@@ -143,18 +177,23 @@ fn history_hint(scope: &Scope, name: &str) -> String {
 }
 
 impl RollbackArgs {
-    pub(super) fn run(self, cx: &mut Context, scope: &Scope, overcommit: bool) -> Result {
-        let Self { name, to, wait } = self;
-        let hint = match to {
-            Some(_) => history_hint(scope, &name),
+    pub(super) fn run(
+        self,
+        cx: &mut Context,
+        scope: &Scope,
+        name: &str,
+        overcommit: bool,
+    ) -> Result {
+        let hint = match self.to {
+            Some(_) => history_hint(scope, name),
             None => "deploy the earlier manifest with `bargee deploy -f FILE`".to_owned(),
         };
-        let to = to.map(|to| format!("to={to}")).unwrap_or_default();
+        let to = self.to.map(|to| format!("to={to}")).unwrap_or_default();
         let path = match scope.is_cluster() {
-            true => format!("{}:undo?{to}", rollout_path(&name)),
-            false => format!("{}/rollback?overcommit={overcommit}&{to}", workload_path(&name)),
+            true => format!("{}:undo?{to}", rollout_path(name)),
+            false => format!("{}/rollback?overcommit={overcommit}&{to}", workload_path(name)),
         };
-        let history_path = scope.path(&format!("{}/history", workload_path(&name)));
+        let history_path = scope.path(&format!("{}/history", workload_path(name)));
         let applied: Applied = match cx.post(&path, b"") {
             // A 404 for a workload that exists means that the requested generation was not found.
             Err(error @ ApiError::Rejected(404, _))
@@ -166,16 +205,33 @@ impl RollbackArgs {
             }
             result => result.map_err(|error| scope.error(error))?,
         };
-        for item in &applied.items {
-            let (line, restored) =
-                (changes::describe_workload(item, false), item.restored_generation);
+        self.finish(cx, scope, &applied)
+    }
+
+    /// Undoes the release whose rollout has the API path `path`.
+    pub(super) fn undo_release(self, cx: &mut Context, path: &str) -> Result {
+        reject_without_name("--to", self.to)?;
+        let scope = Scope::without_node(true);
+        let applied = cx.post(&format!("{path}:undo"), b"").map_err(|error| scope.error(error))?;
+        self.finish(cx, &scope, &applied)
+    }
+
+    fn finish(self, cx: &mut Context, scope: &Scope, applied: &Applied) -> Result {
+        let mut lines = applied.items.iter().map(|item| {
+            let line = changes::describe_workload(item, false);
             let verb = if item.change == Change::Unchanged { "already has" } else { "now has" };
-            let restored = restored.unwrap_or_default();
-            let summary = format!("{line} and {verb} the manifest of generation {restored}");
-            cx.print_data_or(&applied, &summary)?;
+            match item.restored_generation {
+                Some(number) => format!("{line} and {verb} the manifest of generation {number}"),
+                None => line,
+            }
+        });
+        if cx.format.is_structured() {
+            cx.print_data(applied)?;
+        } else {
+            lines.try_for_each(|line| cx.io.println(&line))?;
         }
-        changes::print_warnings(cx.io, &applied, scope.flag());
-        let Some(timeout) = wait else { return Ok(()) };
+        changes::print_warnings(cx.io, applied, scope.flag());
+        let Some(timeout) = self.wait else { return Ok(()) };
         let (wait_for, start_ms) = (WaitFor::Complete, cx.io.clock.now_ms());
         if scope.is_cluster() {
             return wait_for_staged_rollouts(cx, &applied.items, wait_for, start_ms, timeout);

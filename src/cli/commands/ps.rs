@@ -1,8 +1,11 @@
 //! Implements `bargee ps`, which lists workloads.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader};
 
-use crate::api::wire::{List, PullProgress, Reason, RolloutPhase, Severity, State, Workload};
+use crate::api::wire::{
+    ClusterRollout, List, PullProgress, Reason, RolloutPhase, Severity, State, Workload,
+};
 use crate::cli::application::ApplicationArg;
 use crate::cli::client::{Request, stream_error};
 use crate::cli::context::Context;
@@ -86,7 +89,7 @@ impl Args {
             keys.dedup();
             return keys.iter().try_for_each(|key| cx.io.println(key));
         }
-        let output = self.render(cx, &items);
+        let output = self.render(cx, &items) + &self.describe_missing(cx, &items)?;
         cx.io.print(&output)
     }
 
@@ -107,7 +110,7 @@ impl Args {
         let mut screen = Screen::default();
         let mut refresh = |cx: &mut Context| -> Result {
             let items = self.list(cx)?;
-            let output = self.render(cx, &items);
+            let output = self.render(cx, &items) + &self.describe_missing(cx, &items)?;
             screen.show(cx.io, output)
         };
         refresh(cx)?;
@@ -121,6 +124,29 @@ impl Args {
             cx.io.clock.sleep_ms(limits::WATCH_SETTLE_MS);
             refresh(cx)?;
         }
+    }
+
+    /// Returns a line for each cluster workload that has instances, but fewer than its placement
+    /// asks for. The table has no row for a matching node without an instance.
+    fn describe_missing(&self, cx: &mut Context, items: &[Workload]) -> Result<String> {
+        let mut lines = String::new();
+        if !self.scope.is_cluster() || self.scope.has_node() {
+            return Ok(lines);
+        }
+        let mut hosts = BTreeMap::<String, BTreeSet<&str>>::new();
+        for item in items.iter().filter(|item| !item.node.is_empty()) {
+            hosts.entry(item.key()).or_default().insert(&item.node);
+        }
+        for rollout in cx.get::<List<ClusterRollout>>("/v1/cluster/rollouts")?.items {
+            let ClusterRollout { key, total, missing, .. } = &rollout;
+            let Some(hosts) = hosts.get(key).filter(|hosts| hosts.len() < *total) else { continue };
+            let missing = missing.iter().filter(|one| !hosts.contains(one.node.as_str()));
+            let causes: Vec<_> = missing.map(|one| one.message.as_str()).collect();
+            let count = format!("{key} is on {} of {total} nodes", hosts.len());
+            lines += &text::sanitize(&text::join_nonempty(&[&count, &causes.join(", ")], ": "));
+            lines.push('\n');
+        }
+        Ok(if lines.is_empty() { lines } else { format!("\n{lines}") })
     }
 
     fn render(&self, cx: &Context, items: &[Workload]) -> String {

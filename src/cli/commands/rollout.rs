@@ -1,7 +1,11 @@
 //! Implements `bargee rollout`, which shows and controls the staged rollouts of cluster workloads.
 
 use super::history::{HistoryArgs, RollbackArgs};
-use crate::api::wire::{AppliedWorkload, Change, ClusterRollout, List, MessageResponse};
+use crate::api::http::query::encode;
+use crate::api::wire::{
+    AppliedWorkload, Change, ClusterRelease, ClusterRollout, List, MessageResponse,
+};
+use crate::cli::application::ApplicationArg;
 use crate::cli::client::{ApiError, rollout_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
@@ -9,22 +13,22 @@ use crate::cli::global::parse_duration;
 use crate::cli::scope::Scope;
 use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::rollout::WaitFor;
-use crate::cli::wait::staged::unreachable_nodes;
 use crate::domain::time::Millis;
 
 const HELP: &str = "\
 A cluster releases each new generation of a workload in batches of nodes, as set by spec.rollout. \
-These commands always go to a coordinator. For the workloads of a single device, use 'bargee \
-history' and 'bargee rollback'.
+The workloads that one deploy changes in an application are a release: they share the batches, and \
+are paused, resumed and undone together. These commands always go to a coordinator. For the \
+workloads of a single device, use 'bargee history' and 'bargee rollback'.
 
 Examples:
   bargee rollout status
-  bargee rollout status web --wait
+  bargee rollout status --application shop --wait
   bargee rollout undo web --to 3 --wait";
 
 const STATUS_HELP: &str = "\
 With --wait, the command exits with 0 when the rollout is complete and the reachable instances are \
-ready, with 1 if the rollout fails, and with 5 if an operator has paused it.";
+ready, with 1 if the rollout or an instance is failing, and with 5 if an operator has paused it.";
 
 const UNDO_HELP: &str = "\
 The earlier manifest becomes a new generation, and is rolled out like any other. Nodes that still \
@@ -43,45 +47,106 @@ pub(crate) struct Args {
 
 #[derive(clap::Subcommand)]
 enum Command {
-    /// Show the progress of a workload's rollout, or of all rollouts
+    /// Show the progress of a workload's or an application's rollout, or of all rollouts
     #[command(after_help = STATUS_HELP)]
     Status {
-        /// Workload name or UID
-        name: Option<String>,
+        #[command(flatten)]
+        target: TargetArgs,
         /// Follow the rollout for up to TIME [default: as long as it advances]
         #[arg(long, short, alias = "watch", value_name = "TIME")]
-        #[arg(require_equals = true, requires = "name", value_parser = parse_duration)]
+        #[arg(require_equals = true, value_parser = parse_duration)]
         wait: Option<Option<Millis>>,
     },
     /// Release no further batches
-    Pause {
-        /// Workload name or UID
-        name: String,
-    },
+    Pause(TargetArgs),
     /// Continue a paused rollout
-    Resume {
-        /// Workload name or UID
-        name: String,
-    },
-    /// Roll out an earlier manifest of a workload again
+    Resume(TargetArgs),
+    /// Roll out the earlier manifests of a release again
     #[command(after_help = UNDO_HELP)]
-    Undo(RollbackArgs),
+    Undo {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        args: RollbackArgs,
+    },
     /// List the recent generations of a workload's manifest
-    History(HistoryArgs),
+    History {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        args: HistoryArgs,
+    },
+}
+
+// This is not a doc comment, because clap would show that as help text.
+#[derive(clap::Args)]
+struct TargetArgs {
+    /// Workload name or UID
+    name: Option<String>,
+    #[command(flatten)]
+    application: ApplicationArg,
+}
+
+/// The subject of a command.
+enum Target {
+    Workload(String),
+    Application(String),
+}
+
+impl TargetArgs {
+    fn resolve(&self) -> Result<Target> {
+        match (&self.name, self.application.name()) {
+            (Some(name), _) => Ok(Target::Workload(self.application.qualify(name))),
+            (None, Some(application)) => Ok(Target::Application(application.to_owned())),
+            (None, None) => {
+                Err(CliError::new(Exit::Usage, "name a workload, or use '--application APP'"))
+            }
+        }
+    }
+}
+
+impl Target {
+    fn path(&self) -> String {
+        match self {
+            Self::Workload(name) => rollout_path(name),
+            Self::Application(name) => application_path(name),
+        }
+    }
+}
+
+fn application_path(name: &str) -> String {
+    format!("/v1/cluster/applications/{}/rollout", encode(name))
 }
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
+        self.command.run(cx).map_err(|error| explain_standalone(cx, error))
+    }
+}
+
+impl Command {
+    fn run(self, cx: &mut Context) -> Result {
         let scope = Scope::without_node(true);
-        let result = match self.command {
-            Command::Status { name: None, .. } => list(cx),
-            Command::Status { name: Some(name), wait } => status(cx, &name, wait),
-            Command::Pause { name } => control(cx, &name, "pause"),
-            Command::Resume { name } => control(cx, &name, "resume"),
-            Command::Undo(args) => args.run(cx, &scope, false),
-            Command::History(args) => args.run(cx, &scope),
-        };
-        result.map_err(|error| explain_standalone(cx, error))
+        match self {
+            Self::Status { target, wait } => match (target.resolve(), wait) {
+                (Err(_), None) => list(cx),
+                (target, None) => status(cx, &target?),
+                (target, Some(timeout)) => follow(cx, &target?, timeout),
+            },
+            Self::Pause(target) => control(cx, &target.resolve()?, "pause"),
+            Self::Resume(target) => control(cx, &target.resolve()?, "resume"),
+            Self::Undo { target, args } => match target.resolve()? {
+                Target::Workload(name) => args.run(cx, &scope, &name, false),
+                Target::Application(name) => args.undo_release(cx, &application_path(&name)),
+            },
+            Self::History { target, args } => match target.resolve()? {
+                Target::Workload(name) => args.run(cx, &scope, &name),
+                Target::Application(name) => {
+                    let members = release(cx, &name)?.workloads.into_iter();
+                    args.run_for_all(cx, members.map(|member| member.key).collect())
+                }
+            },
+        }
     }
 }
 
@@ -97,10 +162,14 @@ fn to_cli_error(error: ApiError) -> CliError {
     Scope::without_node(true).error(error)
 }
 
-fn control(cx: &mut Context, name: &str, action: &str) -> Result {
-    let path = format!("{}:{action}", rollout_path(name));
+fn control(cx: &mut Context, target: &Target, action: &str) -> Result {
+    let path = format!("{}:{action}", target.path());
     let done: MessageResponse = cx.post(&path, b"").map_err(to_cli_error)?;
     cx.print_data_or(&done, &done.message)
+}
+
+fn release(cx: &mut Context, application: &str) -> Result<ClusterRelease> {
+    cx.get(&application_path(application)).map_err(to_cli_error)
 }
 
 fn list(cx: &mut Context) -> Result {
@@ -108,7 +177,12 @@ fn list(cx: &mut Context) -> Result {
     if cx.format.is_structured() {
         return cx.print_data(&all);
     }
-    let rows = all.items.into_iter().map(|rollout| {
+    print_table(cx, all.items)
+}
+
+fn print_table(cx: &mut Context, rollouts: Vec<ClusterRollout>) -> Result {
+    let rows = rollouts.into_iter().map(|rollout| {
+        let needs_attention = rollout.reason.is_some() || rollout.failed + rollout.left_out() > 0;
         [
             rollout.key,
             rollout.generation.to_string(),
@@ -116,42 +190,70 @@ fn list(cx: &mut Context) -> Result {
             format!("{}/{}", rollout.updated, rollout.total),
             rollout.failed.to_string(),
             rollout.unreachable.to_string(),
-            rollout.reason.map(|_| rollout.message).unwrap_or_default(),
+            if needs_attention { rollout.message } else { String::new() },
         ]
     });
     let header = ["NAME", "GENERATION", "PHASE", "UPDATED", "FAILED", "UNREACHABLE", "MESSAGE"];
     cx.print_table(header, rows.collect())
 }
 
-fn status(cx: &mut Context, name: &str, wait: Option<Option<Millis>>) -> Result {
-    let rollout: ClusterRollout = cx.get(&rollout_path(name)).map_err(to_cli_error)?;
-    let Some(timeout) = wait else { return cx.print_data_or_fields(&rollout, fields(&rollout)) };
-    let ClusterRollout { key, uid, generation, failed_generation, .. } = rollout;
-    // An automatic rollback is part of the failed generation's rollout, so it ends in an error.
-    let generation = if failed_generation == 0 { generation } else { failed_generation };
-    let path = rollout_path(&uid);
-    let item =
-        AppliedWorkload { key, uid, generation, change: Change::Unchanged, ..Default::default() };
-    let start_ms = cx.io.clock.now_ms();
-    let result = wait_for_staged_rollouts(cx, &[item], WaitFor::Complete, start_ms, timeout);
-    if cx.format.is_structured()
-        && let Ok(last) = cx.get::<ClusterRollout>(&path)
-    {
-        cx.print_data(&last)?;
+fn status(cx: &mut Context, target: &Target) -> Result {
+    let Target::Application(name) = target else {
+        let rollout: ClusterRollout = cx.get(&target.path()).map_err(to_cli_error)?;
+        return cx.print_data_or_fields(&rollout, fields("workload", &rollout));
+    };
+    let release = release(cx, name)?;
+    cx.print_data_or_fields(&release, fields("application", &release.summary))?;
+    if cx.format.is_structured() {
+        return Ok(());
+    }
+    cx.io.println("")?;
+    print_table(cx, release.workloads)
+}
+
+/// Waits for the rollouts of `target`, which for a workload are those of its whole release.
+fn follow(cx: &mut Context, target: &Target, timeout: Option<Millis>) -> Result {
+    let rollouts = match target {
+        Target::Application(name) => release(cx, name)?.workloads,
+        Target::Workload(name) => {
+            let named: ClusterRollout = cx.get(&rollout_path(name)).map_err(to_cli_error)?;
+            match named.key.split_once('/').filter(|_| !named.release.is_empty()) {
+                Some((application, _)) => {
+                    let mut all = release(cx, application)?.workloads;
+                    all.retain(|other| named.release.contains(&other.key));
+                    all
+                }
+                None => vec![named],
+            }
+        }
+    };
+    let items = rollouts.into_iter().map(|rollout| {
+        let ClusterRollout { key, uid, generation, failed_generation, .. } = rollout;
+        // An automatic rollback is part of the failed generation's rollout, so it ends in an error.
+        let generation = if failed_generation == 0 { generation } else { failed_generation };
+        AppliedWorkload { key, uid, generation, change: Change::Unchanged, ..Default::default() }
+    });
+    let (items, start_ms): (Vec<_>, _) = (items.collect(), cx.io.clock.now_ms());
+    let result = wait_for_staged_rollouts(cx, &items, WaitFor::Complete, start_ms, timeout);
+    if cx.format.is_structured() {
+        // The result of the wait matters more than a failure to show the final status.
+        status(cx, target).ok();
     }
     result
 }
 
-fn fields(rollout: &ClusterRollout) -> Vec<(&'static str, String)> {
-    let ClusterRollout { total, updated, updating, waiting, failed, unreachable, .. } = rollout;
+/// Returns the lines that describe `rollout`. `subject` is the label of its key.
+fn fields(subject: &'static str, rollout: &ClusterRollout) -> Vec<(&'static str, String)> {
+    let ClusterRollout { total, updated, updating, waiting, failed, .. } = rollout;
     let unless_zero = |number: u64| if number == 0 { String::new() } else { number.to_string() };
-    let nodes = format!(
-        "{total} total, {updated} updated, {updating} updating, {waiting} waiting, {failed} \
-         failed, {unreachable} unreachable"
+    let mut nodes = format!(
+        "{updated} of {total} updated, {updating} updating, {waiting} waiting, {failed} failed"
     );
+    rollout.left_out_counts().for_each(|count| nodes += &format!(", {count}"));
     let mut fields = vec![
-        ("workload", rollout.key.clone()),
-        ("generation", rollout.generation.to_string()),
+        (subject, rollout.key.clone()),
+        ("release", rollout.release.join(", ")),
+        ("generation", unless_zero(rollout.generation)),
         ("digest", rollout.image_digest.clone()),
         ("stable", unless_zero(rollout.stable_generation)),
         ("phase", rollout.phase.to_string()),
@@ -159,8 +261,8 @@ fn fields(rollout: &ClusterRollout) -> Vec<(&'static str, String)> {
         ("message", rollout.message.clone()),
         ("batch", unless_zero(rollout.batch.into())),
         ("nodes", nodes),
-        ("unreachable", unreachable_nodes(rollout)),
     ];
+    fields.extend(rollout.missing.iter().map(|one| ("missing", one.message.clone())));
     let failures = rollout.failures.iter();
     fields.extend(failures.map(|one| ("failed", format!("{}: {}", one.node, one.message))));
     fields.retain(|(_, value)| !value.is_empty());

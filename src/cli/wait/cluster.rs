@@ -1,10 +1,10 @@
 //! The polling loop and progress output of `deploy --cluster --wait` and `rollout status --wait`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::deploy::{blocked_reason, print_changes, print_pulls, report_failures, waiting_rows};
 use super::rollout::{WaitFor, WaitState};
-use super::staged::{Outcome, StagedWatch, done_nodes, unreachable_warning};
+use super::staged::{Outcome, StagedWatch, done_nodes, missing_warning};
 use crate::api::wire::{AppliedWorkload, ClusterRollout, RolloutReason};
 use crate::cli::client::{ApiError, rollout_path};
 use crate::cli::context::Context;
@@ -39,10 +39,7 @@ pub(crate) fn wait_for_staged_rollouts(
             Ok(()) => {
                 outage_since_ms = None;
                 fail_blocked(&mut watches);
-                for watch in watches.iter_mut().filter(|watch| watch.outcome.is_none()) {
-                    watch.conclude();
-                    watch.check_timeout(timeout, start_ms, now_ms);
-                }
+                conclude(&mut watches, timeout.map(|timeout| (start_ms, timeout)), now_ms);
             }
             Err(error) if is_outage(&error) => {
                 let (error, is_new) = (CliError::from(error), outage_since_ms.is_none());
@@ -84,6 +81,22 @@ pub(crate) fn wait_for_staged_rollouts(
     drop(display);
     printed.print_changes(cx.io, &watches);
     report(cx, watches)
+}
+
+/// Ends the waits that are over. `timeout` is the user's, with the time from which it counts.
+fn conclude(watches: &mut Vec<StagedWatch>, timeout: Option<(u64, Millis)>, now_ms: u64) {
+    // The workloads of a release wait for each other, so the progress of one counts for all.
+    let defaults = watches.iter().filter(|watch| watch.outcome.is_none());
+    let default = defaults.map(StagedWatch::default_timeout).max_by_key(|(at, it)| at + it.0);
+    let Some((since_ms, timeout)) = timeout.or(default) else { return };
+    for watch in watches.iter_mut().filter(|watch| watch.outcome.is_none()) {
+        watch.conclude();
+        watch.check_timeout(since_ms, timeout, now_ms);
+    }
+    // A pruned workload stays on the nodes that a halted release has not reached.
+    if watches.iter().any(|watch| matches!(watch.outcome, Some(Outcome::Halted(_)))) {
+        watches.retain(|watch| !watch.is_pruned());
+    }
 }
 
 fn poll(cx: &mut Context, watches: &mut [StagedWatch]) -> Result<(), ApiError> {
@@ -153,11 +166,11 @@ impl Printed {
 
 fn report(cx: &mut Context, watches: Vec<StagedWatch>) -> Result {
     let mut errors = ErrorCollector::new(cx.io.stderr_style());
-    let mut instances = Vec::new();
+    let (mut instances, mut printed) = (Vec::new(), BTreeSet::new());
     for watch in watches {
         match &watch.outcome {
             Some(Outcome::Halted(error)) => {
-                print_failures(cx.io, &watch);
+                print_failures(cx.io, &watch, &mut printed);
                 errors.report_with_one_hint(error, cx.io.stderr);
             }
             Some(Outcome::Failed(error)) => errors.report_with_one_hint(error, cx.io.stderr),
@@ -179,15 +192,21 @@ fn report(cx: &mut Context, watches: Vec<StagedWatch>) -> Result {
 fn print_remaining_work(io: &mut Io, rollout: &ClusterRollout) {
     if rollout.reason == Some(RolloutReason::WaitingForStart) {
         io.warn(&format!("{}: {}", rollout.key, rollout.message));
-    } else if let Some(warning) = unreachable_warning(rollout) {
+    } else if let Some(warning) = missing_warning(rollout) {
         io.warn(&warning);
     }
 }
 
-fn print_failures(io: &mut Io, watch: &StagedWatch) {
-    for failure in &watch.rollout.failures {
-        let name = text::on_node(&watch.rollout.key, &failure.node);
-        io.report(&CliError::failed(format!("{name}: {}", failure.message)));
+/// Prints the failures that are not in `printed` yet. The members of a release share theirs.
+fn print_failures(io: &mut Io, watch: &StagedWatch, printed: &mut BTreeSet<String>) {
+    let ClusterRollout { key, release, failures, .. } = &watch.rollout;
+    let application = key.split_once('/').filter(|_| !release.is_empty());
+    let subject = application.map_or(key.as_str(), |(application, _)| application);
+    for failure in failures {
+        let line = format!("{}: {}", text::on_node(subject, &failure.node), failure.message);
+        if printed.insert(line.clone()) {
+            io.report(&CliError::failed(line));
+        }
     }
     if !watch.failed_output.is_empty() {
         io.note("last output:");

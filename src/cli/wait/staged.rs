@@ -5,12 +5,13 @@
 //! its size does not depend on the size of the fleet. Once those instances are ready, all are.
 
 use super::instance::node_of;
+use super::queued_error;
 use super::rollout::{RolloutWatch, WaitFor, WaitState};
 use crate::api::wire::{
     AppliedWorkload, Change, ClusterRollout, ClusterRolloutPhase as Phase, RolloutReason,
 };
 use crate::cli::error::{CliError, Exit};
-use crate::cli::text::{self, join_nonempty};
+use crate::cli::text::join_nonempty;
 use crate::domain::time::Millis;
 use crate::limits;
 
@@ -18,7 +19,8 @@ use crate::limits;
 pub(crate) enum Outcome {
     /// The states of the watched instances decide whether the wait succeeded.
     Instances,
-    /// The rollout was paused or rolled back, so `ClusterRollout::failures` has the failed nodes.
+    /// The rollout was paused or rolled back, or has ended with failing instances, so
+    /// `ClusterRollout::failures` has the failed nodes.
     Halted(CliError),
     /// The wait failed for a reason that concerns no particular node.
     Failed(CliError),
@@ -111,8 +113,34 @@ impl StagedWatch {
             Phase::Paused => Some(Outcome::Halted(paused_error(rollout))),
             Phase::RollingBack if rollout.generation == own || is_rollback => None,
             _ if is_rollback => Some(Outcome::Halted(rolled_back_error(rollout))),
+            _ if rollout.skipped > 0 && rollout.left_out() == rollout.total => {
+                let error = queued_error(&rollout.key, "deploy", &missing_nodes(rollout));
+                Some(Outcome::Failed(error))
+            }
+            _ if rollout.reason == Some(RolloutReason::WaitingForCanary) => {
+                let hint = "run `bargee node ls` to check the labels and the state of the canaries";
+                let error = queued_error(&rollout.key, "deploy", &rollout.message);
+                Some(Outcome::Failed(error.with_hint(hint)))
+            }
+            _ if self.hides_failure() => match self.applied.change {
+                // A workload that has only just been started may crash until its peers are up.
+                Change::Created | Change::Started => None,
+                _ => Some(Outcome::Halted(failing_error(rollout))),
+            },
             _ => self.conclude_from_instances(),
         };
+    }
+
+    /// Returns true if the rollout has ended with failing instances that the watches do not report,
+    /// because a container that keeps crashing looks ready between its crashes.
+    fn hides_failure(&self) -> bool {
+        let is_reported = |watch: &RolloutWatch| {
+            watch.update_failed() || matches!(watch.state(), WaitState::Failed(_))
+        };
+        self.wait_for == WaitFor::Complete
+            && self.rollout.failed > 0
+            && !self.rollout.is_in_progress()
+            && !self.instances.iter().any(is_reported)
     }
 
     fn conclude_from_instances(&self) -> Option<Outcome> {
@@ -135,16 +163,16 @@ impl StagedWatch {
         is_over.then_some(Outcome::Instances)
     }
 
-    /// Ends the wait with an error if `timeout` has passed since `start_ms`. Without a `timeout`,
-    /// the wait lasts as long as the rollout advances.
-    pub(crate) fn check_timeout(&mut self, timeout: Option<Millis>, start_ms: u64, now_ms: u64) {
+    /// Returns when the rollout last advanced, and how long it may take to advance again.
+    pub(crate) fn default_timeout(&self) -> (u64, Millis) {
         // The leader's deadline expires first, because its error names the nodes that are late.
         let rollout = &self.rollout;
         let deadline_ms = if rollout.is_in_progress() { rollout.progress_deadline_ms } else { 0 };
-        let (since_ms, timeout) = match timeout {
-            Some(timeout) => (start_ms, timeout),
-            None => (self.advanced_ms, Millis(deadline_ms + limits::DEPLOY_WAIT_MS)),
-        };
+        (self.advanced_ms, Millis(deadline_ms + limits::DEPLOY_WAIT_MS))
+    }
+
+    /// Ends the wait with an error if `timeout` has passed since `since_ms`.
+    pub(crate) fn check_timeout(&mut self, since_ms: u64, timeout: Millis, now_ms: u64) {
         if self.outcome.is_some() || now_ms - since_ms < timeout.0 {
             return;
         }
@@ -193,30 +221,34 @@ fn describe_counts(rollout: &ClusterRollout) -> String {
         _ => "updated",
     };
     let mut text = format!("{}/{} nodes {state}", done_nodes(rollout), rollout.total);
-    for (count, state) in [(rollout.failed, "failed"), (rollout.unreachable, "unreachable")] {
-        if count > 0 {
-            text += &format!(", {count} {state}");
-        }
+    let failed = (rollout.failed > 0).then(|| format!("{} failed", rollout.failed));
+    for count in failed.into_iter().chain(rollout.left_out_counts()) {
+        text += &format!(", {count}");
     }
     text
 }
 
-/// Lists a rollout's unreachable nodes, such as `n1, n2 and 7 more`.
-pub(crate) fn unreachable_nodes(rollout: &ClusterRollout) -> String {
-    let names = rollout.unreachable_nodes.join(", ");
-    match rollout.unreachable.saturating_sub(rollout.unreachable_nodes.len()) {
-        0 => names,
-        more => format!("{names} and {more} more"),
+/// Says why nodes are left out of a rollout, such as `n1 is down, n2 is pinned and 7 more`.
+fn missing_nodes(rollout: &ClusterRollout) -> String {
+    let causes: Vec<_> = rollout.missing.iter().map(|one| one.message.as_str()).collect();
+    match rollout.left_out().saturating_sub(causes.len()) {
+        0 => causes.join(", "),
+        more => format!("{} and {more} more", causes.join(", ")),
     }
 }
 
-/// Returns the warning about the nodes that a finished rollout has skipped, if there are any.
-pub(crate) fn unreachable_warning(rollout: &ClusterRollout) -> Option<String> {
-    let nodes = text::count(rollout.unreachable, "node is", "nodes are");
-    (rollout.unreachable > 0).then(|| {
-        let (key, names) = (&rollout.key, unreachable_nodes(rollout));
-        format!("{key}: {nodes} unreachable and will be updated later: {names}")
+/// Returns the warning about the nodes that a finished rollout has left out, if there are any.
+pub(crate) fn missing_warning(rollout: &ClusterRollout) -> Option<String> {
+    (!rollout.missing.is_empty()).then(|| {
+        let (key, total, causes) = (&rollout.key, rollout.total, missing_nodes(rollout));
+        format!("{key}: released to {} of {total} nodes: {causes}", total - rollout.left_out())
     })
+}
+
+fn failing_error(rollout: &ClusterRollout) -> CliError {
+    let ClusterRollout { key, message, .. } = rollout;
+    CliError::failed(format!("{key}: {message}"))
+        .with_hint(format!("run `bargee describe --cluster {key}` for details"))
 }
 
 fn paused_error(rollout: &ClusterRollout) -> CliError {

@@ -112,6 +112,7 @@ impl Alerts {
                 present.insert(Alert::DuplicateNode(name));
             }
         }
+        let mut releases = BTreeSet::new();
         for (key, workload) in view.workloads() {
             // The summary is checked first, because the full status visits every instance.
             let alert = match rollout::summarize(view, workload).phase {
@@ -122,6 +123,11 @@ impl Alerts {
             let Some(status) = rollout::status(view, key) else { continue };
             // A rollout that an operator has paused has no failed generation.
             let Some(generation) = status.failed_generation else { continue };
+            // The workloads of a release fail together, which is one incident.
+            let release = workload.stored.rollout.release;
+            if release.is_some_and(|it| !releases.insert((&key.application, it.number))) {
+                continue;
+            }
             self.debouncer.raise(now, alert(key.clone(), generation), &status.message);
             present.insert(alert(key.clone(), generation));
         }

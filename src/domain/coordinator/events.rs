@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::rollout::{self, Phase, Reason};
 use super::status;
 use super::view::{ClusterView, NodeState, NodeView};
-use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::limits;
@@ -50,7 +49,8 @@ pub enum ClusterEventKind {
         /// The new state, such as `Running(Ok)`, or `Removed` if the instance is gone.
         to: String,
     },
-    /// A workload's rollout has begun or changed its phase. A first generation has no such events.
+    /// A workload's rollout has begun or changed its phase. A first generation has such an event
+    /// only if it does not reach all of its nodes.
     Rollout {
         /// The workload's `application/name`.
         workload: WorkloadKey,
@@ -75,17 +75,17 @@ pub struct EventLog {
     /// The state of each node, and whether it waits for `bargee cluster confirm`.
     nodes: BTreeMap<NodeName, (NodeState, bool)>,
     instances: BTreeMap<(NodeName, InstanceId), (WorkloadKey, String)>,
-    /// The generation and phase of each workload that has been updated.
+    /// The generation and phase of each workload.
     rollouts: BTreeMap<WorkloadKey, (u64, Phase, Option<Reason>)>,
 }
 
 impl EventLog {
     /// Records the events that follow from the `changed` keys of `view`.
     pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>, now_ms: u64) {
-        let mut instances = BTreeSet::new();
+        let (mut instances, is_starting) = (BTreeSet::new(), self.nodes.is_empty());
         for key in changed {
             if let Some(workload) = key.rollout_of() {
-                self.observe_rollout(view, workload, now_ms);
+                self.observe_rollout(view, workload, is_starting, now_ms);
             }
             match key {
                 Key::Instance(node, id) | Key::InstanceReport(node, id) => {
@@ -156,28 +156,38 @@ impl EventLog {
         self.push(Some(node), kind, now_ms);
     }
 
-    fn observe_rollout(&mut self, view: &ClusterView, key: &WorkloadKey, now_ms: u64) {
-        let is_staged =
-            |it: &&ParsedWorkload| it.stored.generation > 1 || it.stored.rollout.release.is_some();
-        let Some(workload) = view.workloads().get(key).filter(is_staged) else {
+    fn observe_rollout(
+        &mut self,
+        view: &ClusterView,
+        key: &WorkloadKey,
+        is_starting: bool,
+        now_ms: u64,
+    ) {
+        let Some(workload) = view.workloads().get(key) else {
             self.rollouts.remove(key);
             return;
         };
         let (summary, generation) =
             (rollout::summarize(view, workload), workload.stored.generation);
-        let (phase, reason, message) = (summary.phase, summary.reason, summary.message);
+        let (phase, reason, mut message) = (summary.phase, summary.reason, summary.message);
         // A rollback creates a new generation midway, so compare the generation that failed.
         let current = (summary.generation, phase, reason);
-        let is_news = match self.rollouts.insert(key.clone(), current) {
-            Some(previous) => previous != current,
-            // A coordinator that starts does not repeat the events of finished rollouts.
-            None => view.rollout(key).is_some(),
-        };
-        if is_news {
-            let workload = key.clone();
-            let kind = ClusterEventKind::Rollout { workload, generation, phase, reason, message };
-            self.push(None, kind, now_ms);
+        let previous = self.rollouts.insert(key.clone(), current);
+        // A coordinator that starts does not repeat the events of finished rollouts.
+        if previous == Some(current) || is_starting && view.rollout(key).is_none() {
+            return;
         }
+        if phase == Phase::Complete
+            && let Some(status) = rollout::status(view, key)
+        {
+            if previous.is_none() && status.counts.left_out() == 0 {
+                return;
+            }
+            message = status.message;
+        }
+        let workload = key.clone();
+        let kind = ClusterEventKind::Rollout { workload, generation, phase, reason, message };
+        self.push(None, kind, now_ms);
     }
 
     fn push(&mut self, node: Option<NodeName>, kind: ClusterEventKind, at_ms: u64) {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::rollout::members::competitors;
 use super::view::{ClusterView, NodeView};
 use crate::domain::cluster::assignment::{Allocation, Instance, Tombstone, placement_digest};
 use crate::domain::cluster::desired::{ParsedWorkload, Placement};
@@ -44,7 +45,8 @@ pub enum Mismatch {
 }
 
 impl Mismatch {
-    fn describe(self, nodes: usize) -> String {
+    /// Describes the mismatch as the predicate of a sentence about this many `nodes`.
+    pub(super) fn predicate(self, nodes: usize) -> String {
         let (singular, plural, object) = match self {
             Self::Selector => ("does not match", "do not match", "the selector"),
             Self::PendingApproval => ("is", "are", "waiting for `bargee node approve`"),
@@ -61,7 +63,7 @@ impl Mismatch {
             Self::HasReplica => ("already has", "already have", "a replica"),
         };
         let verb = if nodes == 1 { singular } else { plural };
-        format!("{} {verb} {object}", count_of(nodes, "node", "nodes"))
+        format!("{verb} {object}")
     }
 }
 
@@ -88,7 +90,9 @@ impl fmt::Display for NotScheduled {
                 f.write_str("the cluster has no nodes")
             }
             Self::NoNodeFits(counts) => {
-                let reasons = counts.iter().map(|(reason, nodes)| reason.describe(*nodes));
+                let reasons = counts.iter().map(|(reason, nodes)| {
+                    format!("{} {}", count_of(*nodes, "node", "nodes"), reason.predicate(*nodes))
+                });
                 write!(f, "{}", reasons.collect::<Vec<_>>().join(", "))
             }
         }
@@ -259,8 +263,9 @@ pub(super) fn explain(
     }
     for (name, node) in nodes.into_iter().filter(|(name, _)| !hosts.contains(name)) {
         // Check the selector first, because adding up a node's load takes much longer.
-        let result = require(selects(workload, name, node), Mismatch::Selector)
-            .and_then(|()| NodeLoad::new(name, node, node.instances.values()).check(workload));
+        let result = require(selects(workload, name, node), Mismatch::Selector).and_then(|()| {
+            NodeLoad::new(name, node, competitors(view, workload, node)).check(workload)
+        });
         let result = result.and_then(|()| require(!is_updating(name), Mismatch::DependencyUpdate));
         *counts.entry(result.err()?).or_default() += 1;
     }

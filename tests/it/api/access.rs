@@ -44,6 +44,7 @@ const READ_ONLY_ROUTES: &[&str] = &[
     "/v1/cluster/ms/{id}",
     "/v1/cluster/ms/{id}/history",
     "/v1/cluster/ms/{id}/rollout",
+    "/v1/cluster/applications/{application}/rollout",
     "/v1/cluster/rollouts",
     "/v1/cluster/events",
     "/v1/cluster/registries",

@@ -88,7 +88,8 @@ impl Cluster {
                 }
                 let status = rollout::status(&view, key).unwrap();
                 assert!(self.now_ms() < deadline_ms, "the rollout of {key} is stuck: {status:?}");
-                is_finished &= status.counts.total == 0;
+                is_finished &=
+                    status.nodes.iter().all(|it| view.assignment_on(key, &it.node).is_none());
                 let workload = key.clone();
                 let request = match (status.phase, status.reason) {
                     (Phase::Paused, _) => {

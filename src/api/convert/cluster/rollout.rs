@@ -9,10 +9,10 @@ use crate::api::convert::workload::visible_manifest;
 use crate::api::wire;
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::coordinator::rollout::{self as staged, NodeProgress, Outcome, RolloutStatus};
-use crate::domain::coordinator::status::{self, ClusterCondition, InstanceReason, InstanceSummary};
+use crate::domain::coordinator::status::{self, ClusterCondition, InstanceSummary};
 use crate::domain::coordinator::tags;
 use crate::domain::coordinator::view::ClusterView;
-use crate::domain::ids::{Source, WorkloadKey};
+use crate::domain::ids::{DnsLabel, NodeName, Source, WorkloadKey};
 use crate::domain::report::{InstanceStatus, UpdateState};
 use crate::domain::spec::Condition;
 use crate::domain::status::State;
@@ -36,75 +36,133 @@ pub fn rollout_with_instances(
     role: Role,
     count: usize,
 ) -> Option<wire::ClusterRollout> {
-    let (workload, status) = (view.workloads().get(key)?, staged::status(view, key)?);
-    let ranked = rank_instances(view, workload, &status);
-    let ready = ranked.iter().filter(|(rank, _)| *rank == Rank::Ready).count();
-    let instances = ranked.iter().take(count).map(|(_, summary)| wire::Workload {
-        manifest: None,
-        labels: BTreeMap::new(),
-        ..instance(view, summary, role)
+    Some(Member::of(view, view.workloads().get(key)?, role, count)?.rollout)
+}
+
+/// Returns the latest release of each workload, sorted by application and then from old to new. The
+/// workloads of an application that belong to no release are listed as one.
+pub fn releases(view: &ClusterView, role: Role) -> Vec<wire::ClusterRelease> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (key, workload) in view.workloads() {
+        let number = workload.stored.rollout.release.map(|release| release.number);
+        groups.entry((&key.application, number)).or_default().push(workload);
+    }
+    groups.into_values().filter_map(|workloads| sum(view, workloads, role)).collect()
+}
+
+/// Returns the rollouts of all workloads of the application `name`, or `None` if it has none.
+pub fn application(
+    view: &ClusterView,
+    name: &DnsLabel,
+    role: Role,
+) -> Option<wire::ClusterRelease> {
+    let workloads = view.workloads().values();
+    sum(view, workloads.filter(|it| it.manifest.key.application == *name).collect(), role)
+}
+
+/// Sums the rollouts of workloads of one application, except for those that are being removed.
+fn sum(
+    view: &ClusterView,
+    workloads: Vec<&ParsedWorkload>,
+    role: Role,
+) -> Option<wire::ClusterRelease> {
+    let key = workloads.first()?.manifest.key.application.to_string();
+    let active = workloads.into_iter().filter(|workload| workload.stored.deletion.is_none());
+    let members: Vec<_> = active.filter_map(|it| Member::of(view, it, role, 0)).collect();
+    let statuses: Vec<_> = members.iter().map(|member| (member.key, &member.status)).collect();
+    let status = staged::sum(&statuses)?;
+    let not_ready = members.iter().flat_map(|member| {
+        member.status.nodes.iter().map(|one| &one.node).filter(|it| !member.ready.contains(*it))
     });
+    let ready = status.nodes.len() - not_ready.collect::<BTreeSet<_>>().len();
+    let workloads: Vec<_> = members.into_iter().map(|member| member.rollout).collect();
+    let summary = wire::ClusterRollout { key, ready, ..to_wire(&status) };
+    Some(wire::ClusterRelease { summary, workloads })
+}
+
+/// The rollout of one workload, with what is needed to sum it by node.
+struct Member<'a> {
+    key: &'a WorkloadKey,
+    status: RolloutStatus,
+    ready: BTreeSet<&'a NodeName>,
+    rollout: wire::ClusterRollout,
+}
+
+impl<'a> Member<'a> {
+    fn of(
+        view: &'a ClusterView,
+        workload: &'a ParsedWorkload,
+        role: Role,
+        count: usize,
+    ) -> Option<Self> {
+        let key = &workload.manifest.key;
+        let status = staged::status(view, key)?;
+        let ranked = rank_instances(view, workload, &status);
+        let ready = ranked.iter().filter(|(rank, _)| *rank == Rank::Ready);
+        let ready: BTreeSet<_> = ready.filter_map(|(_, summary)| summary.node).collect();
+        let instances = ranked.iter().take(count).map(|(_, summary)| wire::Workload {
+            manifest: None,
+            labels: BTreeMap::new(),
+            ..instance(view, summary, role)
+        });
+        let members = view.release_members(workload);
+        let release = members.iter().filter(|_| members.len() > 1);
+        let mut rollout = wire::ClusterRollout {
+            key: key.to_string(),
+            uid: workload.stored.uid.to_string(),
+            release: release.map(|member| member.manifest.key.to_string()).collect(),
+            image_digest: workload.stored.digest().map(ToString::to_string).unwrap_or_default(),
+            ready: ready.len(),
+            instances: instances.collect(),
+            ..to_wire(&status)
+        };
+        for condition in tags::conditions([workload]) {
+            rollout.message += &format!("; {condition}");
+            rollout.reason.get_or_insert(match condition {
+                ClusterCondition::PollingPaused(..) => wire::RolloutReason::PollingPaused,
+                _ => wire::RolloutReason::OlderImageRefused,
+            });
+        }
+        Some(Self { key, status, ready, rollout })
+    }
+}
+
+/// Converts the fields that a workload's rollout and a sum of rollouts have in common.
+fn to_wire(status: &RolloutStatus) -> wire::ClusterRollout {
     let failures = status.failures.iter().map(|failure| wire::RolloutFailure {
         node: failure.node.to_string(),
         message: untrusted::text(&failure.message),
     });
-    let unreachable = status.nodes.iter().filter(|one| one.progress == NodeProgress::Unreachable);
-    let unreachable = unreachable.take(limits::ROLLOUT_FAILURES_LISTED);
-    let (mut reason, mut message) = explain(workload, &status, &ranked);
-    for condition in tags::conditions([workload]) {
-        message += &format!("; {condition}");
-        reason.get_or_insert(match condition {
-            ClusterCondition::PollingPaused(..) => wire::RolloutReason::PollingPaused,
-            _ => wire::RolloutReason::OlderImageRefused,
-        });
-    }
-    let RolloutStatus { generation, counts, .. } = status;
-    Some(wire::ClusterRollout {
-        key: key.to_string(),
-        uid: workload.stored.uid.to_string(),
+    let missing = staged::missing(&status.nodes).into_iter();
+    let missing = missing.take(limits::ROLLOUT_FAILURES_LISTED).map(|(node, missing)| {
+        let message = format!("{node} {}", missing.text);
+        wire::MissingNode { node: node.to_string(), reason: missing.reason.into(), message }
+    });
+    let RolloutStatus { generation, counts, .. } = *status;
+    let is_unscheduled = counts.unscheduled > 0 || status.unplaced.is_some();
+    let not_scheduled = is_unscheduled.then_some(wire::RolloutReason::NotScheduled);
+    wire::ClusterRollout {
         generation,
         stable_generation: status.stable_generation.unwrap_or_default(),
         failed_generation: status.failed_generation.filter(|it| *it != generation).unwrap_or(0),
         phase: status.phase.into(),
-        reason,
-        message,
+        reason: status.reason.map(wire::RolloutReason::from).or(not_scheduled),
+        message: status.message.clone(),
         can_resume: status.can_resume,
         batch: status.batch,
-        image_digest: workload.stored.digest().map(ToString::to_string).unwrap_or_default(),
-        progress_deadline_ms: workload.batch_deadline().0,
+        progress_deadline_ms: status.deadline.0,
         total: counts.total,
         updated: counts.updated,
         updating: counts.updating,
         failed: counts.failed,
         waiting: counts.waiting,
         unreachable: counts.unreachable,
-        ready,
+        skipped: counts.skipped,
+        unscheduled: counts.unscheduled,
         failures: failures.collect(),
-        unreachable_nodes: unreachable.map(|one| one.node.to_string()).collect(),
-        instances: instances.collect(),
+        missing: missing.collect(),
         ..Default::default()
-    })
-}
-
-/// Returns a rollout's reason and message, extended by why an instance cannot be scheduled. The
-/// phase and the counts cover only the instances that have a node.
-fn explain(
-    workload: &ParsedWorkload,
-    status: &RolloutStatus,
-    ranked: &[(Rank, InstanceSummary<'_>)],
-) -> (Option<wire::RolloutReason>, String) {
-    let reason = status.reason.map(wire::RolloutReason::from);
-    let cause = ranked.iter().find_map(|(_, summary)| match &summary.reason {
-        Some(InstanceReason::NotScheduled(cause)) => Some(cause),
-        _ => None,
-    });
-    let Some(cause) = cause else { return (reason, status.message.clone()) };
-    let problem = match workload.stored.replicas().map(|replicas| replicas.count) {
-        Some(count @ 2..) => format!("not all {count} replicas are scheduled"),
-        _ => "the workload is not scheduled".to_owned(),
-    };
-    let message = format!("{}; {problem}: {cause}", status.message);
-    (reason.or(Some(wire::RolloutReason::NotScheduled)), message)
+    }
 }
 
 /// How much an instance matters to a client that waits for a rollout, most important first.
@@ -117,13 +175,13 @@ enum Rank {
 }
 
 /// Returns the instances that a client must check before the rollout counts as done, in the order
-/// of their [`Rank`]. Instances on unreachable nodes are included only if there are no others.
+/// of their [`Rank`]. Instances on nodes that are left out count only if there are no others.
 fn rank_instances<'a>(
     view: &'a ClusterView,
     workload: &ParsedWorkload,
     status: &RolloutStatus,
 ) -> Vec<(Rank, InstanceSummary<'a>)> {
-    let progress: BTreeMap<_, _> = status.nodes.iter().map(|it| (&it.node, it.progress)).collect();
+    let nodes: BTreeMap<_, _> = status.nodes.iter().map(|it| (&it.node, it)).collect();
     let is_deleted = workload.stored.deletion.is_some();
     let rank = |summary: &InstanceSummary| {
         let Some(node) = summary.node else { return Some(Rank::NotReady) };
@@ -133,7 +191,9 @@ fn rank_instances<'a>(
         }
         // A node can have a second instance of the workload, which is being removed.
         view.nodes().get(node)?.instances.get(summary.id?)?.assignment()?;
-        Some(match progress.get(node)? {
+        let node = nodes.get(node)?;
+        Some(match node.progress {
+            _ if node.missing.is_some() => Rank::Unreachable,
             NodeProgress::Waiting => return None,
             NodeProgress::Failed => Rank::Failed,
             NodeProgress::Unreachable | NodeProgress::Skipped(_) => Rank::Unreachable,
@@ -182,6 +242,7 @@ pub fn history(view: &ClusterView, key: &WorkloadKey, role: Role) -> Vec<wire::H
         let manifest = &own.manifest;
         Some(wire::HistoryEntry {
             generation,
+            release: entry.release.unwrap_or_default(),
             applied_at: entry.created_at_ms.unwrap_or_default(),
             image: manifest.spec.image.clone(),
             image_digest: own.stored.digest().map(ToString::to_string).unwrap_or_default(),

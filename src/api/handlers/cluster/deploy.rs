@@ -26,7 +26,7 @@ use crate::manifest;
 use crate::os::random;
 
 /// Applies the manifests in `files` atomically. `placement` is the default for workloads without
-/// `spec.placement`.
+/// `spec.placement`, and `rollout` overrides the options of `spec.rollout`.
 pub fn apply(
     coordinator: &Coordinator,
     caller: Role,
@@ -34,10 +34,15 @@ pub fn apply(
     options: ApplyOptions,
     placement: Option<Placement>,
     allow_removal: bool,
+    rollout: &serde_json::Map<String, serde_json::Value>,
 ) -> ApiResult<Reply> {
     let ApplyOptions { dry_run, prune, start, .. } = options;
-    let documents = parse(files, placement.as_ref())?;
+    let mut documents = parse(files, placement.as_ref())?;
     check_permission(caller, &documents)?;
+    for WorkloadDocument { policy, .. } in &mut documents.workloads {
+        policy.rollout =
+            manifest::override_rollout(&policy.rollout, rollout).map_err(ApiError::invalid)?;
+    }
     let compared = match dry_run {
         true => coordinator.read(|view| secrets::preview(view, &documents))?,
         false => Vec::new(),

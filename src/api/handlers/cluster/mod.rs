@@ -30,7 +30,9 @@ use crate::api::http::response::Reply;
 use crate::api::route::coordinator::{ClusterRoute, ClusterStream};
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::coordinator::admission::{ClusterRequest, NodeEdit, RolloutAction};
+use crate::domain::coordinator::admission::{
+    ClusterRequest, NodeEdit, RolloutAction, RolloutTarget,
+};
 use crate::manifest;
 use crate::util::feature::Feature;
 
@@ -67,10 +69,20 @@ pub fn unary(
         ShowHistory(name) => rollouts::show_history(coordinator, &name, role),
         PauseRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Pause),
         ResumeRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Resume),
-        UndoRollout { name, to } => rollouts::undo(coordinator, &name, to),
-        Apply { options, placement, allow_removal } => {
-            deploy::apply(coordinator, caller, files(body)?, options, placement, allow_removal)
+        UndoRollout { name, to } => rollouts::control(coordinator, &name, RolloutAction::Undo(to)),
+        ShowApplicationRollout(name) => rollouts::show_application(coordinator, &name, role),
+        ControlApplicationRollout(name, action) => {
+            rollouts::act(coordinator, RolloutTarget::Application(name), action)
         }
+        Apply { options, placement, allow_removal, rollout } => deploy::apply(
+            coordinator,
+            caller,
+            files(body)?,
+            options,
+            placement,
+            allow_removal,
+            &rollout,
+        ),
         Run { one_off, id, placement } => {
             deploy::run(coordinator, files(body)?, one_off, id, placement)
         }

@@ -3,15 +3,15 @@
 use super::deploy::execute;
 use super::select::find_workload;
 use crate::api::backend::role::Role;
-use crate::api::convert::cluster::rollout::{history, rollout_with_instances};
-use crate::api::error::ApiResult;
+use crate::api::convert::cluster::rollout::{application, history, rollout_with_instances};
+use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::coordinator::admission::{ClusterRequest, RolloutAction};
+use crate::domain::coordinator::admission::{ClusterRequest, RolloutAction, RolloutTarget};
 use crate::domain::coordinator::rollout::{self, HistoryEntry, Outcome};
 use crate::domain::coordinator::view::ClusterView;
-use crate::domain::ids::WorkloadKey;
+use crate::domain::ids::{DnsLabel, WorkloadKey};
 
 fn find_key(view: &ClusterView, name: &str) -> ApiResult<WorkloadKey> {
     Ok(find_workload(view, name)?.manifest.key.clone())
@@ -30,21 +30,38 @@ pub fn show_history(coordinator: &Coordinator, name: &str, role: Role) -> ApiRes
     Ok(Reply::list(entries??))
 }
 
-/// Pauses or resumes the rollout of the workload `name`.
-pub fn control(coordinator: &Coordinator, name: &str, action: RolloutAction) -> ApiResult<Reply> {
-    let key = coordinator.read(|view| find_key(view, name))??;
-    let message = coordinator.execute(ClusterRequest::Rollout(key.into(), action))?.message;
-    Ok(Reply::ok(&wire::MessageResponse::new(message)))
+pub fn show_application(
+    coordinator: &Coordinator,
+    name: &DnsLabel,
+    role: Role,
+) -> ApiResult<Reply> {
+    let release = coordinator.read(|view| application(view, name, role))?;
+    let not_found = || ApiError::not_found(format!("application '{name}' not found"));
+    Ok(Reply::ok(&release.ok_or_else(not_found)?))
 }
 
-/// Applies an earlier manifest of the workload `name` as a new generation.
-pub fn undo(coordinator: &Coordinator, name: &str, to: Option<u64>) -> ApiResult<Reply> {
+/// Pauses, resumes or undoes the release of the workload `name`.
+pub fn control(coordinator: &Coordinator, name: &str, action: RolloutAction) -> ApiResult<Reply> {
     let key = coordinator.read(|view| find_key(view, name))??;
-    let request = ClusterRequest::Rollout(key.clone().into(), RolloutAction::Undo(to));
+    act(coordinator, key.into(), action)
+}
+
+/// Pauses, resumes or undoes the releases of `target`.
+pub fn act(
+    coordinator: &Coordinator,
+    target: RolloutTarget,
+    action: RolloutAction,
+) -> ApiResult<Reply> {
+    let request = ClusterRequest::Rollout(target.clone(), action);
+    let RolloutAction::Undo(to) = action else {
+        return Ok(Reply::ok(&wire::MessageResponse::new(coordinator.execute(request)?.message)));
+    };
     let mut applied = execute(coordinator, request)?;
-    for item in &mut applied.items {
+    for item in applied.items.iter_mut().filter(|item| item.change != wire::Change::Removed) {
+        let Ok(key) = WorkloadKey::parse(&item.key) else { continue };
         let restored = || coordinator.read(|view| restored(view, &key, item.generation)).ok()?;
-        item.restored_generation = to.or_else(restored);
+        item.restored_generation =
+            to.filter(|_| target == RolloutTarget::from(key.clone())).or_else(restored);
     }
     Ok(Reply::ok(&applied))
 }

@@ -17,16 +17,18 @@ use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::truncate;
 
+mod counts;
 mod history;
 pub(super) mod members;
 mod status;
 pub(super) mod step;
 
 pub use crate::domain::cluster::revision::{NodeFailure, Outcome};
+pub use counts::{Counts, Missing, MissingReason, NodeStatus, missing};
 pub use history::{HistoryEntry, history};
 pub(super) use history::{exported_manifest, revisions};
 pub(crate) use status::summarize;
-pub use status::{Counts, NodeStatus, Phase, Reason, RolloutStatus, status};
+pub use status::{Phase, Reason, RolloutStatus, status, sum};
 
 /// The generation that an existing instance should be assigned.
 #[derive(Clone, Copy, Debug)]

@@ -1,12 +1,17 @@
 //! The status of a workload's rollout. Every coordinator derives it from the cluster store.
 
+use std::collections::BTreeSet;
+
+use super::counts::{self, Counts, NodeStatus};
 use super::history::{revisions, stable_generation};
 use super::step::{Awaited, Rollout, Step, open_failure};
-use super::{NodeProgress, failure_message, instances, progress};
+use super::{NodeProgress, instances, progress};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::revision::{Failure, FailureCause, NodeFailure};
+use crate::domain::coordinator::scheduler::NotScheduled;
 use crate::domain::coordinator::view::ClusterView;
-use crate::domain::ids::{NodeName, WorkloadKey, format_names};
+use crate::domain::ids::{WorkloadKey, format_names};
+use crate::domain::time::Millis;
 use crate::limits;
 
 /// The status of the rollout of a workload's latest generation.
@@ -28,40 +33,16 @@ pub struct RolloutStatus {
     pub can_resume: bool,
     /// The number of the current batch, or 0 if there is none.
     pub batch: u32,
-    /// The numbers of the workload's nodes by their progress.
+    /// How long a batch may take, or 0 if the rollout has ended.
+    pub deadline: Millis,
+    /// The numbers of the nodes that the placement asks for, by their progress.
     pub counts: Counts,
     /// The first few nodes on which `failed_generation`, or else the latest one, has failed.
     pub failures: Vec<NodeFailure>,
-    /// The progress of each of the workload's nodes, sorted by name.
+    /// The progress of each node that has an instance or should get one, sorted by name.
     pub nodes: Vec<NodeStatus>,
-}
-
-/// One node's progress with a workload's latest generation.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NodeStatus {
-    /// The node's name.
-    pub node: NodeName,
-    /// How far the node has come.
-    pub progress: NodeProgress,
-    /// Why the generation failed on the node, if it did. The text is the node's, so it is untrusted.
-    pub failure: Option<String>,
-}
-
-/// The numbers of a workload's nodes by their [`NodeProgress`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Counts {
-    /// All of the workload's nodes, which is the sum of the other fields.
-    pub total: usize,
-    /// The nodes that have verified the generation, or have it in a stopped instance.
-    pub updated: usize,
-    /// The nodes that have yet to verify the generation.
-    pub updating: usize,
-    /// The nodes on which the generation has failed.
-    pub failed: usize,
-    /// The reachable nodes to which the generation has not been released.
-    pub waiting: usize,
-    /// The nodes that are down or ignore their assignments.
-    pub unreachable: usize,
+    /// Why replicas have no node, or why the placement matches none.
+    pub unplaced: Option<NotScheduled>,
 }
 
 /// How far a rollout has come.
@@ -75,7 +56,7 @@ pub enum Phase {
     RollingBack,
     /// The reachable nodes have returned to the stable manifest. Lasts until the next generation.
     RolledBack,
-    /// The generation is released to all nodes. A first generation is complete from the start.
+    /// No batch remains. A first generation is complete from the start.
     Complete,
 }
 
@@ -109,6 +90,8 @@ pub enum Reason {
     WaitingForNodes,
     /// The instances that could verify the generation are stopped. No deadline applies.
     WaitingForStart,
+    /// `rollout.canary` matches no node that can be updated. No deadline applies.
+    WaitingForCanary,
 }
 
 impl Reason {
@@ -122,6 +105,7 @@ impl Reason {
             Self::NodesRemoved => "NodesRemoved",
             Self::WaitingForNodes => "WaitingForNodes",
             Self::WaitingForStart => "WaitingForStart",
+            Self::WaitingForCanary => "WaitingForCanary",
         }
     }
 }
@@ -143,7 +127,7 @@ pub(crate) fn summarize<'a>(view: &'a ClusterView, workload: &'a ParsedWorkload)
     let failure = open.or(controls.rolled_back.as_ref());
     let is_staged = view.staged_rollout(key).is_some();
     let (phase, text) = match (Rollout::of(view, key), failure) {
-        (None, None) => (Phase::Complete, "is released to all nodes"),
+        (None, None) => (Phase::Complete, "is released"),
         (Some(_), None) if controls.paused && is_staged => (Phase::Paused, "is paused"),
         (Some(_), None) => (Phase::Progressing, "is being rolled out"),
         (None, Some(_)) => (Phase::RolledBack, "was rolled back"),
@@ -153,7 +137,9 @@ pub(crate) fn summarize<'a>(view: &'a ClusterView, workload: &'a ParsedWorkload)
         (Some(_), _) if is_staged => (Phase::Paused, "is paused"),
         (Some(_), _) => (Phase::Paused, "is not running yet"),
     };
-    let generation = failure.map_or(workload.stored.generation, |failure| failure.generation);
+    // The members of a release share an open failure, which has the generation of only one of them.
+    let rolled_back = failure.filter(|_| open.is_none());
+    let generation = rolled_back.map_or(workload.stored.generation, |failure| failure.generation);
     let message = format!("generation {generation} {text}");
     let Some((reason, cause)) = failure.map(describe) else {
         let reason = (phase == Phase::Paused).then_some(Reason::PausedByOperator);
@@ -182,79 +168,147 @@ fn describe(failure: &Failure) -> (Reason, String) {
 }
 
 /// Returns the status of the rollout of the workload named `key`, or `None` if the workload does
-/// not exist. Visits all of the workload's instances.
+/// not exist. Visits all nodes.
 pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
     let workload = view.workloads().get(key)?;
-    let Summary { phase, mut reason, mut message, failure, .. } = summarize(view, workload);
-    let rollout = Rollout::of(view, key).filter(|_| phase == Phase::Progressing);
-    let wait = match rollout.map(|rollout| rollout.next_step(false)) {
-        Some(Step::Wait(Awaited::Node)) => Some((Reason::WaitingForNodes, "a node that is up")),
-        Some(Step::Wait(Awaited::Start)) => Some((Reason::WaitingForStart, "a running instance")),
-        _ => None,
-    };
-    let generation = workload.stored.generation;
-    if let Some((awaited, text)) = wait {
+    let Summary { generation: shown, phase, mut reason, mut message, failure } =
+        summarize(view, workload);
+    let (generation, rollout) = (workload.stored.generation, Rollout::of(view, key));
+    let (nodes, counts, unplaced) = counts::survey(view, workload);
+    if let Some((awaited, text)) = rollout.filter(|_| phase == Phase::Progressing).and_then(wait) {
         (reason, message) = (Some(awaited), format!("generation {generation} waits for {text}"));
     }
-    let nodes = instances(view, workload).map(|placed| {
-        let progress = progress(view, workload, placed);
-        let failure = failure_message(placed).filter(|_| progress == NodeProgress::Failed);
-        NodeStatus { node: placed.node_name.clone(), progress, failure: failure.map(Into::into) }
-    });
-    let nodes: Vec<_> = nodes.collect();
-    let failed = nodes.iter().filter(|one| one.progress == NodeProgress::Failed);
-    let failed: Vec<_> = failed.map(|one| one.node.to_string()).collect();
-    if phase == Phase::Complete && !failed.is_empty() {
-        message += &format!(", but has failed on {}", format_names(&failed));
+    if phase == Phase::Complete {
+        message += &describe_reach(&nodes, counts);
+    }
+    if let Some(cause) = &unplaced {
+        message += &match workload.stored.replicas().map(|replicas| replicas.count) {
+            Some(count @ 2..) => format!("; not all {count} replicas are scheduled: {cause}"),
+            _ => format!("; the workload is not scheduled: {cause}"),
+        };
     }
     let reported = nodes.iter().filter_map(|one| {
-        Some(NodeFailure { node: one.node.clone(), message: one.failure.clone()? })
+        let message = attribute(view, workload, one.failure.as_ref()?);
+        Some(NodeFailure { node: one.node.clone(), message })
     });
     // The stored failure lists only the nodes that had failed when the leader stopped the rollout.
-    let stored = failure.map_or(&[][..], |failure| &failure.nodes);
-    let later = reported.filter(|new| stored.iter().all(|known| known.node != new.node));
-    let failures =
-        stored.iter().cloned().chain(later).take(limits::ROLLOUT_FAILURES_LISTED).collect();
-    let batch = view.staged_rollout(key).and_then(|rollout| rollout.batch.as_ref());
-    let stable_generation = match view.rollout(key) {
-        Some(_) => stable_generation(&revisions(view, workload, None)),
-        None => Some(generation),
-    };
-    let counts = count(&nodes);
-    // Resuming would complete such a rollout, and `undo` would then restore the failing generation.
-    let has_only_failed = stable_generation.is_some()
-        && counts.failed > 0
-        && counts.failed + counts.unreachable == counts.total;
-    let can_resume = view.staged_rollout(key).is_some()
+    let stored = failure.into_iter().flat_map(|failure| failure.nodes.iter().cloned());
+    let staged = view.staged_rollout(key);
+    let can_resume = staged.is_some()
         && match open_failure(view, workload) {
-            Some(_) => !has_only_failed,
+            Some(_) => rollout.is_some_and(|it| !it.members().any(|it| has_only_failed(view, it))),
             None => workload.stored.rollout.paused,
         };
     Some(RolloutStatus {
         generation,
-        stable_generation,
+        stable_generation: match rollout {
+            Some(_) => stable_generation(&revisions(view, workload, None)),
+            None => Some(generation),
+        },
         phase,
         reason,
         message,
-        failed_generation: failure.map(|failure| failure.generation),
+        failed_generation: failure.map(|_| shown),
         can_resume,
-        batch: batch.map_or(0, |batch| batch.number),
+        batch: staged.and_then(|it| it.batch.as_ref()).map_or(0, |batch| batch.number),
+        deadline: rollout.map(Rollout::deadline).unwrap_or_default(),
         counts,
-        failures,
+        failures: first_per_node(stored.chain(reported)),
         nodes,
+        unplaced,
     })
 }
 
-fn count(nodes: &[NodeStatus]) -> Counts {
-    let mut counts = Counts { total: nodes.len(), ..Counts::default() };
-    for node in nodes {
-        *match node.progress {
-            NodeProgress::Waiting => &mut counts.waiting,
-            NodeProgress::Updating => &mut counts.updating,
-            NodeProgress::Updated | NodeProgress::Stopped => &mut counts.updated,
-            NodeProgress::Failed => &mut counts.failed,
-            NodeProgress::Unreachable | NodeProgress::Skipped(_) => &mut counts.unreachable,
-        } += 1;
+/// Sums the rollouts of several workloads by node, or returns `None` if there are none. The phase
+/// and the reason are those that need the most attention, and the generations are unset.
+pub fn sum(members: &[(&WorkloadKey, &RolloutStatus)]) -> Option<RolloutStatus> {
+    use Phase::*;
+    let (key, worst) = members.iter().min_by_key(|(_, status)| {
+        let order = [Paused, RollingBack, Progressing, RolledBack, Complete];
+        let rank = order.iter().position(|phase| *phase == status.phase);
+        (rank, status.counts.failed == 0, status.unplaced.is_none())
+    })?;
+    let all = || members.iter().map(|(_, status)| *status);
+    let nodes = counts::merge(all().flat_map(|status| &status.nodes));
+    let without_node = |is_unplaced| {
+        let short = all().filter(|status| status.unplaced.is_some() == is_unplaced);
+        short.map(|status| status.counts.total - status.nodes.len()).sum()
+    };
+    let counts = Counts::new(&nodes, without_node(false), without_node(true));
+    Some(RolloutStatus {
+        generation: 0,
+        stable_generation: None,
+        phase: worst.phase,
+        reason: worst.reason,
+        message: match (worst.phase, &worst.unplaced) {
+            (Complete, None) => format!("released{}", describe_reach(&nodes, counts)),
+            _ => format!("{key}: {}", worst.message),
+        },
+        failed_generation: None,
+        can_resume: worst.can_resume,
+        batch: worst.batch,
+        deadline: worst.deadline,
+        counts,
+        failures: first_per_node(all().flat_map(|status| status.failures.iter().cloned())),
+        nodes,
+        unplaced: all().find_map(|status| status.unplaced.clone()),
+    })
+}
+
+/// Returns what a rollout waits for, if that may take any time.
+fn wait(rollout: Rollout) -> Option<(Reason, &'static str)> {
+    let Step::Wait(awaited) = rollout.next_step(false) else { return None };
+    match awaited {
+        Awaited::Node => Some((Reason::WaitingForNodes, "a node that can be updated")),
+        Awaited::Start => Some((Reason::WaitingForStart, "a running instance")),
+        Awaited::Canary => Some((Reason::WaitingForCanary, "a canary node that can be updated")),
+        _ => None,
     }
-    counts
+}
+
+/// Returns the words that follow `released`, such as ` to 1 of 2 nodes: n2 is down`.
+fn describe_reach(nodes: &[NodeStatus], counts: Counts) -> String {
+    let mut text = match (counts.total, counts.left_out()) {
+        (0, _) => " to no node".to_owned(),
+        (_, 0) => " to all nodes".to_owned(),
+        (total, left_out) => format!(" to {} of {total} nodes", total - left_out),
+    };
+    let failed = nodes.iter().filter(|one| one.progress == NodeProgress::Failed);
+    let failed: Vec<_> = failed.map(|one| one.node.to_string()).collect();
+    let missing = counts::missing(nodes).into_iter();
+    let missing: Vec<_> =
+        missing.map(|(node, missing)| format!("{node} {}", missing.text)).collect();
+    if !failed.is_empty() {
+        text += &format!(", but has failed on {}", format_names(&failed));
+    }
+    if !missing.is_empty() {
+        text += if failed.is_empty() { ": " } else { "; " };
+        text += &format_names(&missing);
+    }
+    text
+}
+
+/// Returns the `message` of a workload's failure, with its name if its release has other members.
+pub(super) fn attribute(view: &ClusterView, workload: &ParsedWorkload, message: &str) -> String {
+    match view.release_members(workload).len() {
+        0 | 1 => message.to_owned(),
+        _ => format!("{}: {message}", workload.manifest.key),
+    }
+}
+
+fn first_per_node(failures: impl Iterator<Item = NodeFailure>) -> Vec<NodeFailure> {
+    let mut seen = BTreeSet::new();
+    let distinct = failures.filter(|failure| seen.insert(failure.node.clone()));
+    distinct.take(limits::ROLLOUT_FAILURES_LISTED).collect()
+}
+
+/// Returns true if an update has failed on every node that could take it. Resuming would complete
+/// such a rollout, and `undo` would then restore the failing generation.
+fn has_only_failed(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    let all = instances(view, workload).map(|placed| progress(view, workload, placed));
+    let mut usable =
+        all.filter(|it| !matches!(it, NodeProgress::Unreachable | NodeProgress::Skipped(_)));
+    usable.next() == Some(NodeProgress::Failed)
+        && usable.all(|progress| progress == NodeProgress::Failed)
+        && stable_generation(&revisions(view, workload, None)).is_some()
 }

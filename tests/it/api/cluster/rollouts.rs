@@ -1,7 +1,7 @@
 //! Tests of the routes and metrics of staged rollouts.
 
 use bargee::domain::report::UpdateState;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Cluster, manifest};
 use crate::api::http::Connection;
@@ -63,6 +63,63 @@ fn metrics_show_a_failed_rollout() {
         ("failed", "1"),
         ("nodes", "4"),
         ("updated_nodes", "1"),
+        ("failed_nodes", "1"),
     ];
     assert_eq!(values, expected);
+}
+
+/// Returns the counts in `rollout` that are not zero, and its missing nodes with their reasons.
+fn counts(rollout: &Value) -> Value {
+    let names = "total updated updating waiting failed unreachable skipped unscheduled".split(' ');
+    let counts = names.map(|name| (name, rollout[name].clone())).filter(|(_, count)| *count != 0);
+    let missing = rollout["missing"].as_array().into_iter().flatten();
+    let missing = missing.map(|one| (one["node"].as_str().unwrap(), one["reason"].clone()));
+    counts.chain(missing).collect()
+}
+
+#[test]
+fn counts_cover_every_matching_node_and_say_why_one_is_missing() {
+    let cluster = Cluster::with_nodes(&["a", "b", "c", "d", "e", "f", "g"]);
+    for node in ["a", "b", "c", "d", "e"] {
+        cluster.change("POST", &format!("/nodes/{node}/set"), r#"{"env":{"ID":"1"}}"#);
+    }
+    cluster.edit_node_report("b", |report| report.memory_bytes = 1 << 20);
+    cluster.expire_heartbeat("c");
+    cluster.change("POST", "/nodes/d/cordon", "");
+    cluster.change("POST", "/nodes/e/set", r#"{"pinned":true}"#);
+    cluster.change("POST", "/nodes/g/set", r#"{"labels":{"site":"rome"}}"#);
+    let web = manifest("web", "env: {ID: {nodeEnv: ID}}, resources: {memoryReservation: 8Mi}");
+    cluster.change("POST", "/deploy/microservices:apply?selector=site%3Doslo", &web);
+    cluster.report("a", |_| {});
+    let expected = json!({
+        "total": 6, "updated": 1, "unreachable": 1, "skipped": 2, "unscheduled": 2,
+        "b": "DoesNotFit", "c": "Down", "d": "Cordoned", "e": "Pinned", "f": "MissingNodeValue",
+    });
+    assert_eq!(counts(&cluster.get("/ms/web/rollout")), expected);
+
+    let api = manifest("api", "env: {KEY: {secret: key}}, placement: {node: a}");
+    cluster.change("POST", "/deploy/microservices:apply", &api);
+    let expected = json!({"total": 1, "skipped": 1, "a": "MissingSecret"});
+    assert_eq!(counts(&cluster.get("/ms/api/rollout")), expected);
+}
+
+#[test]
+fn application_counts_each_node_once_by_its_worst_workload() {
+    let cluster = Cluster::with_nodes(&NODES[..3]);
+    cluster.deploy("api", "selector=site%3Doslo");
+    cluster.deploy("ui", "selector=site%3Doslo");
+    cluster.report("n1", |_| {});
+    for (node, update) in [("n2", UpdateState::Progressing), ("n3", UpdateState::Failed("".into()))]
+    {
+        cluster.report(node, |report| {
+            if report.workload.name.as_str() == "ui" {
+                report.status.as_mut().unwrap().update = update.clone();
+            }
+        });
+    }
+    let release = cluster.get("/applications/shop/rollout");
+    let expected = json!({"total": 3, "updated": 1, "updating": 1, "failed": 1});
+    assert_eq!(counts(&release["summary"]), expected);
+    assert_eq!(counts(&release["workloads"][0]), json!({"total": 3, "updated": 3}));
+    assert_eq!(cluster.call("GET", "/applications/other/rollout", "").status, 404);
 }

@@ -133,6 +133,19 @@ fn default_timeout_counts_from_the_last_progress() {
 }
 
 #[test]
+fn default_timeout_allows_for_the_soak() {
+    let cluster = web_on_all_nodes();
+    let terminal = Terminal::of(&cluster.server).on_sleep(|now_ms| {
+        cluster.settle();
+        if now_ms > 290_000 {
+            NODES.iter().for_each(|node| cluster.report(node, obey));
+        }
+    });
+    let output = deploy(terminal, "user: app", "--progress-deadline 1m --soak 5m --wait");
+    assert!(output.ends_with("6/6 nodes ready\n"), "{output}");
+}
+
+#[test]
 fn status_says_why_a_replica_is_not_scheduled() {
     let cluster = Cluster::with_nodes(&NODES[..3]);
     apply(&cluster, "placement: {replicas: 4}");
@@ -141,6 +154,75 @@ fn status_says_why_a_replica_is_not_scheduled() {
         let expected = "not all 4 replicas are scheduled: 3 nodes already have a replica";
         assert!(out.contains(expected), "{out}");
     }
+}
+
+#[test]
+fn first_generation_says_which_matching_nodes_it_misses() {
+    let cluster = Cluster::with_nodes(&NODES[..3]);
+    cluster.edit_node_report("n2", |report| report.memory_bytes = 1 << 20);
+    cluster.expire_heartbeat("n3");
+    let terminal = || terminal(&cluster, &NODES[..1], |_| {});
+    let spec = "resources: {memoryReservation: 8Mi}, placement: {selector: {}}";
+    let deployed = deploy(terminal(), spec, "--wait");
+    let commands = terminal().transcript(&["rollout status", "rollout status web", "ps --cluster"]);
+    assert_snapshot!([deployed, commands].join("\n"));
+    let events = terminal().run("events --cluster web").out;
+    assert_eq!(events.matches("1 of 3").count(), 1, "{events}");
+}
+
+#[test]
+fn wait_fails_if_an_instance_of_a_complete_rollout_keeps_crashing() {
+    let cluster = web_on_all_nodes();
+    // Between two crashes, the container runs and its deploy result is `Ready`.
+    cluster.report("n6", |report| {
+        obey(report);
+        report.status.as_mut().unwrap().update = UpdateState::Failed("exit code 1".into());
+        set_result(report, "Ready", "");
+    });
+    assert_snapshot!(Terminal::of(&cluster.server).transcript(&["rollout status web --wait"]));
+}
+
+#[test]
+fn application_is_followed_and_controlled_as_one_release() {
+    let cluster = Cluster::with_nodes(&NODES[..3]);
+    let files = |extra| [manifest("api", extra), manifest("ui", extra)].join("\n---\n");
+    cluster.change("POST", "/deploy/microservices:apply?selector=site%3Doslo", &files(""));
+    NODES[..3].iter().for_each(|node| cluster.report(node, obey));
+    cluster.change("POST", "/deploy/microservices:apply", &files("user: app"));
+    let terminal = terminal(&cluster, &NODES[..3], |report| {
+        if report.workload.name.as_str() == "ui" {
+            fail_generation_2(report);
+        }
+    });
+    assert_snapshot!(terminal.transcript(&[
+        "rollout pause --application shop",
+        "rollout resume --application shop",
+        "rollout status api --wait",
+        "rollout status --application shop",
+        "rollout undo --application shop --to 1",
+        "rollout undo --application shop --wait",
+        "rollout history --application shop",
+        "rollout pause",
+    ]));
+}
+
+#[test]
+fn flags_override_the_rollout_options_of_the_manifest() {
+    let cluster = web_on_all_nodes();
+    let run = |flags| {
+        deploy(Terminal::of(&cluster.server), "rollout: {batch: 3, progressDeadline: 5m}", flags)
+    };
+    run(
+        "--batch 2,50% --canary ring=a,pool=lab --soak 3m --max-failures 10% --on-failure rollback",
+    );
+    let export = [("export".to_owned(), cluster.get("/export")["text"].as_str().unwrap().into())];
+    let options = "rollout: {batch: [2, 50%], canary: {ring: a, pool: lab}, soak: 3m, \
+                   maxFailures: 10%, onFailure: rollback, progressDeadline: 5m}";
+    let [stored, expected] = [export, [("file".to_owned(), manifest("web", options))]]
+        .map(|files| bargee::manifest::parse_for_cluster(&files, None).unwrap().workloads);
+    assert_eq!(stored[0].policy, expected[0].policy);
+    let refused = run("--progress-deadline 1s");
+    assert!(refused.contains("progressDeadline: must be at least 1m"), "{refused}");
 }
 
 #[test]

@@ -163,7 +163,7 @@ fn offline_node_catches_up(fleet: &mut Fleet, name: &str) {
     fleet.nodes[0].kill9();
     fleet.api().until_node(&fleet.nodes[0], NodeState::Down);
     let output = fleet.deploy(version(name, "2").with("rollout.batch", "100%"));
-    let skipped = format!("will be updated later: {}\n", fleet.nodes[0].node());
+    let skipped = format!("nodes: {} is down\n", fleet.nodes[0].node());
     assert!(output.err.contains(&skipped), "{output:?}");
     output.expect(0, &["deploy"]);
     assert_eq!(running_versions(&fleet.nodes[0]).unwrap(), ["1"]);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::status::attribute;
 use super::{NodeProgress, failure_message, has_latest, instance_on, instances, members, progress};
 use crate::domain::cluster::desired::{
     ClusterWorkload, FailureAction, MemberChange, ParsedWorkload, RolloutPolicy,
@@ -362,8 +363,10 @@ impl<'a> Rollout<'a> {
         let with = |wanted| {
             self.instances_on(name).find(|(it, placed)| progress(self.view, it, *placed) == wanted)
         };
-        if let Some(message) = with(NodeProgress::Failed).and_then(|it| failure_message(it.1)) {
-            return message.to_owned();
+        if let Some((member, placed)) = with(NodeProgress::Failed)
+            && let Some(message) = failure_message(placed)
+        {
+            return attribute(self.view, member, message);
         }
         if self.progress(name) == Some(NodeProgress::Unreachable) {
             return "the node is unreachable".to_owned();
