@@ -17,8 +17,8 @@ use crate::limits::MAX_LOCAL_SECRETS;
 /// Returns true if the workloads and registries of `source` use the device's own secrets.
 pub(crate) fn uses_local_secrets(source: Source) -> bool {
     match source {
-        Source::Local | Source::Directory | Source::ControlPlane => true,
-        Source::Cluster | Source::Managed => false,
+        Source::Local | Source::Directory => true,
+        Source::Cluster | Source::Managed | Source::ControlPlane => false,
     }
 }
 

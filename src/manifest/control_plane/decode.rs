@@ -208,11 +208,13 @@ fn host_port(field: &Field) -> Option<HostPort> {
 /// Adds the environment variables in `spec.env` to `spec`. Rejects a variable that a dedicated
 /// `ControlPlane` field sets, so that the manifest can later be rebuilt from the variables.
 fn read_env(field: &Field, spec: &mut Spec) -> Option<()> {
-    let (values, files) = env::env(field)?;
+    let env::Env { values, files, secrets } = env::env(field)?;
     env::node_env(field, false)?;
     for (name, value) in field.mapping("a mapping")?.all() {
         if let Some(owner) = fields::field_of_variable(name) {
             value.report(format_args!("this variable is set by {owner}; remove it from spec.env"));
+        } else if secrets.contains_key(name) {
+            value.report(env::NO_SECRETS);
         } else if values.get(name).is_some_and(|text| text == MASK) {
             value.report(MASKED);
         }

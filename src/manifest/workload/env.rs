@@ -8,7 +8,7 @@ use crate::limits::MAX_ENV_FILES;
 use crate::manifest::strings::name_error;
 use crate::manifest::{schema, secret, strings};
 use crate::yaml::Value;
-use crate::yaml::field::Field;
+use crate::yaml::field::{Field, Members};
 
 /// Environment variables that the agent sets in every container, and that a manifest may not set.
 const INJECTED: &[&str] = &[
@@ -19,6 +19,9 @@ const INJECTED: &[&str] = &[
     "BARGEE_SOURCE",
     "BARGEE_ENGINE",
 ];
+
+/// The error message for a reference to a secret in a `ControlPlane`.
+pub const NO_SECRETS: &str = "a ControlPlane cannot use secrets; use {file: /path}";
 
 const EXPECTED: &str = "a string, number or boolean";
 
@@ -57,10 +60,19 @@ fn add_variable(env: &mut Env, name: String, value: &Field) -> Option<()> {
     if secret::is_reference(&members) {
         env.secrets.insert(name, secret::reference(&members, Some("file"))?);
     } else {
-        let path = members.required("file", strings::absolute)?;
-        env.files.insert(name, EnvFile { path, secret_digest: None });
+        env.files.insert(name, host_file(&members)?);
     }
     Some(())
+}
+
+/// Parses a value of a `ControlPlane` that has the form `{file: /path}`.
+pub fn file(value: &Field) -> Option<EnvFile> {
+    let members = value.members(&schema::ENV_VALUE)?;
+    if secret::is_reference(&members) { value.reject(NO_SECRETS) } else { host_file(&members) }
+}
+
+fn host_file(members: &Members) -> Option<EnvFile> {
+    Some(EnvFile { path: members.required("file", strings::absolute)?, secret_digest: None })
 }
 
 fn is_node_value(value: &Field) -> bool {
