@@ -368,7 +368,8 @@ fn file_errors_include_line_number() {
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
              engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, log, \
-             shutdown, images, imageGc, statsd, sentryDsn, alerts, debug, controller, cluster"],
+             shutdown, images, imageGc, statsd, sentryDsn, alerts, debug, controller, cluster, \
+             policy"],
     );
     assert_rejected(
         "api:\n  sockt: x\n  listen: y\n",

@@ -11,7 +11,7 @@ pub const DASHBOARD_PAGE_ROWS: usize = 50;
 pub const DASHBOARD_EVENTS: usize = 15;
 /// Maximum number of problems at the top of a page, and of labels in a row.
 pub const DASHBOARD_LISTED: usize = 5;
-/// Maximum number of node labels that are offered as filters.
+/// Maximum number of node labels, and of versions, that are offered as filters.
 pub const DASHBOARD_LABEL_FILTERS: usize = 24;
 /// The length at which a message or another untrusted text is cut off.
 pub const DASHBOARD_TEXT_BYTES: usize = 400;

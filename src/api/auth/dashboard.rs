@@ -11,7 +11,7 @@ use super::{AccessControl, Listener, Principal};
 use crate::api::backend::role::Role;
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::head::{Initiator, RequestHead};
-use crate::api::route::coordinator::{ClusterRoute, ClusterStream};
+use crate::api::route::coordinator::{ClusterRoute, ClusterStream, MembershipRoute};
 use crate::api::route::ui::{ProxyId, UiRoute};
 use crate::api::route::{Route, StreamingRoute, UnaryRoute};
 use crate::api::wire::Login;
@@ -160,7 +160,7 @@ fn is_used_by_dashboard(route: &Route) -> bool {
         | Unary(RollBack { .. } | ShowTask(_))
         | Unary(Coordinator(ClusterRoute::PauseRollout(_) | ClusterRoute::ResumeRollout(_)))
         | Unary(Coordinator(ClusterRoute::UndoRollout { .. }))
-        | Unary(Coordinator(ClusterRoute::ControlApplicationRollout(..)))
+        | Unary(Coordinator(ClusterRoute::Membership(MembershipRoute::Approve(_))))
         | Streaming(Logs(_) | CoordinatorStream(ClusterStream::Logs(..))) => true,
         _ => false,
     }

@@ -54,7 +54,8 @@ pub fn render(agent: &Agent, viewer: Viewer, page: &Page, content: Markup) -> Ma
             }
             div.session {
                 span #agent-name { (agent.name) }
-                @if !viewer.is_admin() { span.tag { "Read-only" } }
+                @if viewer.role == Role::Operator { span.tag { "Operator" } }
+                @else if !viewer.is_admin() { span.tag { "Read-only" } }
                 button #logout .button type="button" { "Log out" }
             }
         }

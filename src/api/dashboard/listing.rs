@@ -102,7 +102,8 @@ impl<T> Listing<T> {
     ) -> Markup {
         let ListLayout { url, noun, groups, columns, advice } = *layout;
         let (query, total) = (&self.query, self.counts.iter().sum::<usize>());
-        if total == 0 && query.search.is_empty() && query.label.is_empty() {
+        let terms = [&query.search, &query.label, &query.version, &query.contact];
+        if total == 0 && terms.iter().all(|term| term.is_empty()) {
             return empty_state(&format!("No {noun} yet"), advice);
         }
         let tile = |status: Option<Severity>, name: &str, count: usize| {
@@ -146,6 +147,8 @@ pub(super) fn query_url(url: &str, query: &ListQuery) -> String {
         ("search", query.search.as_str()),
         ("status", query.status.map_or("", Severity::as_str)),
         ("label", &query.label),
+        ("version", &query.version),
+        ("contact", &query.contact),
         ("logs", &query.logs),
         ("page", &page),
     ];

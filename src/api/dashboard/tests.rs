@@ -10,8 +10,8 @@ use super::{graph, nodes, rollouts, workload, workloads};
 use crate::api::backend::role::Role;
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire::{
-    ClusterCondition, ClusterNode, ClusterRollout, ClusterRolloutPhase, Dependency, NodeState,
-    Reason, Severity, State, Transition, Workload,
+    ClusterCondition, ClusterNode, ClusterRelease, ClusterRollout, ClusterRolloutPhase, Dependency,
+    NodeState, Reason, Severity, State, Transition, Workload,
 };
 use crate::limits::DASHBOARD_PAGE_ROWS;
 
@@ -45,7 +45,7 @@ fn markup_in_data_and_in_the_search_is_escaped() {
     for page in [
         workload::render(&workload_page(), ADMIN),
         graph::render([workload_page().workload].into_iter(), &query),
-        nodes::list([node].into_iter(), &[condition], &query),
+        nodes::list(vec![(node, Default::default())], &[condition], &query, ADMIN),
     ] {
         assert!(page.0.contains("&lt;script&gt;") && !page.0.contains("<script"), "{}", page.0);
     }
@@ -129,12 +129,52 @@ fn row_keys(html: &str) -> Vec<&str> {
     html.split("<tr data-key=\"").skip(1).filter_map(|row| row.split('"').next()).collect()
 }
 
+fn node_list(all: &[ClusterNode], query: &ListQuery, viewer: Viewer) -> String {
+    let all = all.iter().map(|node| (node.clone(), Default::default()));
+    nodes::list(all.collect(), &[], query, viewer).0
+}
+
+#[test]
+fn nodes_are_filtered_by_version_and_last_contact() {
+    const HOUR_MS: u64 = 3_600_000;
+    let viewer = Viewer { now_ms: 100 * HOUR_MS, ..ADMIN };
+    let node = |name: &str, version: &str, hour| ClusterNode {
+        name: name.into(),
+        version: version.into(),
+        last_seen_at: hour * HOUR_MS,
+        ..Default::default()
+    };
+    let connected = ClusterNode { lease_ms: 1, ..node("d", "2", 0) };
+    let all = [node("a", "1", 99), node("b", "2", 99), node("c", "2", 1), connected];
+    for (version, contact, expected) in [
+        ("bargee 2", "", "b c d"),
+        ("", "last day", "a b"),
+        ("bargee 2", "last day", "b"),
+        ("", "earlier", "c"),
+        ("", "connected", "d"),
+    ] {
+        let (version, contact) = (version.to_owned(), contact.to_owned());
+        let html = node_list(&all, &ListQuery { version, contact, ..Default::default() }, viewer);
+        assert_eq!(row_keys(&html).join(" "), expected);
+    }
+}
+
+#[test]
+fn only_an_admin_is_offered_to_approve_nodes() {
+    let pending = ClusterNode { state: NodeState::PendingApproval, ..Default::default() };
+    let all = [pending.clone(), pending, ClusterNode::default()];
+    for (role, buttons) in [(Role::Admin, 3), (Role::Operator, 0)] {
+        let html = node_list(&all, &ListQuery::default(), Viewer { role, ..ADMIN });
+        assert_eq!(html.matches("data-action").count(), buttons);
+    }
+}
+
 #[test]
 fn nodes_that_never_connected_are_listed_last() {
     let all = [("a", NodeState::NeverConnected), ("b", NodeState::Up), ("c", NodeState::Down)];
     let all =
         all.map(|(name, state)| ClusterNode { name: name.into(), state, ..Default::default() });
-    let html = nodes::list(all.into_iter(), &[], &ListQuery::default()).0;
+    let html = node_list(&all, &ListQuery::default(), ADMIN);
     assert_eq!(row_keys(&html), ["c", "b", "a"]);
 }
 
@@ -143,7 +183,7 @@ fn reconnecting_node_is_not_listed_as_healthy() {
     let up =
         |name: &str| ClusterNode { name: name.into(), state: NodeState::Up, ..Default::default() };
     let all = [up("a"), ClusterNode { reconnecting: true, ..up("b") }];
-    assert_eq!(row_keys(&nodes::list(all.into_iter(), &[], &ListQuery::default()).0), ["b", "a"]);
+    assert_eq!(row_keys(&node_list(&all, &ListQuery::default(), ADMIN)), ["b", "a"]);
 }
 
 #[test]
@@ -156,6 +196,9 @@ fn unfinished_rollouts_are_listed_before_complete_ones() {
         ClusterRollout { updating: 1, ..complete("a/starting") },
         ClusterRollout { failed: 1, ..complete("a/crashing") },
     ];
-    let html = rollouts::list(all, &ListQuery::default(), ADMIN).0;
+    let release =
+        |one: ClusterRollout| ClusterRelease { summary: one.clone(), workloads: vec![one] };
+    let html =
+        rollouts::list(all.into_iter().map(release).collect(), &ListQuery::default(), ADMIN).0;
     assert_eq!(row_keys(&html), ["a/crashing", "a/starting", "a/paused", "a/done"]);
 }

@@ -30,6 +30,10 @@ pub struct ListQuery {
     pub status: Option<Severity>,
     /// A label that a node must have, as `key=value`.
     pub label: String,
+    /// A version of bargee or of an application that a node must run, as its filter spells it.
+    pub version: String,
+    /// The period in which a node was last heard from, as its filter spells it.
+    pub contact: String,
     /// The node whose log the page of a cluster workload shows.
     pub logs: String,
     /// The number of the page of results, starting at 1. A number out of range selects the nearest
@@ -47,6 +51,8 @@ impl Page {
             })?,
             logs: query.text("logs").unwrap_or_default(),
             label: query.text("label").unwrap_or_default(),
+            version: query.text("version").unwrap_or_default(),
+            contact: query.text("contact").unwrap_or_default(),
             page: query.parse("page", "a page number", |text| text.parse().ok())?.unwrap_or(1),
         };
         Ok(match *segments {

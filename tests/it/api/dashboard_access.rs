@@ -36,6 +36,8 @@ const SESSION_ROUTES: &[&str] = &[
     "/v1/cluster/ms/{id}/rollout:pause",
     "/v1/cluster/ms/{id}/rollout:resume",
     "/v1/cluster/ms/{id}/rollout:undo",
+    "/v1/cluster/nodes/{node}/approve",
+    "/v1/cluster/nodes:approve",
 ];
 
 /// The secrets of a dashboard session, as header lines, and the address that issued them.

@@ -1,6 +1,7 @@
 //! Tests of the dashboard in a headless Chromium, with real agents.
 
 mod attacks;
+mod fleet;
 mod workflows;
 
 use std::fs;

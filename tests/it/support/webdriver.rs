@@ -1,8 +1,10 @@
 //! Controls a headless Chromium through `chromedriver` and the W3C WebDriver protocol.
 
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Pid, geteuid};
 use serde_json::{Value, json};
@@ -82,6 +84,15 @@ impl Browser {
     #[track_caller]
     pub fn run(&self, script: &str, args: &[&str]) -> Value {
         self.post("/execute/sync", &json!({"script": script, "args": args}))
+    }
+
+    /// Saves the window as `name.png` in the directory `BARGEE_TEST_SCREENSHOTS`, if that is set.
+    pub fn save_screenshot(&self, name: &str) {
+        let Some(directory) = std::env::var_os("BARGEE_TEST_SCREENSHOTS") else { return };
+        let mut response = self.http.get(format!("{}/screenshot", self.url)).call().unwrap();
+        let json: Value = serde_json::from_reader(response.body_mut().as_reader()).unwrap();
+        let png = BASE64_STANDARD.decode(json["value"].as_str().unwrap()).unwrap();
+        super::agent::write_file(&Path::new(&directory).join(format!("{name}.png")), &png);
     }
 
     /// Makes later commands act on the page's frame with this index.

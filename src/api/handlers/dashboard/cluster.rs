@@ -1,6 +1,7 @@
 //! Collects the data for the dashboard's pages about a cluster. Instances are converted one at a
 //! time, and only those on the page are kept, because a cluster can have many thousands.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::Markup;
@@ -12,26 +13,61 @@ use crate::api::dashboard;
 use crate::api::dashboard::cluster_workloads::{self, ClusterWorkloadPage, InstanceTally};
 use crate::api::dashboard::frame::Viewer;
 use crate::api::dashboard::listing::{Entry, Listing};
+use crate::api::dashboard::nodes::Applications;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::handlers::cluster::nodes::with_last_heard;
 use crate::api::route::dashboard::ListQuery;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
-use crate::domain::coordinator::status::{self, InstanceSummary};
+use crate::domain::coordinator::status::{self, InstanceReason, InstanceSummary};
 use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{NodeName, WorkloadKey};
+use crate::domain::report::UpdateState;
 use crate::limits::DASHBOARD_EVENTS;
 
-pub fn nodes(coordinator: &Coordinator, query: &ListQuery) -> ApiResult<Markup> {
+pub fn nodes(coordinator: &Coordinator, query: &ListQuery, viewer: Viewer) -> ApiResult<Markup> {
     let now = coordinator.now().instant;
-    Ok(coordinator.read(|view| {
+    let (nodes, conditions) = coordinator.read(|view| {
         let mut conditions = convert_node::conditions(coordinator, view);
         conditions.retain(|condition| condition.node.is_empty());
+        let mut applications = BTreeMap::<_, Applications>::new();
+        for one in status::instances(view) {
+            if let Some(node) = one.node {
+                add_version(applications.entry(node).or_default(), &one);
+            }
+        }
         let nodes = view.nodes().iter().map(|(name, node)| {
-            with_last_heard(coordinator, name, convert_node::node(view, name, node, now))
+            let node =
+                with_last_heard(coordinator, name, convert_node::node(view, name, node, now));
+            (node, applications.remove(name).unwrap_or_default())
         });
-        dashboard::nodes::list(nodes, &conditions, query)
-    })?)
+        (nodes.collect(), conditions)
+    })?;
+    Ok(dashboard::nodes::list(nodes, &conditions, query, viewer))
+}
+
+/// Records which generation of its workload an instance runs. Ignores one-off runs, and instances
+/// that are unassigned or being removed.
+fn add_version(applications: &mut Applications, one: &InstanceSummary) {
+    let Some(record) = one.record.filter(|it| it.stored.one_off.is_none()) else { return };
+    if record.stored.deletion.is_some() || one.reason == Some(InstanceReason::Removing) {
+        return;
+    }
+    let name = &one.workload.name;
+    let outdated = match one.status {
+        None if matches!(one.reason, Some(InstanceReason::Rejected(_))) => {
+            Some(format!("{name} rejected"))
+        }
+        None => Some(format!("{name} pending")),
+        // The node does not report which earlier generation it still runs, or has returned to.
+        Some(it) if it.generation > 1 && matches!(it.update, UpdateState::Failed(_)) => {
+            Some(format!("{name} {} failed", it.generation))
+        }
+        Some(it) if it.updating => Some(format!("{name} {} pending", it.generation)),
+        Some(it) if it.generation == record.stored.generation => None,
+        Some(it) => Some(format!("{name} {}", it.generation)),
+    };
+    applications.entry(one.workload.application.to_string()).or_default().extend(outdated);
 }
 
 pub fn node(
@@ -46,10 +82,12 @@ pub fn node(
         let (name, node) = view.nodes().get_key_value(&NodeName::parse(name).ok()?)?;
         let all = status::instances(view);
         let own = all.iter().filter(|one| one.node == Some(name));
+        let mut applications = Applications::new();
+        own.clone().for_each(|one| add_version(&mut applications, one));
         let entries = own.map(|one| Entry::of_workload(&instance(view, one, Role::ReadOnly), one));
         let instances = Listing::new(entries, query).map(|one| row(view, one, viewer));
         let node = with_last_heard(coordinator, name, convert_node::node(view, name, node, now));
-        Some(dashboard::nodes::one(&node, &instances, &events, viewer))
+        Some(dashboard::nodes::one(&node, &applications, &instances, &events, viewer))
     })?;
     page.ok_or_else(|| ApiError::not_found(format!("node {name} not found")))
 }
@@ -106,13 +144,16 @@ pub fn workload(
 }
 
 pub fn rollouts(coordinator: &Coordinator, query: &ListQuery, viewer: Viewer) -> ApiResult<Markup> {
-    let rollouts = coordinator.read(|view| rollout::rollouts(view, viewer.role))?;
-    Ok(dashboard::rollouts::list(rollouts, query, viewer))
+    let releases = coordinator.read(|view| rollout::releases(view, viewer.role))?;
+    Ok(dashboard::rollouts::list(releases, query, viewer))
 }
 
 /// Converts an instance for a row of a table, which does not show the manifest.
 fn row(view: &ClusterView, summary: &InstanceSummary, viewer: Viewer) -> wire::Workload {
-    wire::Workload { manifest: None, ..instance(view, summary, viewer.role) }
+    wire::Workload {
+        manifest: None,
+        ..instance(view, summary, viewer.role.for_cluster_workloads())
+    }
 }
 
 /// Returns the latest events that `is_wanted` selects, newest first.

@@ -23,6 +23,7 @@ pub fn page(state: &ApiState, role: Role, page: &Page) -> ApiResult<String> {
         is_coordinator: coordinator().is_ok(),
     };
     let viewer = Viewer { role, now_ms: backend.now().wall_ms };
+    let of_workloads = Viewer { role: role.for_cluster_workloads(), ..viewer };
     let content = match page {
         Page::Home => {
             let home = if agent.runs_workloads { Page::Workloads } else { Page::Nodes };
@@ -37,13 +38,13 @@ pub fn page(state: &ApiState, role: Role, page: &Page) -> ApiResult<String> {
         Page::Workload(name) => local::workload(backend, name, viewer)?,
         Page::Graph(query) => local::graph(backend, query),
         _ if !Feature::Cluster.is_enabled() => return Err(NotCompiledIn(Feature::Cluster).into()),
-        Page::Nodes(query) => cluster::nodes(coordinator()?, query)?,
+        Page::Nodes(query) => cluster::nodes(coordinator()?, query, viewer)?,
         Page::Node(name, query) => cluster::node(coordinator()?, name, query, viewer)?,
         Page::ClusterWorkloads(query) => cluster::workloads(coordinator()?, query, viewer)?,
         Page::ClusterWorkload(name, query) => {
-            cluster::workload(coordinator()?, name, query, viewer)?
+            cluster::workload(coordinator()?, name, query, of_workloads)?
         }
-        Page::Rollouts(query) => cluster::rollouts(coordinator()?, query, viewer)?,
+        Page::Rollouts(query) => cluster::rollouts(coordinator()?, query, of_workloads)?,
     };
     Ok(frame::render(&agent, viewer, page, content).into_string())
 }
