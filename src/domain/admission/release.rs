@@ -67,11 +67,9 @@ fn member_change(workload: &Workload, change: &PendingChange) -> Option<MemberCh
                 || workload.release().is_some() && !keeps_generation(record, manifest, revision)
         }
         PendingChange::RetryUpdate(_) | PendingChange::Action(_, WorkloadAction::Rebuild) => true,
-        // Unlike a stop that an operator requests, the stop of a pruned workload is a generation.
         PendingChange::Assign(_, new, _) => {
             let old = record.assignment.as_ref().filter(|_| record.desired == Desired::Running)?;
-            let is_pruned = new.controls.stopped && new.generation > old.generation;
-            return is_pruned.then_some(MemberChange::Pruned);
+            return (new.pruned && !old.pruned).then_some(MemberChange::Pruned);
         }
         _ => false,
     };

@@ -31,6 +31,8 @@ pub struct AppliedAssignment {
     pub soak: Option<Millis>,
     /// True if the cluster's rollout can still be undone, which then restores the snapshot.
     pub keep_snapshot: bool,
+    /// True if `controls` stop the workload because a release prunes it.
+    pub pruned: bool,
 }
 
 /// Identifies the last change to its assignments that the node applied. A cluster store that does

@@ -32,6 +32,8 @@ pub struct AssignmentRow {
     soak_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keep_snapshot: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pruned: bool,
 }
 
 impl AssignmentRow {
@@ -46,6 +48,7 @@ impl AssignmentRow {
             stop_after_disconnect,
             soak,
             keep_snapshot,
+            pruned,
         } = assignment.clone();
         let Controls { stopped, starts, restarts, rebuilds } = controls;
         Self {
@@ -61,6 +64,7 @@ impl AssignmentRow {
             stop_after_disconnect_ms: stop_after_disconnect.map(|limit| limit.0),
             soak_ms: soak.map(|soak| soak.0),
             keep_snapshot,
+            pruned,
         }
     }
 
@@ -76,6 +80,7 @@ impl AssignmentRow {
             stop_after_disconnect: self.stop_after_disconnect_ms.map(Millis),
             soak: self.soak_ms.map(Millis),
             keep_snapshot: self.keep_snapshot,
+            pruned: self.pruned,
         })
     }
 }

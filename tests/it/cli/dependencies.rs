@@ -106,6 +106,7 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
             stop_after_disconnect: None,
             soak: None,
             keep_snapshot: false,
+            pruned: false,
         };
         let (met, active, updating, restart_pending) = (BTreeSet::new(), false, false, false);
         let instance = ClusterInstanceStatus {

@@ -336,6 +336,7 @@ mod tests {
             stop_after_disconnect: None,
             soak: None,
             keep_snapshot: false,
+            pruned: false,
         };
         status.instance = Some(Box::new(ClusterInstanceStatus {
             assignment,

@@ -120,10 +120,8 @@ fn hold_incomplete_release(
         cause.rejection.as_deref().unwrap_or_default()
     );
     for other in candidates.iter_mut().filter(|other| other.is_accepted_part_of(&application)) {
-        let is_pruned = other.assignment.controls.stopped
-            && !matches!(other.changes.first(), Some(PendingChange::UpdateSpec(..)));
         other.reject_manifest(message.clone());
-        if is_pruned {
+        if other.assignment.pruned {
             other.changes.clear();
         }
     }
@@ -195,12 +193,15 @@ impl<'a> Candidate<'a> {
         (self.instance.clone(), self.assignment.generation)
     }
 
-    /// Returns true if the node has not applied the assigned generation. A `bargee run` job is
+    /// Returns true if the node has not applied the assigned generation or pruning. A `bargee run` job is
     /// never part of a release, and does not count.
     fn is_new(&self) -> bool {
         let applied = self.existing.and_then(|workload| workload.record().assignment.as_ref());
         self.assignment.one_off.is_none()
-            && applied.is_none_or(|applied| applied.generation != self.assignment.generation)
+            && applied.is_none_or(|applied| {
+                applied.generation != self.assignment.generation
+                    || self.assignment.pruned && !applied.pruned
+            })
     }
 
     fn is_accepted_part_of(&self, application: &DnsLabel) -> bool {
@@ -291,9 +292,8 @@ impl<'a> Candidate<'a> {
         let has_start = wanted.starts > done.starts;
         let stopped_locally = old.stopped_locally && !has_start;
         // The update may have cut the node off, so it starts a pruned workload again by itself.
-        let is_back = workload.stays_until_release()
-            && workload.release_failure().is_some()
-            && old.generation == generation;
+        let is_back =
+            workload.stays_until_release() && workload.release_failure().is_some() && old.pruned;
         let should_run = (!wanted.stopped || is_back) && !stopped_locally;
         let is_stopped = record.desired == Desired::Stopped;
         let actions = [
@@ -330,6 +330,7 @@ impl<'a> Candidate<'a> {
             stop_after_disconnect: self.assignment.stop_after_disconnect,
             soak: self.assignment.soak,
             keep_snapshot: self.assignment.keep_snapshot,
+            pruned: self.assignment.pruned,
         }
     }
 

@@ -56,7 +56,7 @@ fn pruned_member_runs_until_the_switch_and_gets_its_port_back_after_a_failure() 
     let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);
     world.engine.missing_images.push("new:1".to_owned());
     world.faults.hanging_calls.push("pull");
-    cluster.assign(&on_port("old:1")).control("old", |it| it.stopped = true);
+    cluster.edit("old", |it| (it.pruned, it.controls.stopped) = (true, true));
     cluster.assign(&on_port("new:1")).send(&mut world);
     assert_eq!(running(&world), "old:1");
     world.release_responses();
@@ -65,7 +65,9 @@ fn pruned_member_runs_until_the_switch_and_gets_its_port_back_after_a_failure() 
     world.advance(120 * MINUTE);
     assert_eq!(running(&world), "old:1");
     for stopped in [false, true] {
-        cluster.control("old", |it| it.stopped = stopped).send(&mut world);
+        cluster
+            .edit("old", |it| (it.pruned, it.controls.stopped) = (false, stopped))
+            .send(&mut world);
     }
     assert_eq!(running(&world), "");
 }
