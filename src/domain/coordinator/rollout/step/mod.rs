@@ -383,9 +383,13 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    /// Returns true if any member asks for `onFailure: rollback`.
+    /// Returns true if any member asks for `onFailure: rollback`, or has been rolled back already.
     fn rolls_back(self) -> bool {
-        self.policies().any(|policy| policy.on_failure == FailureAction::Rollback)
+        let has_begun = || {
+            let all = self.view.release_members(self.first);
+            all.iter().any(|member| member.stored.rollout.rolled_back.is_some())
+        };
+        self.policies().any(|policy| policy.on_failure == FailureAction::Rollback) || has_begun()
     }
 }
 

@@ -92,12 +92,14 @@ fn crash_in_an_earlier_batch_stops_the_rollout() {
     let mut cluster = rolling_out(ONE_BY_ONE);
     cluster.sync("a");
     cluster.report_update("a", crashed());
-    cluster.sync("b");
     cluster.assert_rollout("2211", Phase::Paused, Some(Reason::NodeFailed));
+    cluster.sync("b");
     assert_eq!(cluster.rollout().failures[0].node, node("a"));
     cluster.request_rollout(RolloutAction::Resume).unwrap();
     cluster.sync("c");
     cluster.assert_rollout("2222", Phase::Progressing, None);
+    cluster.report_update("b", crashed());
+    cluster.assert_rollout("2222", Phase::Paused, Some(Reason::NodeFailed));
 }
 
 #[test]

@@ -12,6 +12,8 @@ mod alerts;
 mod batches;
 mod dependents;
 mod history;
+mod options;
+mod releases;
 mod restore;
 mod tags;
 mod values;
@@ -76,11 +78,15 @@ impl Cluster {
     /// Stores a report in which the node named `at` says how the update of the workload `web` is
     /// going. The leader does not process the report yet.
     fn commit_update_report(&mut self, at: &str, update: UpdateState) {
-        let Assignment { generation, controls, .. } = self.assignment(at, "web");
+        self.commit_report(at, "web", update);
+    }
+
+    fn commit_report(&mut self, at: &str, name: &str, update: UpdateState) {
+        let Assignment { generation, controls, .. } = self.assignment(at, name);
         let status = Some(InstanceStatus { generation, controls, update, ..Default::default() });
         let report =
-            InstanceReport { workload: key("web"), status, rejection: None, removed: false };
-        self.put(&Key::InstanceReport(node(at), self.id(at, "web")), &report);
+            InstanceReport { workload: key(name), status, rejection: None, removed: false };
+        self.put(&Key::InstanceReport(node(at), self.id(at, name)), &report);
         let applied = self.head(at).changes.pop();
         self.edit_report(at, |report| report.applied_change = applied);
     }

@@ -1,0 +1,285 @@
+//! Releases of several workloads.
+
+use super::*;
+use crate::domain::cluster::desired::RolloutPolicy;
+use crate::domain::cluster::transaction::encode;
+use crate::domain::coordinator::admission::RolloutTarget;
+use crate::domain::coordinator::rollout::Outcome;
+
+const ON_PORT: &str = "placement: {selector: {}}, rollout: {batch: 1}, ports: ['80:80']";
+
+impl Cluster {
+    /// Deploys the whole application. Each workload is given by its name, image tag and `spec`.
+    fn deploy_all(&mut self, workloads: &[(&str, u32, &str)]) {
+        let files = workloads.iter().map(|(name, tag, spec)| {
+            let head = format!("apiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: {name}}}");
+            (name.to_string(), format!("{head}\nspec: {{image: '{name}:{tag}', {spec}}}"))
+        });
+        let documents = crate::manifest::parse_for_cluster(&Vec::from_iter(files), None).unwrap();
+        let apply =
+            ClusterApply { documents, prune: true, allow_removal: true, ..Default::default() };
+        self.commit_request(&ClusterRequest::Apply(apply)).unwrap();
+        self.settle();
+    }
+
+    /// Returns each node's images. A pruned one is in parentheses, and tombstones are left out.
+    fn images(&self) -> [String; 4] {
+        NODES.map(|name| {
+            let instances = self.node(name).instances;
+            let images = instances.values().filter_map(Instance::assignment).map(|it| {
+                let image = crate::manifest::parse_stored(&it.manifest).unwrap().spec.image;
+                assert_eq!(it.pruned, it.controls.stopped);
+                (it.workload.clone(), if it.pruned { format!("({image})") } else { image })
+            });
+            Vec::from_iter(images.collect::<BTreeMap<_, _>>().into_values()).join(" ")
+        })
+    }
+
+    fn report(&mut self, at: &str, name: &str, update: UpdateState) {
+        self.commit_report(at, name, update);
+        self.settle();
+    }
+
+    fn undo_application(&mut self) {
+        let target = RolloutTarget::Application(key("web").application);
+        self.commit_request(&ClusterRequest::Rollout(target, RolloutAction::Undo(None))).unwrap();
+        self.settle();
+    }
+
+    fn phase_of(&self, name: &str) -> Phase {
+        rollout::status(&self.view, &key(name)).unwrap().phase
+    }
+}
+
+/// Returns a cluster that has verified `stable`, and has begun to roll out `next`.
+fn releasing(stable: &[(&str, u32, &str)], next: &[(&str, u32, &str)]) -> Cluster {
+    let mut cluster = Cluster::new(&NODES);
+    cluster.deploy_all(stable);
+    cluster.sync_all();
+    cluster.deploy_all(next);
+    cluster
+}
+
+fn updating(api: &str, web: &str) -> Cluster {
+    releasing(&[("api", 1, api), ("web", 1, web)], &[("api", 2, api), ("web", 2, web)])
+}
+
+const OLD: &str = "api:1 web:1";
+const NEW: &str = "api:2 web:2";
+
+#[test]
+fn members_share_the_smallest_batch_which_waits_for_all_of_them() {
+    let mut cluster = updating(IN_PAIRS, ONE_BY_ONE);
+    cluster.report("a", "api", UpdateState::Verified);
+    assert_eq!(cluster.images(), [NEW, OLD, OLD, OLD]);
+    cluster.report("a", "web", UpdateState::Verified);
+    assert_eq!(cluster.images(), [NEW, NEW, OLD, OLD]);
+    cluster.sync_all();
+    assert_eq!([cluster.phase_of("api"), cluster.phase_of("web")], [Phase::Complete; 2]);
+    cluster.undo_application();
+    assert_eq!(cluster.images(), [OLD, NEW, NEW, NEW]);
+}
+
+#[test]
+fn failure_pause_resume_and_undo_apply_to_all_members() {
+    let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
+    cluster.report("a", "web", crashed());
+    assert_eq!([cluster.phase_of("api"), cluster.phase_of("web")], [Phase::Paused; 2]);
+    cluster.request_rollout(RolloutAction::Resume).unwrap();
+    cluster.request_rollout(RolloutAction::Pause).unwrap();
+    cluster.sync("b");
+    assert_eq!(cluster.images(), [NEW, NEW, OLD, OLD]);
+    assert_eq!(cluster.phase_of("api"), Phase::Paused);
+    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    assert_eq!(cluster.images(), [OLD; 4]);
+}
+
+#[test]
+fn automatic_rollback_returns_all_members_even_if_only_some_records_are_written() {
+    let mut cluster = updating(ONE_BY_ONE, ROLLING_BACK);
+    cluster.commit_report("a", "web", crashed());
+    let failure = cluster.plan();
+    cluster.write_plan(failure);
+    let mut rollback = cluster.plan();
+    assert_eq!(rollback.objects.drain(1..).count(), 1);
+    cluster.write_plan(rollback);
+    cluster.leader = Leader::new(&cluster.view);
+    cluster.sync_all();
+    assert_eq!(cluster.images(), [OLD; 4]);
+    for name in ["api", "web"] {
+        assert_eq!(cluster.phase_of(name), Phase::RolledBack);
+        assert_eq!(
+            rollout::history(&cluster.view, &key(name)).unwrap()[1].outcome,
+            Outcome::Failed
+        );
+    }
+}
+
+#[test]
+fn automatic_rollback_leaves_a_member_with_keep_until_an_undo_or_its_next_batch() {
+    let keep = format!("{ONE_BY_ONE}, update: {{onFailure: keep}}");
+    for is_undone in [true, false] {
+        let mut cluster = updating(&keep, ROLLING_BACK);
+        cluster.report("a", "web", crashed());
+        cluster.sync_all();
+        assert_eq!(cluster.images(), ["api:2 web:1", OLD, OLD, OLD]);
+        assert_eq!(cluster.phase_of("api"), Phase::RolledBack);
+        if is_undone {
+            cluster.undo_application();
+            assert_eq!(cluster.images(), [OLD; 4]);
+        } else {
+            cluster.take_down("a");
+            cluster.deploy_all(&[("api", 3, &keep), ("web", 1, ROLLING_BACK)]);
+            assert_eq!(cluster.images(), ["api:2 web:1", "api:3 web:1", OLD, OLD]);
+        }
+    }
+}
+
+#[test]
+fn fix_for_one_member_takes_over_the_others_and_starts_with_the_failed_node() {
+    let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
+    cluster.sync("a");
+    cluster.report("b", "web", crashed());
+    cluster.deploy_web(3, ONE_BY_ONE);
+    assert_eq!(cluster.images(), [NEW, "api:2 web:3", OLD, OLD]);
+    assert_eq!(cluster.assignment("b", "api").generation, 3);
+    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    assert_eq!(cluster.images(), [OLD; 4]);
+}
+
+#[test]
+fn failure_outlasts_the_removal_of_the_first_member() {
+    let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
+    cluster.wait_minutes(10);
+    cluster
+        .edit("api", |api| (api.deletion, api.rollout.release) = (Some(Default::default()), None));
+    cluster.settle();
+    cluster.assert_rollout("2111", Phase::Paused, Some(Reason::DeadlineExceeded));
+}
+
+#[test]
+fn added_workload_follows_the_batches_and_an_undo_removes_it() {
+    let web = |tag| ("web", tag, ONE_BY_ONE);
+    let mut cluster = releasing(&[web(1)], &[("api", 1, ONE_BY_ONE), web(2)]);
+    cluster.report("a", "web", UpdateState::Verified);
+    assert_eq!(cluster.images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
+    cluster.sync("a");
+    assert_eq!(cluster.images()[1..3], ["api:1 web:2", "web:1"]);
+    cluster.undo_application();
+    assert_eq!(cluster.images(), ["web:1"; 4]);
+    assert_eq!(cluster.record("api").unwrap().deletion, Some(Deletion::default()));
+}
+
+#[test]
+fn added_dependency_on_another_node_joins_the_first_batch() {
+    let needs_db = format!("{ONE_BY_ONE}, dependsOn: {{db: running}}");
+    let next = [("db", 1, "placement: {node: d}"), ("web", 2, needs_db.as_str())];
+    let cluster = releasing(&[("web", 1, ONE_BY_ONE)], &next);
+    assert_eq!(cluster.images(), ["web:2", "web:1", "web:1", "db:1 web:2"]);
+}
+
+#[test]
+fn added_replicas_are_placed_batch_by_batch() {
+    let next = [("api", 1, "placement: {replicas: 2}, rollout: {batch: 1}"), ("web", 2, IN_PAIRS)];
+    let mut cluster = releasing(&[("web", 1, IN_PAIRS)], &next);
+    assert_eq!(cluster.images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
+    cluster.sync_all();
+    assert_eq!(cluster.images(), ["api:1 web:2", "api:1 web:2", "web:2", "web:2"]);
+    assert_eq!(cluster.phase_of("api"), Phase::Complete);
+}
+
+#[test]
+fn renamed_service_hands_over_its_port_in_batches_and_an_undo_brings_it_back() {
+    let mut cluster = releasing(&[("old", 1, ON_PORT)], &[("web", 1, ON_PORT)]);
+    assert_eq!(cluster.images(), ["(old:1) web:1", "old:1", "old:1", "old:1"]);
+    let id = cluster.id("a", "old");
+    cluster.undo_application();
+    assert_eq!((cluster.images(), cluster.id("a", "old")), (["old:1"; 4].map(String::from), id));
+    assert_eq!(cluster.assignment("a", "old").allocation.ports.len(), 1);
+
+    cluster.sync_all();
+    cluster.deploy_all(&[("web", 1, ON_PORT)]);
+    (0..2).for_each(|_| cluster.sync_all());
+    assert_eq!(cluster.images(), ["web:1"; 4]);
+    assert!(!cluster.view.workloads().contains_key(&key("old")));
+    cluster.undo_application();
+    assert_eq!(cluster.images(), ["old:1 (web:1)", "web:1", "web:1", "web:1"]);
+}
+
+#[test]
+fn pruned_workload_stays_on_a_node_until_that_has_verified_the_release() {
+    let web = |tag| ("web", tag, "placement: {selector: {}}, rollout: {batch: 1, maxFailures: 1}");
+    let mut cluster = Cluster::new(&NODES);
+    cluster.deploy_all(&[("api", 1, ONE_BY_ONE), web(1)]);
+    cluster.sync_all();
+    cluster.take_down("c");
+    cluster.edit_settings("d", |node| node.pinned = true);
+    cluster.deploy_all(&[web(2)]);
+    cluster.report("a", "web", crashed());
+    cluster.sync("b");
+    assert_eq!(cluster.images(), ["(api:1) web:2", "web:2", "(api:1) web:2", OLD]);
+    cluster.report("a", "web", UpdateState::Verified);
+    assert_eq!(cluster.images()[0], "web:2");
+}
+
+#[test]
+fn record_of_a_pruned_workload_is_deleted_once_no_undo_can_reach_it() {
+    let web = |tag| ("web", tag, ONE_BY_ONE);
+    let mut cluster = releasing(&[("api", 1, ONE_BY_ONE), web(1)], &[web(1)]);
+    cluster.sync_all();
+    assert_eq!(
+        (cluster.images(), cluster.view.retired().len()),
+        (["web:1"; 4].map(String::from), 1)
+    );
+    cluster.deploy_all(&[web(2)]);
+    assert_eq!(cluster.record("api"), None);
+}
+
+#[test]
+fn node_that_lacks_a_value_for_one_member_gets_none_of_them() {
+    let api = format!("{ONE_BY_ONE}, env: {{STORE: {{nodeEnv: STORE}}}}");
+    let mut cluster = releasing(
+        &[("api", 1, ONE_BY_ONE), ("web", 1, ONE_BY_ONE)],
+        &[("api", 2, &api), ("web", 2, ONE_BY_ONE)],
+    );
+    cluster.assert_rollout("1111", Phase::Progressing, Some(Reason::WaitingForNodes));
+    for (name, images) in [("b", [OLD, NEW, OLD, OLD]), ("d", [OLD, NEW, OLD, NEW])] {
+        cluster.edit_settings(name, |node| node.env = [("STORE".into(), "7".into())].into());
+        cluster.sync(name);
+        assert_eq!(
+            (cluster.images(), cluster.phase_of("web")),
+            (images.map(String::from), Phase::Complete)
+        );
+    }
+}
+
+#[test]
+fn download_of_any_member_extends_the_deadline() {
+    let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
+    ["api", "web"].iter().for_each(|name| cluster.report("a", name, UpdateState::Progressing));
+    for (name, done_bytes) in [("api", 900), ("web", 100), ("web", 200)] {
+        cluster.edit_instance_report("a", name, |report| {
+            let pull = crate::domain::report::PullSample { done_bytes, ..Default::default() };
+            report.status.as_mut().unwrap().pull = Some(pull);
+        });
+        cluster.wait_minutes(10);
+        assert_eq!(cluster.phase_of("web"), Phase::Progressing);
+    }
+    cluster.wait_minutes(10);
+    assert_eq!(cluster.phase_of("web"), Phase::Paused);
+}
+
+#[test]
+fn policy_and_batch_of_an_older_coordinator_are_read() {
+    let stored = r#"{"batch":{"percent":25},"onFailure":"pause","progressDeadline":600000}"#;
+    let policy: RolloutPolicy = serde_json::from_str(stored).unwrap();
+    assert_eq!(&*encode(&policy), stored.as_bytes());
+
+    let mut cluster = rolling_out(ONE_BY_ONE);
+    let (uid, instances) = (cluster.record("web").unwrap().uid, [cluster.id("c", "web")]);
+    let batch =
+        serde_json::json!({"uid": uid, "generation": 2, "number": 2, "instances": instances});
+    cluster.put(&Key::Batch(key("web")), &batch);
+    cluster.settle();
+    assert_eq!(cluster.generations(), "2121");
+}
