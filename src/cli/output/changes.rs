@@ -51,7 +51,9 @@ pub(crate) fn describe_other_objects(applied: &Applied, dry_run: bool) -> Vec<(C
         }
     }
     let instances = applied.instances.iter();
-    lines.extend(instances.map(|counts| (Change::Updated, describe_instances(counts, dry_run))));
+    lines.extend(
+        instances.map(|counts| (Change::UpdatedInPlace, describe_instances(counts, dry_run))),
+    );
     lines
 }
 
