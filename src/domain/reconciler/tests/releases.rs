@@ -109,6 +109,8 @@ fn late_failure_returns_a_member_that_was_already_stable_and_all_retry_together(
         deploy(&mut world, &[member("api:2"), member("cache:1"), member_with("ui:2", slow)]);
         world.advance(2 * MINUTE);
         assert_eq!(world.status_of("api").rollout.phase, RolloutPhase::Verifying);
+        // The second crash is that of the old version, and must not apply the release again.
+        world.exit("ui", 1);
         world.exit("ui", 1);
         world.advance(4 * MINUTE);
         assert_eq!((running(&world).as_str(), world.container_count()), ("api:1 ui:1", 2));

@@ -260,6 +260,9 @@ impl Workload {
             fallback: match (self.fallback(), failure) {
                 (Some(Fallback::Crashed), _) => Fallback::Crashed,
                 _ if self.restores_all_data() => Fallback::Previous,
+                // The old versions of a release all start at once, so a crash of one is no sign of
+                // converted data unless it has data.
+                _ if self.release().is_some() && !self.has_writable_data() => Fallback::Previous,
                 (_, UpdateFailure::RunFailed(_)) if !self.has_finished() => Fallback::Unverified,
                 _ => Fallback::Previous,
             },

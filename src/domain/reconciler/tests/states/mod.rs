@@ -66,6 +66,7 @@ const RUNNING: &[Row] = &[
     (ALL, "preparing an update", |p| updating(p, "create")),
     (ALL, "an update waits for a dependent", update_blocked_by_dependent),
     (ALL, "an update waits for its window", waiting_for_window),
+    (ALL, "an update waits for its release", waiting_for_release),
     (ALL, "stopping for a restart or update", |p| updating(p, "SIGTERM")),
     (ALL, "taking a snapshot", |p| updating_with_snapshot(p, "data Take")),
     (ALL, "restoring a snapshot", |p| updating_with_snapshot(p, "data Restore")),

@@ -149,6 +149,18 @@ pub(super) fn waiting_for_window(policy: RestartPolicy) -> World {
     world
 }
 
+/// Returns a world in which `w` is updated in one release with a workload whose image is missing.
+pub(super) fn waiting_for_release(policy: RestartPolicy) -> World {
+    let mut world = running(policy);
+    world.engine.missing_images.push("large:1".to_owned());
+    world.faults.hanging_calls.push("pull");
+    let other = workload("other", |spec| spec.image = "large:1".to_owned());
+    let request = world.build_apply(&[&updated_manifest(policy), &other]);
+    let Request::Apply(apply) = request else { unreachable!() };
+    world.send_request(Request::Apply(Apply { atomic: true, ..apply }));
+    world
+}
+
 pub(super) fn stop_blocked_by_dependent(policy: RestartPolicy) -> World {
     let mut world = with_slow_dependent(policy);
     let uid = world.status_of("w").uid.clone();
