@@ -213,7 +213,7 @@ pub const STOP_AFTER_DISCONNECT_MIN_MS: u64 = 20_000;
 pub const PROGRESS_DEADLINE_MIN_MS: u64 = 60_000;
 /// Number of revisions that the cluster store keeps of each workload, as in Kubernetes.
 pub const ROLLOUT_REVISIONS_KEPT: usize = 10;
-/// Maximum size of the names of the nodes in one batch of a rollout. A batch has three such sets,
+/// Maximum size of the names of the nodes in one batch of a rollout. A batch has four such sets,
 /// which must fit in half of a transaction.
 pub const ROLLOUT_BATCH_BYTES: usize = CLUSTER_TRANSACTION_BYTES / 8;
 /// Maximum number of failed nodes that a rollout stores and lists.

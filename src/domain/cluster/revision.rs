@@ -1,7 +1,7 @@
 //! The values that the leader stores under `rollouts/`: the recent revisions of each workload, and
 //! the current batch of each unfinished rollout.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +97,9 @@ pub struct Batch {
     /// no healthy node to verify the release.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub includes_failing: bool,
+    /// The instances that the batch removes, because the new placement drops them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub removals: BTreeMap<NodeName, BTreeSet<InstanceId>>,
     /// Set once the batch has failed. Stays set if its nodes recover, unless they were only late.
     pub failure: Option<Failure>,
 }
@@ -104,7 +107,7 @@ pub struct Batch {
 impl Batch {
     /// Returns the first batch of a generation, without nodes.
     pub fn new(uid: Uid, generation: u64) -> Self {
-        let (stage, nodes, instances, timed_out, accepted) = Default::default();
+        let (stage, nodes, instances, timed_out, accepted, removals) = Default::default();
         let (number, includes_failing, failure) = (1, false, None);
         Self {
             uid,
@@ -116,13 +119,15 @@ impl Batch {
             timed_out,
             accepted,
             includes_failing,
+            removals,
             failure,
         }
     }
 
     /// Returns the next batch, without nodes.
     pub fn successor(&self) -> Self {
-        Self { number: self.number + 1, nodes: BTreeSet::new(), failure: None, ..self.clone() }
+        let (nodes, removals) = Default::default();
+        Self { number: self.number + 1, nodes, removals, failure: None, ..self.clone() }
     }
 }
 

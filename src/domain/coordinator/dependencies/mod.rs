@@ -46,7 +46,10 @@ pub(super) fn instance_states(
     let Some((workload, (node_name, node))) = found else { return Vec::new() };
     let own = node.instances.iter().filter(|(_, instance)| instance.workload() == key);
     own.map(|(id, instance)| PlacedInstance { node_name, node, id, instance })
-        .filter(|placed| !scheduler::excludes(workload, placed.node_name, placed.node))
+        .filter(|placed| {
+            !scheduler::excludes(workload, placed.node_name, placed.node)
+                || rollout::awaits_removal(view, workload, *placed)
+        })
         .filter_map(|placed| Some(instance_state(view, workload, placed, placed.assignment()?)))
         .collect()
 }

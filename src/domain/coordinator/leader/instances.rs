@@ -110,7 +110,13 @@ impl InstancePlanner<'_> {
         {
             return deletion.and_then(remove);
         }
-        if deletion.is_none() && scheduler::excludes(workload, self.name, self.node)
+        let instance = &self.node.instances[id];
+        let placed = PlacedInstance { node_name: self.name, node: self.node, id, instance };
+        let awaits_removal = rollout::awaits_removal(self.view, workload, placed);
+        if deletion.is_none()
+            && scheduler::excludes(workload, self.name, self.node)
+            && !awaits_removal
+            || rollout::is_removed(self.view, placed)
             || self.placer.removes(id)
         {
             return remove(FORCED);
@@ -124,13 +130,7 @@ impl InstancePlanner<'_> {
         let keeps_manifest = deletion.is_some()
             || self.view.is_restored()
             || hold.is_some_and(|hold| hold.update.contains_key(self.name));
-        let placed = self.node.instances.get(id).filter(|_| !keeps_manifest);
-        let placed = placed.map(|instance| PlacedInstance {
-            node_name: self.name,
-            node: self.node,
-            id,
-            instance,
-        });
+        let placed = Some(placed).filter(|_| !keeps_manifest);
         let mut new = match placed.map(|placed| rollout::target(self.view, workload, placed)) {
             Some(Target::Latest) => self.reassign(old, workload),
             Some(Target::Stable(stable)) => self.reassign(old, stable),
@@ -138,7 +138,9 @@ impl InstancePlanner<'_> {
             None => old.clone(),
         };
         if deletion.is_none() {
-            new.placement = workload.stored.placement.as_ref().map(placement_digest);
+            if !awaits_removal {
+                new.placement = workload.stored.placement.as_ref().map(placement_digest);
+            }
             new.stop_after_disconnect = workload.stored.policy.stop_after_disconnect;
         }
         new.stops_within = self.stops_within(id, old, &new);

@@ -143,7 +143,9 @@ impl Leader {
                     let rollout = view.staged_rollout(key).filter(|_| !is_pruned(view, key));
                     match rollout {
                         Some(rollout) => {
-                            let nodes = rollout.batch.iter().flat_map(|batch| &batch.nodes);
+                            let batch = rollout.batch.iter();
+                            let nodes =
+                                batch.flat_map(|it| it.nodes.iter().chain(it.removals.keys()));
                             self.due_nodes.extend(nodes.cloned());
                         }
                         None => {

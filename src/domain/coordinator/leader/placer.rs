@@ -13,7 +13,7 @@ use crate::domain::cluster::assignment::Allocation;
 use crate::domain::cluster::desired::{ParsedWorkload, Placement};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::coordinator::dependencies::Holds;
-use crate::domain::coordinator::rollout::members;
+use crate::domain::coordinator::rollout::{keeps_surplus, members};
 use crate::domain::coordinator::scheduler::{self, NodeLoad};
 use crate::domain::coordinator::view::{ClusterView, NodeView, PlacedInstance};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
@@ -205,6 +205,8 @@ impl Placer {
             }
             taken.push((slot, placed));
         }
+        let staying = taken.iter().filter(|(slot, _)| slot.role >= Role::Down).count();
+        let count = if keeps_surplus(view, workload) { count.max(staying) } else { count };
         let slots = Slots::new(workload, count, taken);
         let mut ranked = Vec::new();
         if slots.wanted() > 0 {

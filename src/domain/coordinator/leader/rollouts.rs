@@ -46,6 +46,8 @@ struct Wait {
     /// The nodes of any batch that count toward `max_failures`.
     failed: BTreeSet<NodeName>,
     max_failures: usize,
+    /// The nodes that have yet to remove their instances of the batch.
+    removing: BTreeSet<NodeName>,
     extension: Extension,
 }
 
@@ -319,6 +321,7 @@ impl Wait {
             updating: 0,
             failed,
             max_failures,
+            removing: rollout.removing_nodes().cloned().collect(),
             extension,
         };
         survey.into_iter().for_each(|(name, it)| wait.insert(view, rollout, name, it));
@@ -326,7 +329,7 @@ impl Wait {
     }
 
     fn can_time_out(&self) -> bool {
-        matches!(self.awaited, Awaited::Verification | Awaited::Revert)
+        matches!(self.awaited, Awaited::Verification | Awaited::Revert | Awaited::Removal)
     }
 
     /// Records the progress of a node of which the wait has no record.
@@ -363,6 +366,11 @@ impl Wait {
                 has_changed && self.updating + self.failed.len() <= self.max_failures
             }
             _ if has_changed && self.failed.len() > self.max_failures => true,
+            Awaited::Removal => {
+                !rollout.is_removing_on(name)
+                    && self.removing.remove(name)
+                    && self.removing.is_empty()
+            }
             Awaited::Verification => has_changed && is_in_batch && self.updating == 0,
             awaited => has_changed || !is_in_batch && rollout.ends_wait(awaited, name),
         }

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 
 use super::scheduler;
 use super::view::{ClusterView, PlacedInstance, Strategy};
-use crate::domain::cluster::assignment::Assignment;
+use crate::domain::cluster::assignment::{Assignment, placement_digest};
 use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::revision::Revision;
@@ -50,7 +50,7 @@ pub(super) fn target<'a>(
     let Some(assignment) = placed.assignment().filter(|it| !has_latest(workload, it)) else {
         return Target::Latest;
     };
-    if hold(view, workload, placed).is_some() {
+    if hold(view, workload, placed).is_some() || awaits_removal(view, workload, placed) {
         return Target::Unchanged;
     }
     let rollout = view.rollout(&workload.manifest.key);
@@ -70,6 +70,40 @@ pub(super) fn target<'a>(
         Ordering::Less => must_not_roll_back(view, stable, assignment),
     };
     if keeps { Target::Unchanged } else { Target::Stable(stable) }
+}
+
+/// Returns true if a new placement has dropped an instance's node, and the instance stays until a
+/// batch removes it. The assignment's hash tells that apart from a change of the node's labels.
+pub(super) fn awaits_removal(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    placed: PlacedInstance,
+) -> bool {
+    let is_replaced = |hash: &String| {
+        workload.stored.placement.as_ref().is_some_and(|new| placement_digest(new) != *hash)
+    };
+    view.staged_rollout(&workload.manifest.key).is_some()
+        && !scheduler::selects(workload, placed.node_name, placed.node)
+        && placed.assignment().and_then(|it| it.placement.as_ref()).is_some_and(is_replaced)
+        && !placed.node.settings.as_ref().is_some_and(|node| node.withdrawn.contains(placed.id))
+}
+
+/// Returns true if the current batch removes an instance.
+pub(super) fn is_removed(view: &ClusterView, placed: PlacedInstance) -> bool {
+    let batch = view.staged_rollout(placed.instance.workload()).and_then(|it| it.batch.as_ref());
+    let ids = batch.and_then(|batch| batch.removals.get(placed.node_name));
+    ids.is_some_and(|ids| ids.contains(placed.id))
+}
+
+/// Returns true while batches remove the replicas beyond a new count. They do so before the first
+/// batch of updates.
+pub(super) fn keeps_surplus(view: &ClusterView, workload: &ParsedWorkload) -> bool {
+    let stored = &workload.stored;
+    view.staged_rollout(&workload.manifest.key).is_some_and(|rollout| {
+        let earlier = rollout.stable.as_ref().map(|it| stored.placement_at(it.stored.generation));
+        rollout.batch.as_ref().is_none_or(|batch| batch.nodes.is_empty())
+            && earlier.is_some_and(|earlier| earlier != stored.placement.as_ref())
+    })
 }
 
 /// Returns why an instance keeps its generation even when the rollout is complete, if it does.

@@ -13,6 +13,7 @@ use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{WorkloadKey, format_names};
 use crate::domain::time::Millis;
 use crate::limits;
+use crate::util::text::count_of;
 
 /// The status of the rollout of a workload's latest generation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -177,6 +178,9 @@ pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
     let (nodes, counts, unplaced) = counts::survey(view, workload);
     if let Some((awaited, text)) = rollout.filter(|_| phase == Phase::Progressing).and_then(wait) {
         (reason, message) = (Some(awaited), format!("generation {generation} waits for {text}"));
+    }
+    if let Some(dropped @ 1..) = rollout.map(|rollout| rollout.dropped(workload).count()) {
+        message += &format!("; {} to remove", count_of(dropped, "instance", "instances"));
     }
     if phase == Phase::Complete {
         message += &describe_reach(&nodes, counts);

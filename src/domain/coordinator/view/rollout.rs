@@ -217,7 +217,7 @@ impl ClusterView {
         let workloads = || members.iter().filter_map(|key| self.workloads.get(key));
         let strategy = if workloads().all(|workload| self.equals_stable(workload)) {
             Strategy::Revert
-        } else if workloads().all(|it| matches!(it.stored.placement, Some(Placement::Node(_)))) {
+        } else if workloads().all(|workload| self.is_on_named_node(workload)) {
             Strategy::SingleNode
         } else {
             Strategy::Staged
@@ -230,6 +230,16 @@ impl ClusterView {
             let (stable, batch, members) = (rollout.stable.take(), batch.clone(), members.clone());
             *rollout = RolloutView { stable, batch, strategy, members, soak, has_canary };
         }
+    }
+
+    /// Returns true if the workload's latest and stable placements both name a node.
+    fn is_on_named_node(&self, workload: &ParsedWorkload) -> bool {
+        let stored = &workload.stored;
+        let stable = self.rollout(&workload.manifest.key).and_then(|it| it.stable.as_ref());
+        let generations = stable.into_iter().chain([workload]).map(|it| it.stored.generation);
+        generations
+            .map(|it| stored.placement_at(it))
+            .all(|it| matches!(it, Some(Placement::Node(_))))
     }
 
     fn equals_stable(&self, workload: &ParsedWorkload) -> bool {

@@ -89,7 +89,11 @@ impl<'a> Rollout<'a> {
         let replicas: Option<usize> =
             self.members().map(|it| Some(it.stored.replicas()?.count as usize)).sum();
         let total = replicas.map_or(survey.len(), |replicas| replicas.min(survey.len()));
-        let index = (stage as usize).saturating_sub(usize::from(self.state.has_canary));
+        self.size_of(total, (stage as usize).saturating_sub(usize::from(self.state.has_canary)))
+    }
+
+    /// Returns the smallest size that the members' `rollout.batch` lists have at `index`.
+    pub(super) fn size_of(self, total: usize, index: usize) -> usize {
         let sizes = self.policies().filter_map(|it| it.batch.get(index).or(it.batch.last()));
         sizes.map(|size| size.of(total)).min().unwrap_or(1).max(1)
     }

@@ -17,6 +17,7 @@ use crate::limits;
 use crate::util::text::truncate;
 
 mod batch;
+mod removal;
 mod rollback;
 
 /// The next action of the leader in a rollout.
@@ -43,6 +44,8 @@ pub(crate) enum Awaited {
     Verification,
     /// The reachable nodes must return to the stable release before the progress deadline.
     Revert,
+    /// The nodes must remove the instances of the batch, until the progress deadline.
+    Removal,
     /// The release needs a node that is up and is not skipped.
     Node,
     /// `rollout.canary` must match a node that can be updated.
@@ -109,18 +112,28 @@ impl<'a> Rollout<'a> {
             return Step::RollBack(records);
         }
         let survey = &self.survey();
-        match (self.state.strategy, self.state.batch.as_deref()) {
-            (Strategy::Revert, _) if self.any(survey, NodeProgress::Updating) && !is_overdue => {
+        match self.state.strategy {
+            Strategy::Revert if self.any(survey, NodeProgress::Updating) && !is_overdue => {
                 Step::Wait(Awaited::Revert)
             }
-            (Strategy::Revert, _) => self.complete(),
-            (Strategy::SingleNode, _) => self.next_on_named_nodes(survey, is_overdue),
+            Strategy::Revert => self.complete(),
+            Strategy::SingleNode => self.next_on_named_nodes(survey, is_overdue),
             _ if self.first.stored.rollout.paused => Step::Halt,
-            (_, None) => self.begin(survey),
-            (_, Some(batch @ Batch { failure: Some(failure), .. })) => {
+            _ => self.with_removals(survey, is_overdue, self.next_update(survey, is_overdue)),
+        }
+    }
+
+    /// Returns the next step of a staged rollout, regardless of the instances that it must remove.
+    fn next_update(self, survey: &Survey<'a>, is_overdue: bool) -> Step {
+        match self.state.batch.as_deref() {
+            None => self.begin(survey),
+            Some(batch @ Batch { failure: Some(failure), .. }) => {
                 self.after_failure(survey, batch, failure.cause)
             }
-            (_, Some(batch)) => self.judge_batch(survey, batch, is_overdue),
+            Some(batch) if batch.nodes.is_empty() && !batch.removals.is_empty() => {
+                self.begin(survey)
+            }
+            Some(batch) => self.judge_batch(survey, batch, is_overdue),
         }
     }
 
@@ -195,6 +208,7 @@ impl<'a> Rollout<'a> {
     pub fn ends_wait(self, awaited: Awaited, name: &NodeName) -> bool {
         match awaited {
             Awaited::Verification | Awaited::Revert | Awaited::Retry | Awaited::LateNodes => false,
+            Awaited::Removal => false,
             Awaited::Node => self.is_candidate(name),
             Awaited::Canary => self.is_canary(name) && self.is_candidate(name),
             Awaited::Start => {
