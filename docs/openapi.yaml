@@ -2343,6 +2343,11 @@ paths:
             The generation to restore. The default is the last one that was rolled out completely
             and whose manifest differs from the current one.
           schema: {type: integer, minimum: 0}
+        - name: allowRemoval
+          in: query
+          example: false
+          description: Allow the removal of more than a quarter of a workload's instances.
+          schema: {type: boolean}
       responses:
         "200":
           description: The change was stored.
@@ -2439,6 +2444,11 @@ paths:
           example: shop
           description: The application's name.
           schema: {type: string, pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"}
+        - name: allowRemoval
+          in: query
+          example: false
+          description: Allow the removal of more than a quarter of a workload's instances.
+          schema: {type: boolean}
       responses:
         "200":
           description: The change was stored.

@@ -71,7 +71,8 @@ pub(super) fn route(
         ["ms", name, "rollout:pause"] => ("POST", unary(PauseRollout(name.into()))),
         ["ms", name, "rollout:resume"] => ("POST", unary(ResumeRollout(name.into()))),
         ["ms", name, "rollout:undo"] => {
-            ("POST", unary(UndoRollout { name: name.into(), to: query.number("to")? }))
+            let (to, allow_removal) = (query.number("to")?, query.flag("allowRemoval")?);
+            ("POST", unary(UndoRollout { name: name.into(), to, allow_removal }))
         }
         ["ms", name, action] => {
             let action = parse_action(action)?;
@@ -89,7 +90,7 @@ pub(super) fn route(
         }
         ["events"] => ("GET", stream(Events(parameters::events(query)?, node(query)?))),
         ["rollouts"] => ("GET", unary(ListRollouts)),
-        ["applications", name, action] => application_rollout(url, name, action)?,
+        ["applications", name, action] => application_rollout(url, name, action, query)?,
         ["registries"] => ("GET", unary(ListRegistries)),
         ["registries", name] => ("DELETE", unary(RemoveRegistry(name.into()))),
         ["secrets"] => ("GET", unary(ListSecrets)),
@@ -152,14 +153,22 @@ fn token(method: &str, name: &str, query: &mut Query) -> ApiResult<TokenRoute> {
     Ok(TokenRoute::Create { name, role, ttl })
 }
 
-fn application_rollout(url: &str, name: &str, action: &str) -> ApiResult<(&'static str, Route)> {
+fn application_rollout(
+    url: &str,
+    name: &str,
+    action: &str,
+    query: &mut Query,
+) -> ApiResult<(&'static str, Route)> {
     let name = DnsLabel::parse(name)
         .map_err(|rule| ApiError::invalid(format!("application '{name}': {rule}")))?;
     let (methods, route) = match action {
         "rollout" => ("GET", ShowApplicationRollout(name)),
         "rollout:pause" => ("POST", ControlApplicationRollout(name, RolloutAction::Pause)),
         "rollout:resume" => ("POST", ControlApplicationRollout(name, RolloutAction::Resume)),
-        "rollout:undo" => ("POST", ControlApplicationRollout(name, RolloutAction::Undo(None))),
+        "rollout:undo" => {
+            let undo = RolloutAction::Undo { to: None, allow_removal: query.flag("allowRemoval")? };
+            ("POST", ControlApplicationRollout(name, undo))
+        }
         _ => return Err(not_found(url)),
     };
     Ok((methods, Unary(UnaryRoute::Coordinator(route))))

@@ -35,6 +35,7 @@ pub enum ClusterRoute {
     UndoRollout {
         name: String,
         to: Option<u64>,
+        allow_removal: bool,
     },
     ShowApplicationRollout(DnsLabel),
     ControlApplicationRollout(DnsLabel, RolloutAction),

@@ -78,6 +78,9 @@ pub(crate) struct RollbackArgs {
     /// Wait up to TIME for the workload to be ready [default: as for deploy]
     #[arg(long, value_name = "TIME", require_equals = true, value_parser = parse_duration)]
     wait: Option<Option<Millis>>,
+    /// In a cluster, allow the removal of more than a quarter of a workload's instances
+    #[arg(long)]
+    allow_removal: bool,
 }
 
 impl Command {
@@ -190,7 +193,10 @@ impl RollbackArgs {
         };
         let to = self.to.map(|to| format!("to={to}")).unwrap_or_default();
         let path = match scope.is_cluster() {
-            true => format!("{}:undo?{to}", rollout_path(name)),
+            true => format!("{}:undo?allowRemoval={}&{to}", rollout_path(name), self.allow_removal),
+            false if self.allow_removal => {
+                return Err(CliError::new(Exit::Usage, "'--allow-removal' requires '--cluster'"));
+            }
             false => format!("{}/rollback?overcommit={overcommit}&{to}", workload_path(name)),
         };
         let history_path = scope.path(&format!("{}/history", workload_path(name)));
@@ -212,12 +218,13 @@ impl RollbackArgs {
     pub(super) fn undo_release(self, cx: &mut Context, path: &str) -> Result {
         reject_without_name("--to", self.to)?;
         let scope = Scope::without_node(true);
-        let applied = cx.post(&format!("{path}:undo"), b"").map_err(|error| scope.error(error))?;
+        let path = format!("{path}:undo?allowRemoval={}", self.allow_removal);
+        let applied = cx.post(&path, b"").map_err(|error| scope.error(error))?;
         self.finish(cx, &scope, &applied)
     }
 
     fn finish(self, cx: &mut Context, scope: &Scope, applied: &Applied) -> Result {
-        let mut lines = applied.items.iter().map(|item| {
+        let lines = applied.items.iter().map(|item| {
             let line = changes::describe_workload(item, false);
             let verb = if item.change == Change::Unchanged { "already has" } else { "now has" };
             match item.restored_generation {
@@ -228,7 +235,8 @@ impl RollbackArgs {
         if cx.format.is_structured() {
             cx.print_data(applied)?;
         } else {
-            lines.try_for_each(|line| cx.io.println(&line))?;
+            let counts = applied.instances.iter().map(|it| changes::describe_instances(it, false));
+            lines.chain(counts).try_for_each(|line| cx.io.println(&line))?;
         }
         changes::print_warnings(cx.io, applied, scope.flag());
         let Some(timeout) = self.wait else { return Ok(()) };

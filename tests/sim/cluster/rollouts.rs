@@ -108,8 +108,10 @@ impl Cluster {
                 // A generation that has failed on every node cannot be resumed.
                 if let Err(error) = self.execute(format!("{request:?}"), request) {
                     assert!(status.phase == Phase::Paused && status.counts.failed > 0, "{error:?}");
-                    let undo =
-                        ClusterRequest::Rollout(key.clone().into(), RolloutAction::Undo(None));
+                    let undo = ClusterRequest::Rollout(
+                        key.clone().into(),
+                        RolloutAction::Undo { to: None, allow_removal: true },
+                    );
                     self.execute(format!("{undo:?}"), undo).unwrap();
                     self.operator.lock().acknowledged.remove(key);
                 }
@@ -152,7 +154,7 @@ impl Cluster {
                 self.exposure.lock().resumed = versions;
                 send(RolloutAction::Resume);
             }
-            9 => send(RolloutAction::Undo(None)),
+            9 => send(RolloutAction::Undo { to: None, allow_removal: true }),
             10 if self.scenario.seed % 3 == 2 => {
                 let keys = self.store.keys("rollouts/");
                 let lost = keys.into_iter().filter(|_| self.below(2) == 0);

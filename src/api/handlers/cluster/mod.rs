@@ -69,7 +69,9 @@ pub fn unary(
         ShowHistory(name) => rollouts::show_history(coordinator, &name, role),
         PauseRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Pause),
         ResumeRollout(name) => rollouts::control(coordinator, &name, RolloutAction::Resume),
-        UndoRollout { name, to } => rollouts::control(coordinator, &name, RolloutAction::Undo(to)),
+        UndoRollout { name, to, allow_removal } => {
+            rollouts::control(coordinator, &name, RolloutAction::Undo { to, allow_removal })
+        }
         ShowApplicationRollout(name) => rollouts::show_application(coordinator, &name, role),
         ControlApplicationRollout(name, action) => {
             rollouts::act(coordinator, RolloutTarget::Application(name), action)

@@ -53,7 +53,7 @@ pub fn act(
     action: RolloutAction,
 ) -> ApiResult<Reply> {
     let request = ClusterRequest::Rollout(target.clone(), action);
-    let RolloutAction::Undo(to) = action else {
+    let RolloutAction::Undo { to, .. } = action else {
         return Ok(Reply::ok(&wire::MessageResponse::new(coordinator.execute(request)?.message)));
     };
     let mut applied = execute(coordinator, request)?;
@@ -66,12 +66,18 @@ pub fn act(
     Ok(Reply::ok(&applied))
 }
 
-/// Returns the last completed generation before `generation` that has the same manifest and image.
+/// Returns the last completed generation before `generation` that has the same manifest, image
+/// and placement.
 fn restored(view: &ClusterView, key: &WorkloadKey, generation: u64) -> Option<u64> {
     let history = rollout::history(view, key)?;
     let (own, earlier) = history.split_last().filter(|(own, _)| own.generation == generation)?;
     let mut completed = earlier.iter().filter(|entry| entry.outcome == Outcome::Complete);
     let digest = |entry: &HistoryEntry| entry.pinned.clone().map(|pinned| pinned.digest);
-    let same = completed.rfind(|it| it.manifest == own.manifest && digest(it) == digest(own));
+    let stored = &view.workloads().get(key)?.stored;
+    let same = completed.rfind(|it| {
+        it.manifest == own.manifest
+            && digest(it) == digest(own)
+            && stored.placement_at(it.generation) == stored.placement.as_ref()
+    });
     Some(same?.generation)
 }

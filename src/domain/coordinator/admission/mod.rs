@@ -154,6 +154,9 @@ pub fn admit(
         ClusterRequest::EditNode(_, edit) | ClusterRequest::EditNodes(_, edit) => {
             (edit.allow_removal, false)
         }
+        ClusterRequest::Rollout(_, RolloutAction::Undo { allow_removal, .. }) => {
+            (*allow_removal, false)
+        }
         _ => return Ok(proposal),
     };
     proposal.response.instances = impact::count(view, &proposal);

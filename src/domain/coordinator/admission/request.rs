@@ -160,8 +160,13 @@ pub enum RolloutAction {
     Pause,
     /// End a pause. After a failure, accept the failed nodes and go on with the next batch.
     Resume,
-    /// Create a new generation with the manifest of this one, or of the last completed one.
-    Undo(Option<u64>),
+    /// Create a new generation with the manifest and the placement of an earlier one.
+    Undo {
+        /// The generation to restore, by default the last completed one.
+        to: Option<u64>,
+        /// If true, the undo may remove more than a quarter of a workload's instances.
+        allow_removal: bool,
+    },
 }
 
 /// A request to create a job for `bargee run`.

@@ -21,7 +21,7 @@ pub(super) fn act(
     action: RolloutAction,
 ) -> Result<Proposal, Rejection> {
     let members = match (target, action) {
-        (RolloutTarget::Application(_), RolloutAction::Undo(Some(_))) => {
+        (RolloutTarget::Application(_), RolloutAction::Undo { to: Some(_), .. }) => {
             let text = "each workload has its own generations; name a workload to choose one";
             return Err(Rejection::Conflict(text.to_owned()));
         }
@@ -30,7 +30,7 @@ pub(super) fn act(
             let named = actions::find_active(view, key)?;
             let stable = view.rollout(key).and_then(|rollout| rollout.stable.as_ref());
             // Any other generation than the stable one is like a deploy of this workload alone.
-            if let RolloutAction::Undo(Some(to)) = action
+            if let RolloutAction::Undo { to: Some(to), .. } = action
                 && stable.is_none_or(|stable| stable.stored.generation != to)
             {
                 return commit(view, vec![restore(view, named, Some(to), false)?]);
@@ -39,7 +39,7 @@ pub(super) fn act(
         }
     };
     match action {
-        RolloutAction::Undo(_) => undo(view, &members),
+        RolloutAction::Undo { .. } => undo(view, &members),
         RolloutAction::Pause => set_paused(view, &members, true),
         RolloutAction::Resume => set_paused(view, &members, false),
     }
@@ -253,6 +253,7 @@ fn restore(
         format!("{key} already has the manifest of generation {from}")
     } else {
         record.return_to(from);
+        record.retain_placements_of(revisions.keys().copied());
         format!("restored generation {from} of {key} as generation {}", record.generation)
     };
     Ok(Undone { record, manifest: earlier.manifest, change, message })

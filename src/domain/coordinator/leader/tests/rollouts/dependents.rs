@@ -51,7 +51,7 @@ fn undo_stops_no_dependents_if_the_node_has_rolled_itself_back() {
     cluster.report_update("a", crashed());
     cluster
         .edit_instance_report("a", "web", |report| report.status.as_mut().unwrap().active = true);
-    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
     assert_eq!(cluster.generations(), "3");
     assert_eq!(cluster.assignment("b", "proxy").stopped_for, keys([]));
 }

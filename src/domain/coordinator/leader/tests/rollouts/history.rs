@@ -62,7 +62,7 @@ fn automatic_rollback_pauses_instead_of_creating_a_dependency_cycle() {
     cluster.deploy("api", on("a"), "dependsOn: {web: running}");
     cluster.report_update("a", crashed());
     cluster.assert_rollout("2211", Phase::Paused, Some(Reason::NodeFailed));
-    let undone = cluster.request_rollout(RolloutAction::Undo(None));
+    let undone = cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true });
     assert!(matches!(undone, Err(Rejection::Manifest(_))), "{undone:?}");
 }
 
@@ -71,14 +71,14 @@ fn undo_is_staged_unless_it_restores_the_stable_manifest() {
     let mut cluster = rolling_out(IN_PAIRS);
     cluster.sync_all();
     cluster.deploy_web(3, IN_PAIRS);
-    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
     assert_eq!((image(&cluster), &*cluster.generations()), ("web:2", "4444"));
     cluster.sync_all();
-    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
     assert_eq!((image(&cluster), &*cluster.generations()), ("web:1", "5544"));
-    cluster.request_rollout(RolloutAction::Undo(Some(3))).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: Some(3), allow_removal: true }).unwrap();
     assert_eq!((image(&cluster), &*cluster.generations()), ("web:3", "6644"));
-    let unknown = cluster.request_rollout(RolloutAction::Undo(Some(9)));
+    let unknown = cluster.request_rollout(RolloutAction::Undo { to: Some(9), allow_removal: true });
     assert!(matches!(unknown, Err(Rejection::NotFound(_))));
 }
 
@@ -89,7 +89,7 @@ fn undo_is_refused_if_the_earlier_stop_grace_outlasts_reschedule_after() {
     cluster.sync_all();
     cluster
         .deploy_web(2, "placement: {replicas: 1, rescheduleAfter: 40s, stopAfterDisconnect: 20s}");
-    let undone = cluster.request_rollout(RolloutAction::Undo(Some(1)));
+    let undone = cluster.request_rollout(RolloutAction::Undo { to: Some(1), allow_removal: true });
     assert!(matches!(undone, Err(Rejection::Conflict(_))), "{undone:?}");
 }
 

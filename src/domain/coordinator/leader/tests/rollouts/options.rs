@@ -80,7 +80,7 @@ fn soak_is_assigned_and_extends_the_deadline() {
     cluster.assert_rollout("2111", Phase::Progressing, None);
     cluster.wait_minutes(1);
     cluster.assert_rollout("2111", Phase::Paused, Some(Reason::DeadlineExceeded));
-    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
     assert_eq!(soaks(&cluster), [None, None]);
 }
 

@@ -42,7 +42,11 @@ impl Cluster {
 
     fn undo_application(&mut self) {
         let target = RolloutTarget::Application(key("web").application);
-        self.commit_request(&ClusterRequest::Rollout(target, RolloutAction::Undo(None))).unwrap();
+        self.commit_request(&ClusterRequest::Rollout(
+            target,
+            RolloutAction::Undo { to: None, allow_removal: true },
+        ))
+        .unwrap();
         self.settle();
     }
 
@@ -90,7 +94,7 @@ fn failure_pause_resume_and_undo_apply_to_all_members() {
     cluster.sync("b");
     assert_eq!(cluster.images(), [NEW, NEW, OLD, OLD]);
     assert_eq!(cluster.phase_of("api"), Phase::Paused);
-    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
     assert_eq!(cluster.images(), [OLD; 4]);
 }
 
@@ -143,7 +147,7 @@ fn fix_for_one_member_takes_over_the_others_and_starts_with_the_failed_node() {
     cluster.deploy_web(3, ONE_BY_ONE);
     assert_eq!(cluster.images(), [NEW, "api:2 web:3", OLD, OLD]);
     assert_eq!(cluster.assignment("b", "api").generation, 3);
-    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
     assert_eq!(cluster.images(), [OLD; 4]);
 }
 

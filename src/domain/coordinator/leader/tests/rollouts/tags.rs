@@ -167,7 +167,7 @@ fn rollback_restores_the_digest_until_the_tag_moves_again() {
             cluster.report_update("a", crashed());
         } else {
             cluster.verify_batches();
-            cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+            cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
         }
         cluster.verify_batches();
         assert!(!cluster.poll('c'));

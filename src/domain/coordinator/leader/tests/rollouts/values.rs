@@ -71,7 +71,7 @@ fn changed_secret_is_a_staged_update_that_undo_reverts() {
     cluster.apply_texts(&[&secret("2")]);
     assert_eq!(cluster.generations(), "2111");
     assert_eq!(cluster.delivered(), ["2", "1", "1", "1"]);
-    cluster.request_rollout(RolloutAction::Undo(None)).unwrap();
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
     assert_eq!(cluster.delivered(), ["1"; 4]);
 }
 
