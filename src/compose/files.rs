@@ -114,14 +114,17 @@ mod tests {
         fs::create_dir(path("data")).unwrap();
         fs::File::create(path("other.env")).unwrap();
         std::os::unix::fs::symlink("../other.env", path("data/env")).unwrap();
-        let read = |volume: &str| {
+        let read = |volume: &str, extra: &str| {
             let service = format!("{{image: i, env_file: data/env, volumes: ['{volume}']}}");
-            let text = format!("name: shop\nservices: {{web: {service}}}");
+            let text = format!("name: shop\nservices: {{web: {service}}}\n{extra}");
             let (files, directory) = (vec![("compose.yaml".to_owned(), text)], path(""));
             crate::compose::read(&crate::compose::Input { files, directory, ..Default::default() })
         };
-        assert!(read("./data:/data").unwrap_err()[0].message.contains("is a symbolic link"));
-        read("./data:/data:ro").unwrap();
+        for extra in ["", "x-bargee: {rollout: {batch: 1}}"] {
+            let errors = read("./data:/data", extra).unwrap_err();
+            assert!(errors[0].message.contains("is a symbolic link"), "{errors:?}");
+        }
+        read("./data:/data:ro", "").unwrap();
     }
 
     #[test]

@@ -123,10 +123,13 @@ pub fn read(input: &Input) -> Result<Project, Vec<ValidationError>> {
     })?;
     let mut mounts = WritableMounts::default();
     // The caller reports the errors in the manifests.
-    if let Ok(documents) = manifest::parse(&[(String::new(), project.manifests.clone())], None) {
-        for manifest in &documents.workloads {
-            mounts.add(&manifest.key, manifest.spec.untrusted_host_paths());
-        }
+    let files = [(String::new(), project.manifests.clone())];
+    let workloads = manifest::parse(&files, None).map(|all| all.workloads).or_else(|_| {
+        let all = manifest::parse_for_cluster(&files, None);
+        all.map(|all| all.workloads.into_iter().map(|workload| workload.manifest).collect())
+    });
+    for manifest in workloads.iter().flatten() {
+        mounts.add(&manifest.key, manifest.spec.untrusted_host_paths());
     }
     for (name, path) in inputs {
         let error = |message| vec![ValidationError::new(name, 0, String::new(), message)];
