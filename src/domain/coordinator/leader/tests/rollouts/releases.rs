@@ -23,7 +23,7 @@ impl Cluster {
     }
 
     /// Returns each node's images. A pruned one is in parentheses, and tombstones are left out.
-    fn images(&self) -> [String; 4] {
+    fn node_images(&self) -> [String; 4] {
         NODES.map(|name| {
             let instances = self.node(name).instances;
             let images = instances.values().filter_map(Instance::assignment).map(|it| {
@@ -75,13 +75,13 @@ const NEW: &str = "api:2 web:2";
 fn members_share_the_smallest_batch_which_waits_for_all_of_them() {
     let mut cluster = updating(IN_PAIRS, ONE_BY_ONE);
     cluster.report("a", "api", UpdateState::Verified);
-    assert_eq!(cluster.images(), [NEW, OLD, OLD, OLD]);
+    assert_eq!(cluster.node_images(), [NEW, OLD, OLD, OLD]);
     cluster.report("a", "web", UpdateState::Verified);
-    assert_eq!(cluster.images(), [NEW, NEW, OLD, OLD]);
+    assert_eq!(cluster.node_images(), [NEW, NEW, OLD, OLD]);
     cluster.sync_all();
     assert_eq!([cluster.phase_of("api"), cluster.phase_of("web")], [Phase::Complete; 2]);
     cluster.undo_application();
-    assert_eq!(cluster.images(), [OLD, NEW, NEW, NEW]);
+    assert_eq!(cluster.node_images(), [OLD, NEW, NEW, NEW]);
 }
 
 #[test]
@@ -92,10 +92,10 @@ fn failure_pause_resume_and_undo_apply_to_all_members() {
     cluster.request_rollout(RolloutAction::Resume).unwrap();
     cluster.request_rollout(RolloutAction::Pause).unwrap();
     cluster.sync("b");
-    assert_eq!(cluster.images(), [NEW, NEW, OLD, OLD]);
+    assert_eq!(cluster.node_images(), [NEW, NEW, OLD, OLD]);
     assert_eq!(cluster.phase_of("api"), Phase::Paused);
     cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
-    assert_eq!(cluster.images(), [OLD; 4]);
+    assert_eq!(cluster.node_images(), [OLD; 4]);
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn automatic_rollback_returns_all_members_even_if_only_some_records_are_written(
     cluster.write_plan(rollback);
     cluster.leader = Leader::new(&cluster.view);
     cluster.sync_all();
-    assert_eq!(cluster.images(), [OLD; 4]);
+    assert_eq!(cluster.node_images(), [OLD; 4]);
     for name in ["api", "web"] {
         assert_eq!(cluster.phase_of(name), Phase::RolledBack);
         assert_eq!(
@@ -126,15 +126,15 @@ fn automatic_rollback_leaves_a_member_with_keep_until_an_undo_or_its_next_batch(
         let mut cluster = updating(&keep, ROLLING_BACK);
         cluster.report("a", "web", crashed());
         cluster.sync_all();
-        assert_eq!(cluster.images(), ["api:2 web:1", OLD, OLD, OLD]);
+        assert_eq!(cluster.node_images(), ["api:2 web:1", OLD, OLD, OLD]);
         assert_eq!(cluster.phase_of("api"), Phase::RolledBack);
         if is_undone {
             cluster.undo_application();
-            assert_eq!(cluster.images(), [OLD; 4]);
+            assert_eq!(cluster.node_images(), [OLD; 4]);
         } else {
             cluster.take_down("a");
             cluster.deploy_all(&[("api", 3, &keep), ("web", 1, ROLLING_BACK)]);
-            assert_eq!(cluster.images(), ["api:2 web:1", "api:3 web:1", OLD, OLD]);
+            assert_eq!(cluster.node_images(), ["api:2 web:1", "api:3 web:1", OLD, OLD]);
         }
     }
 }
@@ -145,10 +145,10 @@ fn fix_for_one_member_takes_over_the_others_and_starts_with_the_failed_node() {
     cluster.sync("a");
     cluster.report("b", "web", crashed());
     cluster.deploy_web(3, ONE_BY_ONE);
-    assert_eq!(cluster.images(), [NEW, "api:2 web:3", OLD, OLD]);
+    assert_eq!(cluster.node_images(), [NEW, "api:2 web:3", OLD, OLD]);
     assert_eq!(cluster.assignment("b", "api").generation, 3);
     cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
-    assert_eq!(cluster.images(), [OLD; 4]);
+    assert_eq!(cluster.node_images(), [OLD; 4]);
 }
 
 #[test]
@@ -166,11 +166,11 @@ fn added_workload_follows_the_batches_and_an_undo_removes_it() {
     let web = |tag| ("web", tag, ONE_BY_ONE);
     let mut cluster = releasing(&[web(1)], &[("api", 1, ONE_BY_ONE), web(2)]);
     cluster.report("a", "web", UpdateState::Verified);
-    assert_eq!(cluster.images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
+    assert_eq!(cluster.node_images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
     cluster.sync("a");
-    assert_eq!(cluster.images()[1..3], ["api:1 web:2", "web:1"]);
+    assert_eq!(cluster.node_images()[1..3], ["api:1 web:2", "web:1"]);
     cluster.undo_application();
-    assert_eq!(cluster.images(), ["web:1"; 4]);
+    assert_eq!(cluster.node_images(), ["web:1"; 4]);
     assert_eq!(cluster.record("api").unwrap().deletion, Some(Deletion::default()));
 }
 
@@ -179,35 +179,38 @@ fn added_dependency_on_another_node_joins_the_first_batch() {
     let needs_db = format!("{ONE_BY_ONE}, dependsOn: {{db: running}}");
     let next = [("db", 1, "placement: {node: d}"), ("web", 2, needs_db.as_str())];
     let cluster = releasing(&[("web", 1, ONE_BY_ONE)], &next);
-    assert_eq!(cluster.images(), ["web:2", "web:1", "web:1", "db:1 web:2"]);
+    assert_eq!(cluster.node_images(), ["web:2", "web:1", "web:1", "db:1 web:2"]);
 }
 
 #[test]
 fn added_replicas_are_placed_batch_by_batch() {
     let next = [("api", 1, "placement: {replicas: 2}, rollout: {batch: 1}"), ("web", 2, IN_PAIRS)];
     let mut cluster = releasing(&[("web", 1, IN_PAIRS)], &next);
-    assert_eq!(cluster.images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
+    assert_eq!(cluster.node_images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
     cluster.sync_all();
-    assert_eq!(cluster.images(), ["api:1 web:2", "api:1 web:2", "web:2", "web:2"]);
+    assert_eq!(cluster.node_images(), ["api:1 web:2", "api:1 web:2", "web:2", "web:2"]);
     assert_eq!(cluster.phase_of("api"), Phase::Complete);
 }
 
 #[test]
 fn renamed_service_hands_over_its_port_in_batches_and_an_undo_brings_it_back() {
     let mut cluster = releasing(&[("old", 1, ON_PORT)], &[("web", 1, ON_PORT)]);
-    assert_eq!(cluster.images(), ["(old:1) web:1", "old:1", "old:1", "old:1"]);
+    assert_eq!(cluster.node_images(), ["(old:1) web:1", "old:1", "old:1", "old:1"]);
     let id = cluster.id("a", "old");
     cluster.undo_application();
-    assert_eq!((cluster.images(), cluster.id("a", "old")), (["old:1"; 4].map(String::from), id));
+    assert_eq!(
+        (cluster.node_images(), cluster.id("a", "old")),
+        (["old:1"; 4].map(String::from), id)
+    );
     assert_eq!(cluster.assignment("a", "old").allocation.ports.len(), 1);
 
     cluster.sync_all();
     cluster.deploy_all(&[("web", 1, ON_PORT)]);
     (0..2).for_each(|_| cluster.sync_all());
-    assert_eq!(cluster.images(), ["web:1"; 4]);
+    assert_eq!(cluster.node_images(), ["web:1"; 4]);
     assert!(!cluster.view.workloads().contains_key(&key("old")));
     cluster.undo_application();
-    assert_eq!(cluster.images(), ["old:1 (web:1)", "web:1", "web:1", "web:1"]);
+    assert_eq!(cluster.node_images(), ["old:1 (web:1)", "web:1", "web:1", "web:1"]);
 }
 
 #[test]
@@ -221,9 +224,9 @@ fn pruned_workload_stays_on_a_node_until_that_has_verified_the_release() {
     cluster.deploy_all(&[web(2)]);
     cluster.report("a", "web", crashed());
     cluster.sync("b");
-    assert_eq!(cluster.images(), ["(api:1) web:2", "web:2", "(api:1) web:2", OLD]);
+    assert_eq!(cluster.node_images(), ["(api:1) web:2", "web:2", "(api:1) web:2", OLD]);
     cluster.report("a", "web", UpdateState::Verified);
-    assert_eq!(cluster.images()[0], "web:2");
+    assert_eq!(cluster.node_images()[0], "web:2");
 }
 
 #[test]
@@ -232,7 +235,7 @@ fn record_of_a_pruned_workload_is_deleted_once_no_undo_can_reach_it() {
     let mut cluster = releasing(&[("api", 1, ONE_BY_ONE), web(1)], &[web(1)]);
     cluster.sync_all();
     assert_eq!(
-        (cluster.images(), cluster.view.retired().len()),
+        (cluster.node_images(), cluster.view.retired().len()),
         (["web:1"; 4].map(String::from), 1)
     );
     cluster.deploy_all(&[web(2)]);
@@ -251,7 +254,7 @@ fn node_that_lacks_a_value_for_one_member_gets_none_of_them() {
         cluster.edit_settings(name, |node| node.env = [("STORE".into(), "7".into())].into());
         cluster.sync(name);
         assert_eq!(
-            (cluster.images(), cluster.phase_of("web")),
+            (cluster.node_images(), cluster.phase_of("web")),
             (images.map(String::from), Phase::Complete)
         );
     }
