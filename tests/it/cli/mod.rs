@@ -24,6 +24,7 @@ mod quiesce;
 mod recovery;
 mod remote;
 mod run;
+mod secret;
 mod set;
 mod status;
 pub mod terminal;
