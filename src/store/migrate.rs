@@ -97,7 +97,7 @@ const STEPS: &[&str] = &[
     // gained the digests of their images.
     "",
     // Schema version 16: manifests and registries gained references to secrets, and the `meta` table
-    // gained the secrets.
+    // gained the secrets. Workload rows gained their releases and undo targets.
     "",
 ];
 

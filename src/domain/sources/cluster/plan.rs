@@ -40,6 +40,8 @@ struct Candidate<'a> {
     existing: Option<&'a Workload>,
     changes: Vec<PendingChange>,
     rejection: Option<String>,
+    /// True if the snapshot has a new generation of any workload of the same application.
+    has_new_release: bool,
 }
 
 /// Plans the changes that bring the node's workloads in line with `snapshot`. Updates
@@ -61,6 +63,13 @@ pub(super) fn plan(
     }
     let assigned = snapshot.assignments.keys().filter_map(|instance| instances.get(instance));
     let mut taken_names: BTreeSet<&WorkloadKey> = assigned.map(|one| one.key()).collect();
+    let updated = snapshot.assignments.iter().filter(|(instance, parsed)| {
+        let applied = instances.get(instance).and_then(|one| one.record().assignment.as_ref());
+        let generation = parsed.stored.generation;
+        applied.is_none_or(|applied| applied.generation != generation)
+            && !lone_rejections.contains(&((*instance).clone(), generation))
+    });
+    let updated: BTreeSet<_> = updated.map(|(_, one)| &one.stored.workload.application).collect();
     let mut candidates = Vec::new();
     for (instance, parsed) in &snapshot.assignments {
         let assignment = &parsed.stored;
@@ -72,8 +81,14 @@ pub(super) fn plan(
             }
             None => find_adoptable(cx, snapshot, instance, &assignment.workload),
         };
-        let mut candidate =
-            Candidate { instance, assignment, existing: None, changes: vec![], rejection: None };
+        let mut candidate = Candidate {
+            instance,
+            assignment,
+            existing: None,
+            changes: vec![],
+            rejection: None,
+            has_new_release: updated.contains(&assignment.workload.application),
+        };
         match existing {
             Ok(existing) => candidate.propose(cx, existing, parsed),
             Err(message) => candidate.rejection = Some(message),
@@ -193,8 +208,8 @@ impl<'a> Candidate<'a> {
         (self.instance.clone(), self.assignment.generation)
     }
 
-    /// Returns true if the node has not applied the assigned generation or pruning. A `bargee run` job is
-    /// never part of a release, and does not count.
+    /// Returns true if the node has not applied the assigned generation or pruning. A `bargee run`
+    /// job is never part of a release, and does not count.
     fn is_new(&self) -> bool {
         let applied = self.existing.and_then(|workload| workload.record().assignment.as_ref());
         self.assignment.one_off.is_none()
@@ -292,8 +307,11 @@ impl<'a> Candidate<'a> {
         let has_start = wanted.starts > done.starts;
         let stopped_locally = old.stopped_locally && !has_start;
         // The update may have cut the node off, so it starts a pruned workload again by itself.
-        let is_back =
-            workload.stays_until_release() && workload.release_failure().is_some() && old.pruned;
+        // The next release stops it again, and may need its host ports.
+        let is_back = !self.has_new_release
+            && workload.stays_until_release()
+            && workload.release_failure().is_some()
+            && old.pruned;
         let should_run = (!wanted.stopped || is_back) && !stopped_locally;
         let is_stopped = record.desired == Desired::Stopped;
         let actions = [

@@ -106,7 +106,7 @@ impl Workload {
         let catalog = self.catalog_gate.as_ref().and_then(|gate| gate.new_revision.as_ref());
         self.window_wait().is_some()
             && !self.is_own_window_closed()
-            && !self.is_update_postponed()
+            && self.record.manifest.missing_secret().is_none()
             && catalog.is_none_or(|wait| matches!(wait, CatalogWait::Mounting(_)))
     }
 

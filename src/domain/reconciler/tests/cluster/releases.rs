@@ -64,6 +64,10 @@ fn pruned_member_runs_until_the_switch_and_gets_its_port_back_after_a_failure() 
     world.exit("new", 1);
     world.advance(120 * MINUTE);
     assert_eq!(running(&world), "old:1");
+    cluster.assign(&on_port("new:2")).send(&mut world);
+    assert_eq!(running(&world), "new:2");
+    world.exit("new", 1);
+    assert_eq!(running(&world), "old:1");
     for stopped in [false, true] {
         cluster
             .edit("old", |it| (it.pruned, it.controls.stopped) = (false, stopped))
