@@ -58,6 +58,18 @@ fn diff_and_delete_work_on_cluster_workloads() {
 }
 
 #[test]
+fn typo_in_a_selector_is_shown_refused_and_undone() {
+    let (cluster, web) = (web_on_two_nodes(), manifest("web", ""));
+    assert_snapshot!(Terminal { stdin: &web, ..terminal(&cluster, BOTH, |_| {}) }.transcript(&[
+        "diff --cluster -f - --selector site=olso",
+        "deploy --cluster -f - --selector site=olso",
+        "deploy --cluster -f - --selector site=olso --allow-removal",
+        "rollout status web",
+        "rollout undo web",
+    ]));
+}
+
+#[test]
 fn rm_does_not_need_a_node_that_has_never_connected() {
     let cluster = Cluster::with_nodes(&[]);
     cluster.deploy("web", "node=typo");

@@ -31,7 +31,8 @@ fn workload_with_a_selector_is_managed_through_a_remote_coordinator() {
     client.set_env("BARGEE_TOKEN", token.trim());
 
     let web = Manifest::shell("web", "echo on $BARGEE_NODE; trap exit TERM; sleep 100000 & wait");
-    client.deploy_with(&["--cluster", "--selector", "site=oslo"], &[web]).expect(0, &["deploy"]);
+    let web = [web];
+    client.deploy_with(&["--cluster", "--selector", "site=oslo"], &web).expect(0, &["deploy"]);
     coordinator.until_instance("web", "NotScheduled");
     for node in [&a, &b] {
         client.ok(&["node", "label", node.node(), "site=oslo"]);
@@ -62,6 +63,21 @@ fn workload_with_a_selector_is_managed_through_a_remote_coordinator() {
     }
     let rollout: ClusterRollout = client.json(&["rollout", "status", "web"]);
     assert_eq!((rollout.generation, rollout.total, rollout.waiting), (2, 2, 0));
+
+    let starts = || [&a, &b].map(|node| node.workload("web").started_at);
+    let before = starts();
+    client.ok(&["restart", "--cluster", "web"]);
+    let after = starts();
+    assert!(after[0] > before[0] && after[1] > before[1], "{before:?} {after:?}");
+
+    let typo = ["--cluster", "--selector", "site=olso", "--allow-removal"];
+    client.deploy_with(&typo[..3], &web).expect(5, &["deploy"]);
+    client.deploy_with(&typo, &web).expect(0, &["deploy"]);
+    until("web to be removed", || {
+        [&a, &b].iter().all(|it| it.containers().is_empty()).then_some(())
+    });
+    client.ok(&["rollout", "undo", "web", "--wait"]);
+    assert_eq!([&a, &b].map(|node| node.container("web").is_running()), [true, true]);
 
     assert_ne!(a.run(&["rm", "web"]).code, 0);
     client.ok(&["node", "label", b.node(), "site-"]);
