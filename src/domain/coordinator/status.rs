@@ -149,9 +149,25 @@ pub fn instances(view: &ClusterView) -> Vec<InstanceSummary<'_>> {
 
 /// Returns the items of [`instances`] for the workload named `key`.
 pub fn instances_of<'a>(view: &'a ClusterView, key: &WorkloadKey) -> Vec<InstanceSummary<'a>> {
+    summarize(view, &holds_for(view, key), |other| other == key)
+}
+
+/// Like [`instances_of`], but leaves out the unassigned instances, and so does not have to visit
+/// the instances of other workloads.
+pub fn assigned_instances_of<'a>(
+    view: &'a ClusterView,
+    record: &'a ParsedWorkload,
+) -> Vec<InstanceSummary<'a>> {
+    let (key, holds) = (&record.manifest.key, holds_for(view, &record.manifest.key));
+    let placed = view.instances_of(key);
+    let placed = placed.filter_map(|it| summarize_one(view, &holds, it.node_name, it.id));
+    summarize_unplaced(view, &holds, record).into_iter().chain(placed).collect()
+}
+
+fn holds_for(view: &ClusterView, key: &WorkloadKey) -> Holds {
     let workload = view.workloads().get(key).into_iter();
     let dependencies = workload.flat_map(|workload| workload.manifest.spec.depends_on.keys());
-    summarize(view, &Holds::of(view, dependencies.chain([key])), |other| other == key)
+    Holds::of(view, dependencies.chain([key]))
 }
 
 /// Returns the item of [`instances`] for one instance, or `None` if the instance is gone.
@@ -184,21 +200,26 @@ fn summarize<'a>(
         let ids = placed.chain(unassigned).filter(|(_, workload)| is_wanted(workload));
         items.extend(ids.filter_map(|(id, _)| summarize_one(view, holds, name, id)));
     }
-    for (workload, record) in view.workloads().iter().filter(|(key, _)| is_wanted(key)) {
-        let Some(reason) = unplaced_reason(view, holds, record) else { continue };
-        let (record, reason) = (Some(record), Some(reason));
-        items.push(InstanceSummary {
-            workload,
-            record,
-            node: None,
-            id: None,
-            status: None,
-            kept_generation: None,
-            reason,
-        });
-    }
+    let workloads = view.workloads().values().filter(|record| is_wanted(&record.manifest.key));
+    items.extend(workloads.filter_map(|record| summarize_unplaced(view, holds, record)));
     items.sort_by_key(|item| (item.workload, item.node));
     items
+}
+
+fn summarize_unplaced<'a>(
+    view: &ClusterView,
+    holds: &Holds,
+    record: &'a ParsedWorkload,
+) -> Option<InstanceSummary<'a>> {
+    Some(InstanceSummary {
+        workload: &record.manifest.key,
+        record: Some(record),
+        node: None,
+        id: None,
+        status: None,
+        kept_generation: None,
+        reason: Some(unplaced_reason(view, holds, record)?),
+    })
 }
 
 /// Returns why a workload needs a summary without a node, or `None` if its instances describe it

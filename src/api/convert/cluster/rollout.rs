@@ -178,7 +178,7 @@ enum Rank {
 /// of their [`Rank`]. Instances on nodes that are left out count only if there are no others.
 fn rank_instances<'a>(
     view: &'a ClusterView,
-    workload: &ParsedWorkload,
+    workload: &'a ParsedWorkload,
     status: &RolloutStatus,
 ) -> Vec<(Rank, InstanceSummary<'a>)> {
     let nodes: BTreeMap<_, _> = status.nodes.iter().map(|it| (&it.node, it)).collect();
@@ -202,8 +202,7 @@ fn rank_instances<'a>(
             NodeProgress::Updating | NodeProgress::Updated => Rank::NotReady,
         })
     };
-    let all = status::instances_of(view, &workload.manifest.key).into_iter();
-    let all = all.filter(|summary| summary.record.is_some());
+    let all = status::assigned_instances_of(view, workload).into_iter();
     let mut ranked: Vec<_> = all.filter_map(|summary| Some((rank(&summary)?, summary))).collect();
     if status.counts.waiting > 0 || ranked.iter().any(|(rank, _)| *rank != Rank::Unreachable) {
         ranked.retain(|(rank, _)| *rank != Rank::Unreachable);

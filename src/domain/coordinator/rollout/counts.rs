@@ -188,7 +188,7 @@ pub(super) fn survey(
         return (nodes, counts, None);
     }
     let next = view.for_new_instance(workload).unwrap_or(workload);
-    if stored.replicas().is_none() {
+    if stored.replicas().is_none() && (hosts.is_empty() || scheduler::has_selector(workload)) {
         let others = view.nodes().iter().filter(|(name, _)| !hosts.contains(name));
         let others = others.filter(|(name, node)| scheduler::selects(workload, name, node));
         nodes.extend(others.map(|(name, node)| NodeStatus {

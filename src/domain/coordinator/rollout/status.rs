@@ -176,7 +176,9 @@ pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
         summarize(view, workload);
     let (generation, rollout) = (workload.stored.generation, Rollout::of(view, key));
     let (nodes, counts, unplaced) = counts::survey(view, workload);
-    if let Some((awaited, text)) = rollout.filter(|_| phase == Phase::Progressing).and_then(wait) {
+    // Deciding the next step visits every member of the release, so avoid it during a batch.
+    let may_wait = phase == Phase::Progressing && counts.updating == 0;
+    if let Some((awaited, text)) = rollout.filter(|_| may_wait).and_then(wait) {
         (reason, message) = (Some(awaited), format!("generation {generation} waits for {text}"));
     }
     if let Some(dropped @ 1..) = rollout.map(|rollout| rollout.dropped(workload).count()) {
