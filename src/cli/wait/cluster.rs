@@ -167,13 +167,14 @@ impl Printed {
 fn report(cx: &mut Context, watches: Vec<StagedWatch>) -> Result {
     let mut errors = ErrorCollector::new(cx.io.stderr_style());
     let (mut instances, mut printed) = (Vec::new(), BTreeSet::new());
+    for watch in watches.iter().filter(|watch| matches!(watch.outcome, Some(Outcome::Halted(_)))) {
+        print_failures(cx.io, watch, &mut printed);
+    }
     for watch in watches {
         match &watch.outcome {
-            Some(Outcome::Halted(error)) => {
-                print_failures(cx.io, &watch, &mut printed);
-                errors.report_with_one_hint(error, cx.io.stderr);
+            Some(Outcome::Halted(error) | Outcome::Failed(error)) => {
+                errors.report_with_one_hint(error, cx.io.stderr)
             }
-            Some(Outcome::Failed(error)) => errors.report_with_one_hint(error, cx.io.stderr),
             Some(Outcome::Instances) | None => {
                 if watch.instances.iter().all(|one| matches!(one.state(), WaitState::Ready(_))) {
                     print_remaining_work(cx.io, &watch.rollout);

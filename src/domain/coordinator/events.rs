@@ -77,15 +77,17 @@ pub struct EventLog {
     instances: BTreeMap<(NodeName, InstanceId), (WorkloadKey, String)>,
     /// The generation and phase of each workload.
     rollouts: BTreeMap<WorkloadKey, (u64, Phase, Option<Reason>)>,
+    /// False until the first changes, which are the listing of the whole store.
+    has_started: bool,
 }
 
 impl EventLog {
     /// Records the events that follow from the `changed` keys of `view`.
     pub fn observe(&mut self, view: &ClusterView, changed: &BTreeSet<Key>, now_ms: u64) {
-        let (mut instances, is_starting) = (BTreeSet::new(), self.nodes.is_empty());
+        let mut instances = BTreeSet::new();
         for key in changed {
             if let Some(workload) = key.rollout_of() {
-                self.observe_rollout(view, workload, is_starting, now_ms);
+                self.observe_rollout(view, workload, now_ms);
             }
             match key {
                 Key::Instance(node, id) | Key::InstanceReport(node, id) => {
@@ -113,6 +115,7 @@ impl EventLog {
         for instance in instances {
             self.observe_instance(view, instance, now_ms);
         }
+        self.has_started = true;
     }
 
     /// Returns true if the node has changed in a way that affects the state of its instances.
@@ -156,13 +159,7 @@ impl EventLog {
         self.push(Some(node), kind, now_ms);
     }
 
-    fn observe_rollout(
-        &mut self,
-        view: &ClusterView,
-        key: &WorkloadKey,
-        is_starting: bool,
-        now_ms: u64,
-    ) {
+    fn observe_rollout(&mut self, view: &ClusterView, key: &WorkloadKey, now_ms: u64) {
         let Some(workload) = view.workloads().get(key) else {
             self.rollouts.remove(key);
             return;
@@ -174,7 +171,7 @@ impl EventLog {
         let current = (summary.generation, phase, reason);
         let previous = self.rollouts.insert(key.clone(), current);
         // A coordinator that starts does not repeat the events of finished rollouts.
-        if previous == Some(current) || is_starting && view.rollout(key).is_none() {
+        if previous == Some(current) || !self.has_started && view.rollout(key).is_none() {
             return;
         }
         if phase == Phase::Complete

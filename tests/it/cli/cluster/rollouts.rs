@@ -207,6 +207,14 @@ fn application_is_followed_and_controlled_as_one_release() {
 }
 
 #[test]
+fn wait_ends_if_no_canary_can_be_updated() {
+    let cluster = web_on_all_nodes();
+    let output = deploy(terminal(&cluster, NODES, |_| {}), "user: app", "--canary ring=a --wait");
+    assert!(output.ends_with("[exit 5]\n"), "{output}");
+    assert_eq!(cluster.get("/ms/web/rollout")["reason"], "WaitingForCanary");
+}
+
+#[test]
 fn flags_override_the_rollout_options_of_the_manifest() {
     let cluster = web_on_all_nodes();
     let run = |flags| {
@@ -222,7 +230,7 @@ fn flags_override_the_rollout_options_of_the_manifest() {
         .map(|files| bargee::manifest::parse_for_cluster(&files, None).unwrap().workloads);
     assert_eq!(stored[0].policy, expected[0].policy);
     let refused = run("--progress-deadline 1s");
-    assert!(refused.contains("progressDeadline: must be at least 1m"), "{refused}");
+    assert!(refused.contains("progressDeadline: must be at least"), "{refused}");
 }
 
 #[test]

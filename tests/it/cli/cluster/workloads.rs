@@ -263,11 +263,11 @@ fn run_does_not_wait_for_a_node_that_is_down() {
 #[test]
 fn deploy_that_fails_in_two_ways_prints_one_hint() {
     let cluster = web_on_two_nodes();
-    let unplaceable = manifest("db", "placement: {selector: {site: rome}}");
+    let unplaceable = manifest("db", "placement: {selector: {site: rome}}").replace("shop", "lab");
     let stdin = format!("{}\n---\n{unplaceable}", manifest("web", "user: '1'"));
     let output = Terminal { stdin: &stdin, ..terminal(&cluster, BOTH, fail_generation_2) }
         .transcript(&["deploy --cluster -f - --wait"]);
-    assert!(output.contains("shop/db: NotScheduled") && output.contains("is paused"), "{output}");
+    assert!(output.contains("lab/db: NotScheduled") && output.contains("is paused"), "{output}");
     let hints: Vec<_> = output.lines().filter(|line| line.starts_with("hint:")).collect();
     assert!(matches!(hints[..], [hint] if hint.contains("rollout undo")), "{output}");
 }

@@ -33,3 +33,14 @@ fn rollout_that_an_operator_paused_fires_no_alert() {
     assert_eq!(cluster.rollout().phase, Phase::Paused);
     assert!(fired(&cluster).is_empty());
 }
+
+#[test]
+fn failed_release_fires_one_alert() {
+    let mut cluster = Cluster::new(&NODES);
+    for tag in [1, 2] {
+        cluster.sync_all();
+        cluster.deploy_all(&[("api", tag, ONE_BY_ONE), ("web", tag, ONE_BY_ONE)]);
+    }
+    cluster.report_update("a", crashed());
+    assert_eq!(fired(&cluster), [Alert::RolloutPaused(key("api"), 2)]);
+}

@@ -10,7 +10,7 @@ const ON_PORT: &str = "placement: {selector: {}}, rollout: {batch: 1}, ports: ['
 
 impl Cluster {
     /// Deploys the whole application. Each workload is given by its name, image tag and `spec`.
-    fn deploy_all(&mut self, workloads: &[(&str, u32, &str)]) {
+    pub(super) fn deploy_all(&mut self, workloads: &[(&str, u32, &str)]) {
         let files = workloads.iter().map(|(name, tag, spec)| {
             let head = format!("apiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: {name}}}");
             (name.to_string(), format!("{head}\nspec: {{image: '{name}:{tag}', {spec}}}"))
