@@ -3022,6 +3022,7 @@ paths:
           schema: {type: string, minLength: 1}
         - name: force
           in: query
+          example: false
           description: Removes the secret even if it is in use. Nodes keep the value while their assignments refer to it.
           schema: {type: boolean}
       responses:
