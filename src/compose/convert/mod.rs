@@ -130,8 +130,8 @@ impl Project<'_> {
         self.warnings.borrow_mut().add(field.line(), || field.path(), message);
     }
 
-    /// Returns whether a top-level Compose volume, network or secret is `external`, and its explicit
-    /// `name`, if it has one.
+    /// Returns whether a top-level Compose volume, network or secret is `external`, and its
+    /// explicit `name`, if it has one.
     fn external_and_name(&self, definition: &Members) -> (bool, Option<String>) {
         let name = text_at(definition, "name").map(str::to_owned);
         match given(definition, "external") {

@@ -272,7 +272,8 @@ services:
 #[test]
 fn secrets_and_env_files_become_secrets_in_a_cluster() {
     let text = "name: shop\nservices:\n  \
-        web: {image: app, env_file: web.env, environment: {B: own}, secrets: [tls_key, token, db]}\n  \
+        web: {image: app, env_file: web.env, environment: {B: own}, \
+        secrets: [tls_key, token, db]}\n  \
         api: {image: app, secrets: [tls_key]}\n\
         secrets: {tls_key: {file: key}, token: {environment: TOKEN}, unused: {file: none}, \
         db: {external: true, name: db_password}}";

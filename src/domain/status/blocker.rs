@@ -74,7 +74,7 @@ impl fmt::Display for Blocker {
             }
             Self::Volume(name) => write!(f, "external volume {name} does not exist; create it"),
             Self::Secret(key) => {
-                write!(f, "secret {key} is missing; set it with `bargee secret set`")
+                write!(f, "secret {key} is missing; set it with `bargee secret set [--cluster]`")
             }
             Self::OldWorkload => {
                 f.write_str("an earlier workload with this name or network is still being removed")

@@ -115,8 +115,8 @@ impl NodeView {
         self.settings.as_ref().map(|it| node_env::select(&it.env, keys)).unwrap_or_default()
     }
 
-    /// Returns the keys that `manifest` refers to as `{nodeEnv: KEY}` and that the node has no value
-    /// for. Unless there are none, the node is not assigned that manifest.
+    /// Returns the keys that `manifest` refers to as `{nodeEnv: KEY}` and that the node has no
+    /// value for. Unless there are none, the node is not assigned that manifest.
     pub fn missing_env<'a>(&self, manifest: &'a WorkloadManifest) -> BTreeSet<&'a String> {
         let has = |key: &String| self.settings.as_ref().is_some_and(|it| it.env.contains_key(key));
         manifest.spec.node_env.values().filter(|key| !has(key)).collect()
