@@ -68,7 +68,7 @@ fn bad_value_is_rolled_back_and_no_value_is_shown() {
     agent.start();
     set(&agent, "pw", "hunter-one");
     set(&agent, "key", "hunter-key");
-    let line = "echo $PW; cat /run/key; echo; [ $PW != hunter-bad ] || exit 1; \
+    let line = "echo $PW; cat /run/key; echo; case $PW in *bad) exit 1;; esac; \
                 trap 'exit 0' TERM; sleep 100000 & wait";
     let web = [Manifest::shell("web", line)
         .fast_restart()
