@@ -3937,10 +3937,44 @@ components:
         - ok
         - starting
         - degraded
+    ApiTokenInfo:
+      description: A named API token, without its secret.
+      type: object
+      properties:
+        createdAt:
+          description: When the token was created, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        expired:
+          description: Whether the token has expired, according to the coordinator's clock.
+          type: boolean
+        expiresAt:
+          description: When the token expires, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        name:
+          description: The token's name.
+          type: string
+        role:
+          description: "`admin`, `operator` or `read-only`."
+          type: string
+      additionalProperties: false
+      required:
+        - name
+        - role
+        - createdAt
+        - expiresAt
     Applied:
       description: The changes that applying manifests made, or would make in a dry run.
       type: object
       properties:
+        instances:
+          description: In a cluster, the workloads that gain or lose instances.
+          type: array
+          items:
+            $ref: "#/components/schemas/InstanceCounts"
         items:
           description: The result of applying each workload's manifest, in the order of the manifests.
           type: array
@@ -3975,6 +4009,11 @@ components:
           type: integer
           format: uint64
           minimum: 0
+        secrets:
+          description: The result of applying each manifest of kind `Secret`, by `application/name`.
+          type: array
+          items:
+            $ref: "#/components/schemas/AppliedRegistry"
         warnings:
           description: Warnings about manifest settings that were accepted but may be unintended.
           type: array
@@ -3987,7 +4026,7 @@ components:
     AppliedRegistry:
       description: >-
         The change that applying manifests made, or would make, to one registry, model,
-        knowledge base or node.
+        knowledge base, secret or node.
       type: object
       properties:
         change:
@@ -3999,7 +4038,7 @@ components:
             - unchanged
             - started
         name:
-          description: The name of the registry, model, knowledge base or node.
+          description: The name of the registry, model, knowledge base, secret or node.
           type: string
       additionalProperties: false
       required:
@@ -4076,6 +4115,52 @@ components:
       required:
         - name
         - text
+    AuditEntry:
+      description: One request in the audit log.
+      type: object
+      properties:
+        at:
+          description: When the request arrived, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        changes:
+          description: The first objects that a deploy has changed, such as `shop/web replaced`.
+          type: array
+          items:
+            type: string
+        client:
+          description: The client's address, `socket`, `bargee ui` or `coordinator`.
+          type: string
+        coordinator:
+          description: In the cluster's log, the address of the coordinator that served the request.
+          type: string
+        request:
+          description: >-
+            The request's method and URL, truncated to 256 bytes. Its body is never
+            recorded.
+          type: string
+        skipped:
+          description: How many denied requests of this user were not recorded before this one.
+          type: integer
+          format: uint64
+          minimum: 0
+        status:
+          description: The HTTP status of the response. 401 and 403 mean that the request was denied.
+          type: integer
+          format: uint16
+          maximum: 65535
+          minimum: 0
+        user:
+          description: "Who made the request: `token:NAME`, `file:` and the start of the SHA-256 of a token from a token file, `uid:` and the user ID of a client of the socket, `coordinator`, or `anonymous`."
+          type: string
+      additionalProperties: false
+      required:
+        - at
+        - user
+        - client
+        - request
+        - status
     CatalogItem:
       description: The declaration and download state of a model or a knowledge base.
       type: object
@@ -4207,6 +4292,13 @@ components:
         carry it out later.
       type: object
       properties:
+        generation:
+          description: >-
+            The generation that a restart or rebuild has created, if that is released in
+            batches.
+          type: integer
+          format: uint64
+          minimum: 0
         key:
           description: The workload's `application/name`.
           type: string
@@ -4426,6 +4518,34 @@ components:
           description: Why the node rejected the workload's latest generation.
           type: string
       additionalProperties: false
+    ClusterJournalEntry:
+      description: "An entry in a coordinator's journal: an operation that takes several transactions of the cluster store, and has not finished."
+      type: object
+      properties:
+        coordinator:
+          description: The address of the coordinator that wrote the entry.
+          type: string
+        error:
+          description: Why the entry cannot be replayed. Omitted unless it cannot.
+          type: string
+        object:
+          description: >-
+            The apply, workload or nodes that the operation concerns. Omitted if that is
+            unknown.
+          type: string
+        seq:
+          description: The entry's number in that coordinator's journal.
+          type: integer
+          format: uint64
+          minimum: 0
+        type:
+          description: The operation, such as `replace-workload`. Empty if the entry is damaged.
+          type: string
+      additionalProperties: false
+      required:
+        - coordinator
+        - seq
+        - type
     ClusterMembership:
       description: An agent's roles in its cluster, and whether they are connected.
       type: object
@@ -4507,6 +4627,11 @@ components:
         engine:
           description: The node's container engine, such as `docker`.
           type: string
+        env:
+          description: "The values that manifests refer to as `{nodeEnv: KEY}`."
+          type: object
+          additionalProperties:
+            type: string
         heartbeat:
           description: >-
             The interval between the node's heartbeats, such as `2m`, if it differs from
@@ -4540,6 +4665,9 @@ components:
         name:
           description: The node's name.
           type: string
+        pinned:
+          description: Whether the node keeps the generations that it has, and gets no new workloads.
+          type: boolean
         pool:
           description: The pool that the node is in.
           type: string
@@ -4579,6 +4707,23 @@ components:
           description: The heartbeat interval of nodes that have no setting of their own, such as `2m`.
           type: string
       additionalProperties: false
+    ClusterRelease:
+      description: The rollouts of several workloads of one application.
+      type: object
+      properties:
+        summary:
+          description: "The sum of `workloads`, in which each node counts once: as updated if all of its workloads are. Its `key` is the application, and it has no UID, generations or digest."
+          allOf:
+            - $ref: "#/components/schemas/ClusterRollout"
+        workloads:
+          description: The rollout of each workload, sorted by name.
+          type: array
+          items:
+            $ref: "#/components/schemas/ClusterRollout"
+      additionalProperties: false
+      required:
+        - summary
+        - workloads
     ClusterResources:
       description: The CPU and memory capacity of a node or pool, and how much of it is reserved.
       type: object
@@ -4628,8 +4773,8 @@ components:
     ClusterRollout:
       description: >-
         The progress of a cluster workload's latest generation across its nodes. Each
-        node counts in exactly one of `updated`, `updating`, `failed`, `waiting` and
-        `unreachable`.
+        node counts in exactly one of `updated`, `updating`, `failed`, `waiting`,
+        `unreachable`, `skipped` and `unscheduled`.
       type: object
       properties:
         batch:
@@ -4684,12 +4829,19 @@ components:
         message:
           description: Human-readable description of the phase and the reason.
           type: string
+        missing:
+          description: The first few of the `unreachable`, `skipped` and `unscheduled` nodes.
+          type: array
+          items:
+            $ref: "#/components/schemas/MissingNode"
         phase:
           description: "The phase of the rollout. `RollingBack` and `RolledBack` occur only with `onFailure: rollback`."
           allOf:
             - $ref: "#/components/schemas/ClusterRolloutPhase"
         progressDeadlineMs:
-          description: How long a batch may take before the rollout fails, in milliseconds.
+          description: >-
+            How long a batch may take before the rollout fails, in milliseconds. Includes
+            the soak. 0 once the rollout has ended.
           type: integer
           format: uint64
           minimum: 0
@@ -4703,17 +4855,30 @@ components:
         reason:
           description: >-
             Why the rollout was paused or rolled back, or cannot advance. Otherwise
-            `NotScheduled`, in any phase, if no node fits the workload or one of its replicas, or
-            else `PollingPaused` or `OlderImageRefused` if the workload does not follow its tag.
+            `NotScheduled`, in any phase, if an instance that the placement asks for cannot be
+            placed, or else `PollingPaused` or `OlderImageRefused` if the workload does not follow
+            its tag.
           allOf:
             - $ref: "#/components/schemas/RolloutReason"
+        release:
+          description: >-
+            The workloads that share this rollout, including this one. Omitted if there are
+            no others.
+          type: array
+          items:
+            type: string
+        skipped:
+          description: Number of nodes that are up but left out, for example because they are pinned.
+          type: integer
+          format: uint
+          minimum: 0
         stableGeneration:
           description: The last generation whose rollout completed. Omitted if there is none.
           type: integer
           format: uint64
           minimum: 0
         total:
-          description: Number of nodes that have an instance of the workload.
+          description: "Number of nodes that the placement asks for: all that it matches, or `replicas`."
           type: integer
           format: uint
           minimum: 0
@@ -4725,11 +4890,11 @@ components:
           type: integer
           format: uint
           minimum: 0
-        unreachableNodes:
-          description: The names of the first few unreachable nodes.
-          type: array
-          items:
-            type: string
+        unscheduled:
+          description: Number of nodes that cannot take an instance, plus replicas that have no node.
+          type: integer
+          format: uint
+          minimum: 0
         updated:
           description: Number of nodes that have completed the update to `generation`.
           type: integer
@@ -4759,6 +4924,8 @@ components:
         - failed
         - waiting
         - unreachable
+        - skipped
+        - unscheduled
         - ready
     ClusterRolloutPhase:
       description: The phase of a cluster workload's staged rollout.
@@ -4806,6 +4973,7 @@ components:
         - `EngineMigrationPending`: A migration to another engine has been configured but cannot proceed yet.
         - `OldEngineCleanupPending`: Containers remain on an engine that the agent has migrated away from.
         - `InsufficientCpu`: There are too few CPUs to give the workloads with `cpuBind` their exclusive CPUs.
+        - `PolicyViolation`: The device's `policy` forbids some of its workloads, so their containers do not start again.
         - `DiskPressure`: The file system that holds the engine's images has reached `imageGc.highThresholdPercent`.
         - `ImageGcFailed`: Image garbage collection could not free enough disk space.
         - `CoordinatorUnreachable`: The node cannot reach a coordinator of its cluster.
@@ -4833,6 +5001,7 @@ components:
         - EngineMigrationPending
         - OldEngineCleanupPending
         - InsufficientCpu
+        - PolicyViolation
         - DiskPressure
         - ImageGcFailed
         - CoordinatorUnreachable
@@ -5033,6 +5202,7 @@ components:
         - ContainerFailed
         - SpecRejected
         - CatalogItemFailed
+        - SecretMissing
         - DependencyBlocked
         - Removing
         - NotScheduled
@@ -5299,6 +5469,11 @@ components:
       description: An update of a workload that failed.
       type: object
       properties:
+        causedBy:
+          description: >-
+            The `application/name` of the workload that failed first, if the update was
+            part of a release.
+          type: string
         generation:
           description: The generation that failed to roll out.
           type: integer
@@ -5424,6 +5599,13 @@ components:
             source is `managed` or `controlplane`, each environment value is `***`.
           type: object
           additionalProperties: true
+        release:
+          description: >-
+            In a cluster, the number of the application's release that created the
+            generation, if any.
+          type: integer
+          format: uint64
+          minimum: 0
         running:
           description: Whether the workload's container is running with this generation's manifest.
           type: boolean
@@ -5486,6 +5668,34 @@ components:
       additionalProperties: false
       required:
         - addresses
+    InstanceCounts:
+      description: The effect of a change on the number of a cluster workload's instances.
+      type: object
+      properties:
+        added:
+          description: Number of new instances, if they fit on their nodes.
+          type: integer
+          format: uint
+          minimum: 0
+        current:
+          description: Number of instances before the change.
+          type: integer
+          format: uint
+          minimum: 0
+        key:
+          description: The workload's `application/name`.
+          type: string
+        removed:
+          description: Number of instances that are removed, including replicas that move.
+          type: integer
+          format: uint
+          minimum: 0
+      additionalProperties: false
+      required:
+        - key
+        - current
+        - added
+        - removed
     ItemState:
       description: The state of the latest download of a model or a knowledge base.
       type: string
@@ -5830,6 +6040,44 @@ components:
       additionalProperties: false
       required:
         - message
+    MissingNode:
+      description: >-
+        A node that a workload's placement asks for, and that does not get the latest
+        generation now.
+      type: object
+      properties:
+        message:
+          description: Human-readable description, such as `n2 lacks memory`.
+          type: string
+        node:
+          description: The node's name.
+          type: string
+        reason:
+          description: Why the node does not get the generation.
+          allOf:
+            - $ref: "#/components/schemas/MissingReason"
+      additionalProperties: false
+      required:
+        - node
+        - reason
+        - message
+    MissingReason:
+      description: >-
+        Why a node that a workload's placement asks for does not get the latest
+        generation.
+      type: string
+      enum:
+        - Down
+        - NeedsConfirm
+        - PendingApproval
+        - Cordoned
+        - DoesNotFit
+        - Pinned
+        - Unhealthy
+        - AlreadyFailing
+        - Kept
+        - MissingSecret
+        - MissingNodeValue
     NameMatch:
       description: A workload that matches an ambiguous name.
       type: object
@@ -5874,6 +6122,23 @@ components:
       description: A change to a node's settings. A field that is omitted keeps its value.
       type: object
       properties:
+        allowRemoval:
+          description: Whether the change may remove more than a quarter of a workload's instances.
+          type: boolean
+        bypass:
+          description: Whether the node is cordoned.
+          type: boolean
+        create:
+          description: >-
+            Whether to create the node if the cluster does not know it, to prepare it
+            before it joins.
+          type: boolean
+        env:
+          description: "The values to set for `{nodeEnv: KEY}` in manifests. `null` removes the value."
+          type: object
+          additionalProperties:
+            type: string
+            nullable: true
         heartbeat:
           description: >-
             The interval between the node's heartbeats, such as `2m`. An empty string
@@ -5885,6 +6150,9 @@ components:
           additionalProperties:
             type: string
             nullable: true
+        pinned:
+          description: Whether the node keeps the generations that it has, and gets no new workloads.
+          type: boolean
         pool:
           description: The node's new pool. An empty string takes the node out of its pool.
           type: string
@@ -6007,6 +6275,21 @@ components:
       required:
         - name
         - bound
+    NodesChanged:
+      description: The response to a change of the settings of nodes.
+      type: object
+      properties:
+        instances:
+          description: The workloads that gain or lose instances.
+          type: array
+          items:
+            $ref: "#/components/schemas/InstanceCounts"
+        message:
+          description: A one-sentence summary.
+          type: string
+      additionalProperties: false
+      required:
+        - message
     OutputEvent:
       description: >-
         A message from the agent within the output stream of `bargee run`. The last
@@ -6244,12 +6527,15 @@ components:
         - `HostPathUnavailable`: A mount source, device or secret file is missing on the host, or does not respond.
         - `StaleMount`: A mount source or device was replaced on the host, and the container still has the old one.
         - `VolumeNotFound`: An external volume does not exist.
+        - `SecretMissing`: A secret that the workload refers to does not exist. A container that runs keeps running.
         - `DataInUse`: A container outside bargee writes to the workload's data, or belongs to its Compose project.
+        - `PolicyViolation`: The device's `policy` forbids the container's access to the host.
         - `ForeignContainer`: The workload's container was created by an agent with a different database.
         - `EngineReplaced`: The engine was replaced and does not have the workload's container.
         - `WaitingForCatalogItem`: A model or knowledge base is not downloaded and mounted yet.
         - `WaitingForUpdateWindow`: An update is postponed until `update.window` opens, or until the clock is set.
         - `WaitingForOtherUpdate`: The update of a dependency, or of the holder of a host port, waits for its window.
+        - `WaitingForRelease`: Another workload of the same release is not ready to be updated, or is being rolled back.
         - `CatalogItemFailed`: A model or knowledge base is not defined, or could not be downloaded or mounted.
         - `WaitingForCluster`: The workload has `stopAfterDisconnect`, and its node cannot confirm that it is still assigned.
         - `ImagePullQueued`: The pull waits for other pulls to finish.
@@ -6298,12 +6584,15 @@ components:
         - HostPathUnavailable
         - StaleMount
         - VolumeNotFound
+        - SecretMissing
         - DataInUse
+        - PolicyViolation
         - ForeignContainer
         - EngineReplaced
         - WaitingForCatalogItem
         - WaitingForUpdateWindow
         - WaitingForOtherUpdate
+        - WaitingForRelease
         - CatalogItemFailed
         - WaitingForCluster
         - ImagePullQueued
@@ -6528,6 +6817,7 @@ components:
         - NodesRemoved
         - WaitingForNodes
         - WaitingForStart
+        - WaitingForCanary
         - NotScheduled
         - PollingPaused
         - OlderImageRefused
@@ -6550,6 +6840,38 @@ components:
         - STOPPING
         - STOPPED
         - UNKNOWN
+    Secret:
+      description: A secret, without its value.
+      type: object
+      properties:
+        key:
+          description: The secret's `application/name`.
+          type: string
+        source:
+          description: "Where the secret is defined: `local`, `directory` or `cluster`."
+          type: string
+        updatedAt:
+          description: When the value last changed, in Unix milliseconds.
+          type: integer
+          format: uint64
+          minimum: 0
+        usedBy:
+          description: >-
+            The workloads that refer to the secret, as `application/name`, and the
+            registries, as `registry NAME`.
+          type: array
+          items:
+            type: string
+        version:
+          description: The random ID of the current value, which says nothing about the value.
+          type: string
+      additionalProperties: false
+      required:
+        - key
+        - version
+        - updatedAt
+        - source
+        - usedBy
     SetupResult:
       description: The result of creating, restoring, joining or leaving a cluster.
       type: object
