@@ -64,8 +64,7 @@ fn cluster(route: &ClusterRoute) -> Role {
         SetSecret(_) | RemoveSecret { .. } => Role::Operator,
         SetNode(..) | SetNodes(_) | Cordon(_) | Uncordon(_) | Drain(_) => Role::Admin,
         RemoveNode { .. } => Role::Admin,
-        ListJournal => Role::ReadOnly,
-        DropJournalEntry(..) => Role::Admin,
+        ListJournal | DropJournalEntry(..) => Role::Admin,
         Membership(_) | ApiTokens(_) | Audit | Confirm | PreviewConfirm => Role::Admin,
     }
 }
