@@ -96,8 +96,8 @@ const STEPS: &[&str] = &[
     // Schema version 15: manifests gained `update.poll` and `update.window`, and workload rows
     // gained the digests of their images.
     "",
-    // Schema version 16: manifests and registries gained references to secrets, and the `meta` table
-    // gained the secrets. Workload rows gained their releases and undo targets.
+    // Schema version 16: manifests and registries gained references to secrets, and the `meta`
+    // table gained the secrets. Workload rows gained their releases and undo targets.
     "",
 ];
 

@@ -132,7 +132,7 @@ impl AgentBackend {
         }
     }
 
-    /// Returns `manifests` as admission will bind them, and the change to each of the `new` secrets.
+    /// Returns `manifests` as admission will bind them, and the change to each `new` secret.
     fn preview_secrets(
         &self,
         manifests: &[Arc<WorkloadManifest>],

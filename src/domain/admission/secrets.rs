@@ -1,4 +1,4 @@
-//! Binds references to the versions of the device's own secrets, and plans changes to those secrets.
+//! Binds references to the versions of the device's own secrets, and plans changes to them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ fn bound_version(manifest: &WorkloadManifest, key: &SecretKey) -> Option<Token> 
 }
 
 /// Binds a submitted `manifest` to the current versions in `all`. If it is the workload's `stored`
-/// manifest again, it keeps the versions of removed secrets, so that reading the manifests directory
-/// or repeating a deploy changes nothing.
+/// manifest again, it keeps the versions of removed secrets, so that reading the manifests
+/// directory or repeating a deploy changes nothing.
 pub(crate) fn bind_secrets(
     manifest: &Arc<WorkloadManifest>,
     stored: Option<&WorkloadManifest>,

@@ -87,8 +87,8 @@ impl Workload {
         self.record.manifest.missing_secret().filter(|_| self.awaits_new_revision())
     }
 
-    /// Returns true if the workload's update may have to wait for secrets, models or knowledge bases
-    /// for a long time. Until then the old container keeps running, and is restarted if it exits.
+    /// Returns true if the workload's update may have to wait for secrets, models or knowledge
+    /// bases for a long time. Until then the old container keeps running, and is restarted.
     pub(super) fn is_update_postponed(&self) -> bool {
         let wait = self.update_catalog_wait();
         wait.is_some_and(|wait| !matches!(wait, CatalogWait::Mounting(_)))

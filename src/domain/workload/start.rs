@@ -31,8 +31,8 @@ impl Workload {
         self.blocked_on.as_deref()
     }
 
-    /// Returns true if the workload is waiting for a host path, a volume or the value of a secret, or
-    /// for the device's policy to allow its container.
+    /// Returns true if the workload is waiting for a host path, a volume or the value of a secret,
+    /// or for the device's policy to allow its container.
     pub fn awaits_host_path(&self) -> bool {
         matches!(
             self.blocked_on(),

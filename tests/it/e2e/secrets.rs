@@ -37,7 +37,7 @@ fn holders(directory: &Path, text: &str) -> Vec<String> {
 #[test]
 #[ignore = "test.sh smoke"]
 fn secrets_reach_variables_and_files() {
-    let agent = Agent::on(shared());
+    let mut agent = Agent::on(shared());
     set(&agent, "pw", "hunter2\n");
     let job = Manifest::shell("job", "echo $PW $KEY; cat /run/pw; stat -c '%a %u' /run/pw")
         .restart("never")
@@ -58,6 +58,10 @@ fn secrets_reach_variables_and_files() {
     agent.ok(&["rm", "job"]);
     agent.ok(&["secret", "rm", "env"]);
     assert_eq!(holders(&agent.data_dir(), "swordfish"), [""; 0]);
+    // The copy that was mounted is deleted when the agent next lists its containers.
+    agent.ok(&["secret", "rm", "pw"]);
+    agent.restart();
+    assert_eq!(holders(&agent.data_dir(), "hunter2"), [""; 0]);
 }
 
 #[test]

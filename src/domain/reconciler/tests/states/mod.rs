@@ -39,6 +39,7 @@ const RUNNING: &[Row] = &[
     (ALL, "not inspected since the agent started", not_yet_inspected),
     (ALL, "a mount source is missing", mount_missing),
     (ALL, "an external volume is missing", volume_missing),
+    (ALL, "a secret is missing", secret_missing),
     (ALL, "a container outside bargee uses its data", data_in_use),
     (ALL, "a dependency is not met", waiting_for_dependency),
     (ALWAYS, "stopped while a dependency is updated", stopped_for_dependency_update),

@@ -85,6 +85,13 @@ pub(super) fn volume_missing(policy: RestartPolicy) -> World {
     world
 }
 
+pub(super) fn secret_missing(policy: RestartPolicy) -> World {
+    let mut world = World::new();
+    let secrets = super::super::secrets::user("w", None).spec.env_secrets.clone();
+    world.apply(&[&base_manifest(policy, |spec| spec.env_secrets = secrets)]);
+    world
+}
+
 pub(super) fn data_in_use(policy: RestartPolicy) -> World {
     let mut world = World::new();
     world.fail_next(FaultPoint::Start, &[EngineErrorKind::DataInUse]);
