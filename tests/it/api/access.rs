@@ -48,6 +48,7 @@ const READ_ONLY_ROUTES: &[&str] = &[
     "/v1/cluster/rollouts",
     "/v1/cluster/events",
     "/v1/cluster/registries",
+    "/v1/cluster/secrets",
     "/v1/cluster/nodes",
     "/v1/cluster/nodes/{node}",
     "/v1/cluster/nodes/{node}/drain",
