@@ -104,7 +104,9 @@ fn interrupt(cluster: &Cluster, scenario: &Scenario, fault: Fault, write: usize)
 
     let context = format!("{fault:?} at write {write}: {:?}", result.as_ref().map(drop));
     let workloads = cluster.workloads();
-    let generations = workloads.iter().map(|(key, one)| (key.clone(), one.generation)).collect();
+    // A pruned workload keeps its record, so that its release can be undone.
+    let active = workloads.iter().filter(|(_, one)| one.deletion.is_none());
+    let generations = active.map(|(key, one)| (key.clone(), one.generation)).collect();
     let allocations = ["n0", "n1", "n2"].map(|name| cluster.json(&Key::Allocation(node(name))));
     let bytes: u64 = allocations.iter().flatten().map(|one: &Allocation| one.memory_bytes).sum();
     let expected = match result {

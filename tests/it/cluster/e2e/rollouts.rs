@@ -134,6 +134,30 @@ fn bad_versions_stop_at_the_first_batch_and_good_ones_reach_every_node() {
     fleet.with_workload("pause", crashing_version_pauses_until_undo);
     fleet.with_workload("offline", offline_node_catches_up);
     fleet.with_workload("failover", rollout_survives_a_killed_leader);
+    fleet.with_workload("release", release_with_a_renamed_service_is_a_unit);
+}
+
+fn release_with_a_renamed_service_is_a_unit(fleet: &mut Fleet, name: &str) {
+    let deploy = |manifests: &[Manifest]| {
+        let flags = [&DEPLOY_AND_WAIT[..], &["--prune", "--allow-removal"]].concat();
+        fleet.api().deploy_with(&flags, manifests)
+    };
+    let until_versions = |node: &Agent, expected: [&str; 2]| {
+        until(format_args!("{} to run {expected:?}", node.node()), || {
+            let all = node.containers().into_iter().filter(|it| it.is_running());
+            let env = all.map(|it| it.inspect["Config"]["Env"].to_string()).collect::<Vec<_>>();
+            let has = |it: &&str| env.iter().any(|env| env.contains(&format!("VERSION={it}")));
+            (env.len() == 2 && expected.iter().all(has)).then_some(())
+        });
+    };
+    deploy(&[version(name, "1"), version("old", "old")]).expect(0, &["deploy"]);
+    deploy(&[version(name, "2"), version("new", "bad")]).expect(1, &["deploy"]);
+    // The rollout is only paused, so the nodes have returned by themselves.
+    fleet.nodes.iter().for_each(|node| until_versions(node, ["1", "old"]));
+    deploy(&[version(name, "2"), version("new", "new")]).expect(0, &["deploy"]);
+    fleet.nodes.iter().for_each(|node| until_versions(node, ["2", "new"]));
+    fleet.api().ok(&["rollout", "undo", name, "--allow-removal", "--wait"]);
+    fleet.nodes.iter().for_each(|node| until_versions(node, ["1", "old"]));
 }
 
 fn crashing_version_is_rolled_back(fleet: &mut Fleet, name: &str) {
