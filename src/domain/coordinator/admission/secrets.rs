@@ -70,9 +70,6 @@ pub(super) fn bind_and_apply(
         proposal.response.secrets.push((key.clone(), change));
     }
     rebind_others(view, &versions, &mut proposal)?;
-    if request.dry_run {
-        proposal.objects.clear();
-    }
     Ok(proposal)
 }
 
