@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::common::is_zero;
-use super::deploy::InstanceCounts;
 use super::enums::{ClusterRole, DrainPhase, NodeState};
 use super::membership::ClusterCa;
 use super::node::NodeResources;
@@ -304,18 +303,6 @@ pub struct NodePatch {
     /// Whether the change may remove more than a quarter of a workload's instances.
     #[serde(skip_serializing_if = "is_zero")]
     pub allow_removal: bool,
-}
-
-/// The response to a change of the settings of nodes.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
-pub struct NodesChanged {
-    /// A one-sentence summary.
-    pub message: String,
-    /// The workloads that gain or lose instances.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub instances: Vec<InstanceCounts>,
 }
 
 /// The effects of `bargee cluster confirm`.

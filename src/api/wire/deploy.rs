@@ -58,6 +58,18 @@ pub struct Applied {
     pub warnings: Vec<String>,
 }
 
+/// The response to a change of the settings of nodes.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct NodesChanged {
+    /// A one-sentence summary.
+    pub message: String,
+    /// The workloads that gain or lose instances.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub instances: Vec<InstanceCounts>,
+}
+
 /// The effect of a change on the number of a cluster workload's instances.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

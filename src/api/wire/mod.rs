@@ -40,7 +40,7 @@ pub use catalog::CatalogItem;
 pub use cluster::{
     ClusterAccepted, ClusterCondition, ClusterConfirmation, ClusterExport, ClusterInfo,
     ClusterInstance, ClusterMembership, ClusterNode, ClusterResources, ConfirmedChange,
-    DrainedInstance, NodeClaim, NodePatch, NodesChanged, Pool, ResourceCheck,
+    DrainedInstance, NodeClaim, NodePatch, Pool, ResourceCheck,
 };
 pub use common::{List, MessageResponse};
 pub use config::Settings;
@@ -48,6 +48,7 @@ pub use controller::{ControllerFailure, ControllerStatus, ProvisionBody, Rejecte
 pub use debug::{StackSample, ThreadSamples};
 pub use deploy::{
     Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange, InstanceCounts,
+    NodesChanged,
 };
 pub use enums::{
     Action, AgentHealth, Change, ClusterRole, ClusterRolloutPhase, ControllerErrorReason,

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::{NOT_FOUND_HINT, node_path};
 use crate::api::http::query::encode;
 use crate::api::wire::{ClusterNode, NodePatch, NodesChanged};
 use crate::cli::context::Context;
@@ -32,6 +31,8 @@ passwords.
 Examples:
   bargee node env gateway-7 STORE_ID=17 OLD_KEY-
   bargee node env gateway-7";
+
+pub(super) const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
 const CREATE_HINT: &str =
     "run `bargee node ls` to list nodes, or use --create to prepare a node that has not joined yet";
@@ -106,6 +107,10 @@ impl EditFlags {
             None => post(cx, &self.selector.path(), &patch, NOT_FOUND_HINT),
         }
     }
+}
+
+pub(super) fn node_path(node: &NodeName) -> String {
+    format!("/v1/cluster/nodes/{node}")
 }
 
 fn post(cx: &mut Context, path: &str, patch: &NodePatch, not_found_hint: &str) -> Result {

@@ -5,7 +5,7 @@ mod edit;
 mod resources;
 mod token;
 
-use self::edit::{EditFlags, SelectorArg, Targets};
+use self::edit::{EditFlags, NOT_FOUND_HINT, SelectorArg, Targets, node_path};
 use crate::api::wire::{ClusterNode, List, NodePatch};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
@@ -14,8 +14,6 @@ use crate::domain::ids::{DnsLabel, NodeName};
 use crate::domain::time::Millis;
 use crate::util::feature::{Feature, NotCompiledIn};
 use crate::util::human;
-
-const NOT_FOUND_HINT: &str = "run `bargee node ls` to list nodes";
 
 const LS_HELP: &str = "\
 STATUS is Up, OutOfSync, Down, NeverConnected, PendingApproval or Removed, followed by \
@@ -196,10 +194,6 @@ impl Command {
                 .map_err(|error| error.with_not_found_hint(NOT_FOUND_HINT)),
         }
     }
-}
-
-fn node_path(node: &NodeName) -> String {
-    format!("/v1/cluster/nodes/{node}")
 }
 
 fn list(cx: &mut Context, selector: &SelectorArg) -> Result {
