@@ -78,7 +78,9 @@ fn several_instances_need_a_node() {
 #[test]
 fn action_is_pending_until_its_node_reports_it() {
     let cluster = Cluster::with_nodes(&["n1", "n2"]);
-    let uid = cluster.deploy("web", "selector=site%3Doslo")["items"][0]["uid"].clone();
+    let web = manifest("web", "placement: {selector: {}}, rollout: {batch: 100%}");
+    let uid =
+        cluster.change("POST", "/deploy/microservices:apply", &web)["items"][0]["uid"].clone();
     let report_all = || ["n1", "n2"].map(|node| cluster.report(node, |_| {}));
     let pending = || cluster.list("/ms", &["/desiredState", "/cluster/pending"]);
     report_all();

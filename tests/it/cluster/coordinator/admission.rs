@@ -50,11 +50,11 @@ fn web(spec: &str) -> ClusterRequest {
 fn apply_classifies_changes_and_keeps_an_omitted_placement() {
     let (cluster, a) = start();
     assert_eq!(accept(&a, web("placement: {node: n0}")), ["web 1 Created"]);
-    assert_eq!(accept(&a, web("placement: {node: n1}")), ["web 1 UpdatedInPlace"]);
-    assert_eq!(accept(&a, web("")), ["web 1 Unchanged"]);
-    assert_eq!(accept(&a, web("compose: {project: shop}")), ["web 1 Unchanged"]);
-    assert_eq!(accept(&a, web("schedule: 7")), ["web 2 UpdatedInPlace"]);
-    assert_eq!(accept(&a, web("env: {A: b}")), ["web 3 Replaced"]);
+    assert_eq!(accept(&a, web("placement: {node: n1}")), ["web 2 UpdatedInPlace"]);
+    assert_eq!(accept(&a, web("")), ["web 2 Unchanged"]);
+    assert_eq!(accept(&a, web("compose: {project: shop}")), ["web 2 Unchanged"]);
+    assert_eq!(accept(&a, web("schedule: 7")), ["web 3 UpdatedInPlace"]);
+    assert_eq!(accept(&a, web("env: {A: b}")), ["web 4 Replaced"]);
     assert_eq!(cluster.workloads()[&key("web")].placement, Some(Placement::Node(node("n1"))));
 }
 

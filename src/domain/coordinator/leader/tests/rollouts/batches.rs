@@ -26,6 +26,8 @@ fn percentage_leaves_out_the_replicas_that_the_same_deploy_removes() {
     cluster.deploy_web(1, &spec(4));
     cluster.sync_all();
     cluster.deploy_web(2, &spec(2));
+    cluster.sync("c");
+    cluster.sync("d");
     assert_eq!(cluster.generations(), "21");
 }
 
@@ -258,7 +260,8 @@ fn generation_that_also_moves_to_other_nodes_is_staged() {
         cluster.edit_settings(name, |node| node.labels = [("site".into(), "x".into())].into());
     });
     cluster.deploy_web(2, "placement: {selector: {site: x}}");
-    assert_eq!(cluster.generations(), "2111");
+    // The last instance is the old one, which leaves when the others are verified.
+    assert_eq!(cluster.generations(), "21111");
 }
 
 #[test]

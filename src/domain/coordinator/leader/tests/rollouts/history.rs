@@ -85,7 +85,7 @@ fn undo_is_staged_unless_it_restores_the_stable_manifest() {
 #[test]
 fn undo_is_refused_if_the_earlier_stop_grace_outlasts_reschedule_after() {
     let mut cluster = Cluster::new(&NODES);
-    cluster.deploy_web(1, "placement: {replicas: 1}, stop: {grace: 60s}");
+    cluster.deploy_web(1, "placement: {replicas: 1, rescheduleAfter: 40s}, stop: {grace: 60s}");
     cluster.sync_all();
     cluster
         .deploy_web(2, "placement: {replicas: 1, rescheduleAfter: 40s, stopAfterDisconnect: 20s}");
@@ -97,7 +97,7 @@ fn undo_is_refused_if_the_earlier_stop_grace_outlasts_reschedule_after() {
 fn export_and_automatic_rollback_raise_reschedule_after_for_the_stable_stop_grace() {
     let reschedule_after = |placement: Option<Placement>| placement?.replicas()?.reschedule_after;
     let mut cluster = Cluster::new(&["a"]);
-    cluster.deploy_web(1, "placement: {replicas: 1}, stop: {grace: 60s}");
+    cluster.deploy_web(1, "placement: {replicas: 1, rescheduleAfter: 40s}, stop: {grace: 60s}");
     cluster.sync("a");
     cluster.deploy_web(
         2,
