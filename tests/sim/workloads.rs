@@ -169,6 +169,9 @@ pub fn is_unpullable(image: &str) -> bool {
     image_kind(image) == Image::Unpullable
 }
 
+/// An image that always exits 15 s after it has become stable, which only a soak detects.
+pub const LATE_CRASH: &str = "late:0";
+
 /// Returns how many milliseconds the image's process runs and its exit code, or `None` if it keeps
 /// running. Once the simulation has stopped injecting faults, crashing images keep running, and so
 /// do job images with the restart policy `Always`.
@@ -183,6 +186,7 @@ pub fn scheduled_exit(
         Image::Crash if !faults_ended => Some((700, 1)),
         Image::InstantCrash if !faults_ended => Some((0, 1)),
         Image::DelayedCrash if !faults_ended => Some((3_000, 1)),
+        _ if image == LATE_CRASH => Some((45_000, 1)),
         Image::AlmostStable if !faults_ended => Some((29_000, 1)),
         _ => None,
     }

@@ -251,6 +251,7 @@ impl LocalNode for LocalAgent<'_> {
             let assignments = snapshot.assignments.values_mut();
             assignments.for_each(|assignment| assignment.stored.stop_after_disconnect = None);
         }
+        self.cluster.releases.lock().check_secrets(&self.node.name, &snapshot);
         self.world.lock().checkers.order.on_assignments(&snapshot);
         self.send(Event::Assignments(Box::new(snapshot)));
     }

@@ -123,7 +123,7 @@ impl Cluster {
     /// Records a write to the cluster store, and checks that only the leader writes assignments.
     pub(super) fn on_commit(&self, writer: &str, writes: &[Entry]) {
         self.store_writes.fetch_add(1, Relaxed);
-        self.exposure.lock().on_commit(writes);
+        self.releases.lock().on_commit(writes);
         let describe = |entry: &Entry| {
             let is_tombstone = entry.value.as_ref().is_some_and(|value| {
                 matches!(serde_json::from_slice(value), Ok(Instance::Tombstone(_)))

@@ -74,7 +74,7 @@ struct Cluster {
     nodes: Vec<SimNode>,
     coordinators: Vec<SimCoordinator>,
     operator: Mutex<Operator>,
-    exposure: Mutex<rollouts::Exposure>,
+    releases: Mutex<rollouts::Releases>,
     random: Mutex<Random>,
     backup: Mutex<Option<Backup>>,
     has_faults: AtomicBool,
@@ -93,7 +93,7 @@ impl Cluster {
             nodes: (0..NODES).map(|index| SimNode::new(index, scenario)).collect(),
             coordinators: (0..COORDINATORS).map(SimCoordinator::new).collect(),
             operator: Mutex::default(),
-            exposure: Mutex::default(),
+            releases: Mutex::default(),
             random: Mutex::new(Random::new(scenario.seed)),
             backup: Mutex::default(),
             has_faults: AtomicBool::new(false),
@@ -167,7 +167,7 @@ impl Cluster {
         match self.below(3) {
             0 => self.inject_fault(),
             // The simulation of rollouts sends its own requests.
-            _ if self.exposure.lock().is_in_use() => {}
+            _ if self.releases.lock().is_in_use() => {}
             _ if self.scenario.has_replicas => self.send_replica_request(),
             _ => self.send_random_request(),
         }

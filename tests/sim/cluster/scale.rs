@@ -12,15 +12,15 @@ use bargee::domain::cluster::timing::ClusterTiming;
 use bargee::domain::cluster::transaction::{Entry, Transaction, batches};
 use bargee::domain::coordinator::admission::{ClusterApply, ClusterRequest};
 use bargee::domain::coordinator::view::{NodeView, take_visits};
-use bargee::domain::ids::{NodeName, Token};
+use bargee::domain::ids::{NodeName, Token, WorkloadKey};
 use bargee::domain::report::{Heartbeat, InstanceReport, InstanceStatus, NodeReport};
 use bargee::domain::spec::Condition;
 use bargee::manifest;
 use bargee::testkit::cluster::{FakePlatform, MemoryStore};
 
-/// The workloads, by name and `spec`. The node `n00000` reports, and all nodes but `hub` have the
-/// label `role=edge`.
-const WORKLOADS: [(&str, &str); 5] = [
+/// The workloads, by name and `spec`. All nodes but `hub` have the label `role=edge`.
+const WORKLOADS: [(&str, &str); 6] = [
+    ("old-name", "placement: {selector: {role: edge}}"),
     ("plain", "placement: {selector: {role: edge}}"),
     ("broker", "placement: {selector: {role: edge}}, dependsOn: {plain: running}"),
     ("remote-client", "placement: {node: hub}, dependsOn: {broker: running}"),
@@ -69,13 +69,20 @@ impl Fleet {
         take_visits()
     }
 
-    fn apply(&mut self, image: &str) {
-        let files = WORKLOADS.map(|(name, spec)| {
-            let head = format!("apiVersion: bargee/v1\nkind: Workload\nmetadata: {{name: {name}}}");
-            (name.to_owned(), format!("{head}\nspec: {{image: '{image}', {spec}}}"))
-        });
+    /// Releases `workloads` with `image`, and prunes the others. All of them use one secret.
+    fn apply(&mut self, image: &str, workloads: &[(&str, &str)]) {
+        let file = |kind: &str, name: &str, spec: &str| {
+            let head = format!("apiVersion: bargee/v1\nkind: {kind}\nmetadata: {{name: {name}}}");
+            (name.to_owned(), format!("{head}\nspec: {{{spec}}}"))
+        };
+        let common = format!("image: '{image}', env: {{TOKEN: {{secret: token}}}}");
+        let files =
+            workloads.iter().map(|it| file("Workload", it.0, &format!("{common}, {}", it.1)));
+        let secret = file("Secret", "token", &format!("value: '{image}'"));
+        let files: Vec<_> = files.chain([secret]).collect();
         let documents = manifest::parse_for_cluster(&files, None).unwrap();
-        let apply = ClusterApply { documents, ..Default::default() };
+        let apply =
+            ClusterApply { documents, prune: true, allow_removal: true, ..Default::default() };
         self.handle.execute(ClusterRequest::Apply(apply)).unwrap();
         self.write(Vec::new());
     }
@@ -88,14 +95,23 @@ impl Fleet {
         self.write(entries.unwrap());
     }
 
-    /// Returns the cost of each kind of write that one node makes.
+    /// Returns the cost of each kind of write that a node makes, for a node in the first batch and
+    /// for one that waits.
     fn costs(&mut self) -> Vec<u64> {
-        let name = NodeName::parse("n00000").unwrap();
-        let node = self.handle.read(|view| view.nodes()[&name].clone()).unwrap();
-        assert!(node.instances.len() >= 3, "{node:?}");
-        let mut writes = [reports(&name, &node, false), reports(&name, &node, true)].concat();
-        writes.extend([Entry::absent(&Key::Heartbeat(name.clone())), heartbeat(&name)]);
+        let mut writes = Vec::new();
+        for name in ["n00000", "n00009"].map(|name| NodeName::parse(name).unwrap()) {
+            let node = self.handle.read(|view| view.nodes()[&name].clone()).unwrap();
+            assert!(node.instances.len() >= 2, "{node:?}");
+            writes.extend([reports(&name, &node, false), reports(&name, &node, true)].concat());
+            writes.extend([Entry::absent(&Key::Heartbeat(name.clone())), heartbeat(&name)]);
+        }
         writes.into_iter().map(|entry| self.write(vec![entry])).collect()
+    }
+
+    /// Returns the number of workloads that are being rolled out together with `plain`.
+    fn release_size(&self) -> usize {
+        let key = WorkloadKey::parse("default/plain").unwrap();
+        self.handle.read(|view| view.staged_rollout(&key).unwrap().members.len()).unwrap()
     }
 }
 
@@ -127,17 +143,22 @@ fn reports(name: &NodeName, node: &NodeView, is_running: bool) -> Vec<Entry> {
 fn assert_costs_do_not_grow(nodes: usize) {
     let [small, large] = [12, nodes].map(|nodes| {
         let mut fleet = Fleet::new(nodes);
-        fleet.apply("image:1");
+        fleet.apply("image:1", &WORKLOADS);
         fleet.report_all();
         let steady = fleet.costs();
-        // No node verifies the update, so the rollouts stay in their first batch.
-        fleet.apply("image:2");
+        // No node verifies the update, so the release stays in its first batch.
+        fleet.apply("image:2", &WORKLOADS);
         fleet.report_all();
-        (steady, fleet.costs())
+        assert!(fleet.release_size() >= 5);
+        let updating = fleet.costs();
+        fleet.apply("image:3", &[&WORKLOADS[1..], &[("new-name", WORKLOADS[0].1)]].concat());
+        fleet.report_all();
+        (steady, updating, fleet.costs())
     });
     assert!(small.0.iter().sum::<u64>() > 0, "visits are not counted");
     assert_eq!(small.0, large.0, "without a rollout");
-    assert_eq!(small.1, large.1, "during a rollout");
+    assert_eq!(small.1, large.1, "during a release");
+    assert_eq!(small.2, large.2, "during a release that adds and prunes a workload");
 }
 
 #[test]
