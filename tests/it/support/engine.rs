@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
+use super::link::Link;
+
 /// The image that `scripts/engines.sh` loads into every engine that it starts.
 pub const IMAGE: &str = "localtest/busybox:1";
 
@@ -87,6 +89,8 @@ pub struct TestEngine {
     /// A helper process that removes the engine when its standard input closes. Only the test
     /// process holds that pipe open.
     cleanup_process: Child,
+    /// A process in the network namespace that the engine runs in, or `None` for the host's.
+    network_of: Option<u32>,
 }
 
 /// Returns the engine of the selected kind that all tests in this binary share. Tests must not stop
@@ -116,6 +120,15 @@ impl TestEngine {
 
     /// Starts an engine of `kind` and waits until it responds.
     pub fn start_kind(kind: Kind) -> Self {
+        Self::start_in(kind, None)
+    }
+
+    /// Like [`Self::start`], for an engine that pulls its images through `link`.
+    pub fn start_behind(link: &Link) -> Self {
+        Self::start_in(Kind::from_env(), Some(link.pid()))
+    }
+
+    fn start_in(kind: Kind, network_of: Option<u32>) -> Self {
         let directory = tempfile::Builder::new().prefix("bargee-engine-").tempdir().unwrap().keep();
         let cleanup_process = Command::new("sh")
             .args(["-c", r#"cat; exec "$0" remove "$1" "$2""#])
@@ -129,7 +142,7 @@ impl TestEngine {
             .process_group(0)
             .spawn()
             .unwrap();
-        let engine = Self { kind, directory, cleanup_process };
+        let engine = Self { kind, directory, cleanup_process, network_of };
         engine.start_again();
         engine
     }
@@ -173,7 +186,12 @@ impl TestEngine {
     }
 
     fn run_script(&self, action: &str, options: &[&str]) {
-        let exit_status = Command::new(script())
+        let mut command = Command::new(script());
+        if let Some(pid) = self.network_of {
+            command = Command::new("nsenter");
+            command.arg(format!("--net=/proc/{pid}/ns/net")).arg(script());
+        }
+        let exit_status = command
             .args([action, self.kind.name()])
             .arg(&self.directory)
             .args(options)

@@ -16,6 +16,7 @@ use bargee::util::store_url::StoreKind;
 
 use crate::support::agent::Agent;
 use crate::support::cluster_store::StoreServer;
+use crate::support::engine::TestEngine;
 use crate::support::link::Link;
 use crate::support::manifest::Manifest;
 use crate::support::{self, DEADLINE, engine, free_port, parse_response, timing};
@@ -85,7 +86,11 @@ impl TestCluster {
     /// Returns an agent that is not started yet and has not joined. For the role `node`, it has no
     /// cluster settings at all.
     pub fn agent(&self, roles: &str) -> Agent {
-        let engine = engine::shared();
+        self.agent_on(engine::shared(), roles)
+    }
+
+    /// Like [`Self::agent`], with an engine other than the shared one.
+    pub fn agent_on(&self, engine: &TestEngine, roles: &str) -> Agent {
         let mut agent = Agent::new(engine, &engine.url());
         agent.set_env(CLUSTER_VARIABLE, encode_cluster(self.timing));
         if roles != "node" {

@@ -14,6 +14,7 @@ mod links;
 mod networks;
 mod nodes;
 mod partition;
+mod releases;
 mod replicas;
 mod rollouts;
 mod secrets;

@@ -1,4 +1,4 @@
-//! Staged rollouts across ten nodes. The scenarios share one cluster, with one workload each.
+//! Staged rollouts across ten nodes. The scenarios share one cluster, one after the other.
 
 use bargee::api::wire::{ClusterRollout, ClusterRolloutPhase as Phase, NodeState};
 use bargee::domain::cluster::timing::ClusterTiming;
@@ -8,12 +8,19 @@ use serde_json::json;
 
 use super::coordinators::{two_coordinators, until_elected};
 use super::harness::{SHORT_HEARTBEAT, TestCluster, fingerprint};
+use super::releases;
 use crate::support::agent::{Agent, Output, write_file};
 use crate::support::docker_api::EventRecorder;
+use crate::support::engine::TestEngine;
+use crate::support::link::Link;
 use crate::support::manifest::Manifest;
 use crate::support::{timing, until};
 
-const NODES: usize = 10;
+pub const NODES: usize = 10;
+/// The index of the node whose engine a scenario may kill.
+pub const DEAD: usize = 1;
+/// The index of the node whose link a scenario may slow down.
+pub const SLOW: usize = 2;
 const BATCH: usize = 4;
 
 /// Long enough that a loaded node sees a crash before it has verified the update.
@@ -28,11 +35,17 @@ const CLUSTER_TIMING: ClusterTiming = ClusterTiming {
 
 const DEPLOY_AND_WAIT: [&str; 4] = ["--cluster", "--selector", "fleet=test", "--wait"];
 
-struct Fleet {
+/// Ten nodes with the label `fleet=test`, and their coordinators.
+pub struct Fleet {
     leader: Agent,
     /// `None` on SQLite, which serves one coordinator.
     follower: Option<Agent>,
-    nodes: Vec<Agent>,
+    pub nodes: Vec<Agent>,
+    /// The engine of the node [`DEAD`].
+    pub own_engine: TestEngine,
+    _remote_engine: TestEngine,
+    /// The link of the node [`SLOW`] and of its engine.
+    pub link: Link,
 }
 
 fn version(name: &str, version: &str) -> Manifest {
@@ -59,8 +72,13 @@ fn until_version(node: &Agent, version: &str) {
     });
 }
 
+/// Starts recording the events of each node's engine.
+pub fn record_events(nodes: &[Agent]) -> Vec<EventRecorder<'_>> {
+    nodes.iter().map(|node| node.docker().record_events()).collect()
+}
+
 /// Returns when the engine created containers for `node`, in Unix milliseconds.
-fn creations(events: &EventRecorder, node: &Agent) -> Vec<u64> {
+pub fn creations(events: &EventRecorder, node: &Agent) -> Vec<u64> {
     let all = events.for_node(node.node());
     let created = all.iter().filter(|event| event["Action"] == "create");
     created.map(|event| event["timeNano"].as_u64().unwrap() / 1_000_000).collect()
@@ -75,19 +93,28 @@ impl Fleet {
             }
             None => (cluster.coordinator(), None),
         };
-        let start_node = |_| {
-            let mut node = cluster.agent("node");
+        let (own_engine, link) = (TestEngine::start(), Link::start());
+        let remote_engine = TestEngine::start_behind(&link);
+        let start_node = |index| {
+            let mut node = match index {
+                DEAD => cluster.agent_on(&own_engine, "node"),
+                SLOW => cluster.agent_on(&remote_engine, "node"),
+                _ => cluster.agent("node"),
+            };
+            if index == SLOW {
+                node.set_link(&link);
+            }
             node.set_timing(NODE_TIMING);
             let node = cluster.start_node(&leader, node);
             leader.ok(&["node", "label", node.node(), "fleet=test"]);
             node
         };
         let nodes = (0..NODES).map(start_node).collect();
-        Self { leader, follower, nodes }
+        Self { leader, follower, nodes, own_engine, _remote_engine: remote_engine, link }
     }
 
     /// Returns the coordinator that receives the commands.
-    fn api(&self) -> &Agent {
+    pub fn api(&self) -> &Agent {
         self.follower.as_ref().unwrap_or(&self.leader)
     }
 
@@ -111,12 +138,12 @@ impl Fleet {
     /// node outside the first batch.
     fn assert_only_first_batch_is_touched(&self, deploy_and_restore: impl FnOnce()) {
         let before: Vec<_> = self.nodes.iter().map(fingerprint).collect();
-        let events = self.api().docker().record_events();
+        let events = record_events(&self.nodes);
         deploy_and_restore();
         let mut touched = Vec::new();
-        for (node, before) in self.nodes.iter().zip(before) {
+        for ((node, before), events) in self.nodes.iter().zip(before).zip(&events) {
             until_version(node, "1");
-            match creations(&events, node).is_empty() {
+            match creations(events, node).is_empty() {
                 true => assert_eq!(fingerprint(node), before, "{}", node.node()),
                 false => touched.push(node.node()),
             }
@@ -130,7 +157,7 @@ impl Fleet {
 fn bad_versions_stop_at_the_first_batch_and_good_ones_reach_every_node() {
     let cluster = TestCluster::start(CLUSTER_TIMING);
     let mut fleet = Fleet::start(&cluster);
-    fleet.with_workload("rollback", crashing_version_is_rolled_back);
+    releases::compose_project_is_released_as_a_unit(&fleet);
     fleet.with_workload("pause", crashing_version_pauses_until_undo);
     fleet.with_workload("offline", offline_node_catches_up);
     fleet.with_workload("failover", rollout_survives_a_killed_leader);
@@ -158,15 +185,6 @@ fn release_with_a_renamed_service_is_a_unit(fleet: &mut Fleet, name: &str) {
     fleet.nodes.iter().for_each(|node| until_versions(node, ["2", "new"]));
     fleet.api().ok(&["rollout", "undo", name, "--allow-removal", "--wait"]);
     fleet.nodes.iter().for_each(|node| until_versions(node, ["1", "old"]));
-}
-
-fn crashing_version_is_rolled_back(fleet: &mut Fleet, name: &str) {
-    fleet.assert_only_first_batch_is_touched(|| {
-        let output = fleet.deploy(version(name, "bad").with("rollout.onFailure", "rollback"));
-        assert!(output.err.contains("generation 2 was rolled back"), "{output:?}");
-        output.expect(1, &["deploy"]);
-        until("the rollback", || (fleet.rollout(name).phase == Phase::RolledBack).then_some(()));
-    });
 }
 
 fn crashing_version_pauses_until_undo(fleet: &mut Fleet, name: &str) {
@@ -198,7 +216,7 @@ fn offline_node_catches_up(fleet: &mut Fleet, name: &str) {
 }
 
 fn rollout_survives_a_killed_leader(fleet: &mut Fleet, name: &str) {
-    let events = fleet.nodes[0].docker().record_events();
+    let events = record_events(&fleet.nodes);
     let file = fleet.leader.data_dir().join("update.yaml");
     write_file(&file, Manifest::to_yaml(&[version(name, "2")]).as_bytes());
     let command = [&["deploy", "-f", file.to_str().unwrap()], &DEPLOY_AND_WAIT[..]].concat();
@@ -214,9 +232,9 @@ fn rollout_survives_a_killed_leader(fleet: &mut Fleet, name: &str) {
     assert_eq!(deploy.wait_for_exit_code(), 0);
 
     let mut created_ms = Vec::new();
-    for node in &fleet.nodes {
+    for (node, events) in fleet.nodes.iter().zip(&events) {
         until_version(node, "2");
-        let own = creations(&events, node);
+        let own = creations(events, node);
         assert_eq!(own.len(), 1, "{}", node.node());
         created_ms.extend(own);
     }

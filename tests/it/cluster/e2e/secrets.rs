@@ -14,8 +14,8 @@ use super::harness::{RUNNING, STEADY, TestCluster, cut_power, until};
 use crate::support::agent::{Agent, write_file};
 use crate::support::registry::Registry;
 
-/// The start of every secret value in this test.
-const MARKER: &str = "s3cr3t-m4rk3r";
+/// The start of every secret value in the tests.
+pub const MARKER: &str = "s3cr3t-m4rk3r";
 
 /// Returns true if `bytes` contain `text`, as it is or in Base64 at any alignment.
 fn contains(bytes: &[u8], text: &str) -> bool {
@@ -26,7 +26,7 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 }
 
 /// Returns true if a file below `path` contains `text`.
-fn is_on_disk(path: &Path, text: &str) -> bool {
+pub fn is_on_disk(path: &Path, text: &str) -> bool {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().any(|entry| is_on_disk(&entry.path(), text)),
         Err(_) => path.is_file() && fs::read(path).is_ok_and(|bytes| contains(&bytes, text)),
@@ -34,7 +34,7 @@ fn is_on_disk(path: &Path, text: &str) -> bool {
 }
 
 /// Asserts that neither an agent's log nor the answer of any of its GET routes has a secret.
-fn assert_reveals_nothing(agent: &Agent, node: &Agent) {
+pub fn assert_reveals_nothing(agent: &Agent, node: &Agent) {
     let openapi = include_str!("../../../../docs/openapi.yaml");
     let paths = openapi.lines().filter_map(|line| line.strip_prefix("  /")?.strip_suffix(':'));
     let mut found = 0;
