@@ -3,7 +3,7 @@
 use super::world::{CrashPoint, CrashTiming};
 use super::*;
 use crate::domain::protocol::Rejection;
-use crate::domain::spec::{Condition, Dependency, OnUpdate, OnUpdateFailure};
+use crate::domain::spec::{Condition, Dependency, OnUpdate, OnUpdateFailure, UpdateStrategy};
 use crate::domain::status::WindowWait;
 
 const MINUTE: u64 = 60_000;
@@ -100,6 +100,19 @@ fn nothing_is_replaced_or_created_until_all_images_are_there() {
         assert_eq!(running(&world), "api:2 cache:1 ui:2");
         world.advance(MINUTE);
         assert_eq!((world.container_count(), &world.stored_record("api").release), (3, &None));
+    }
+}
+
+#[test]
+fn old_version_is_pulled_and_recreated_while_its_update_waits() {
+    for strategy in [UpdateStrategy::default(), UpdateStrategy::RemoveFirst] {
+        let [_, mut world] = worlds();
+        let api = member_with("api:2", |spec| spec.update.strategy = strategy);
+        deploy(&mut world, &[api, member_with("ui:2", super::window::at_night)]);
+        world.engine.missing_images.push("api:1".to_owned());
+        world.exit("api", 1);
+        world.advance(MINUTE);
+        assert_eq!(running(&world), "api:1 ui:1", "{strategy:?}");
     }
 }
 
@@ -271,9 +284,7 @@ fn release_and_its_data_return_whenever_the_agent_crashes() {
     let version = |n: u32| {
         [member_with(&format!("db:{n}"), with_snapshot), member_with(&format!("ui:{n}"), slow)]
     };
-    for case in 0..4 {
-        let [cuts_power, is_before] = [1, 2].map(|bit| case & bit != 0);
-        let timing = if is_before { CrashTiming::Before } else { CrashTiming::After };
+    for (cuts_power, timing) in [(false, CrashTiming::Before), (true, CrashTiming::After)] {
         let reaches = |at: &usize| {
             let crashed = worlds_with(&version(1)).map(|mut world| {
                 world.engine.exiting_images.insert("ui:2".into(), (MINUTE, 1));

@@ -40,7 +40,10 @@ impl Workload {
         let applies = spec.update.strategy == UpdateStrategy::RemoveFirst
             && spec.pull != PullPolicy::Never
             && self.old_image().is_some()
-            && self.record.next.is_none()
+            // The old version may be recreated while the update is postponed.
+            && self.record.next.as_ref().is_none_or(|next| {
+                next.spec_hash != self.desired_hash && self.is_window_closed()
+            })
             && !self.is_verifying_rollout();
         applies.then_some(&self.rollout.remove_first)
     }

@@ -124,8 +124,10 @@ impl Workload {
         };
         let removes_first =
             self.remove_first_stage().is_some_and(|stage| *stage != RemoveFirstStage::Declined);
+        // After the check, a workload without a container can only be pulling its old image.
+        let pulls_new_image = self.is_pulling() && self.revision_to_recreate().is_none();
         let is_prepared =
-            self.previous_matches_desired() || self.preflight_passed() && !self.is_pulling();
+            self.previous_matches_desired() || self.preflight_passed() && !pulls_new_image;
         (removes_first || is_prepared).then_some(wait)
     }
 
