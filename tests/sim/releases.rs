@@ -18,9 +18,10 @@ fn atomic_deploys_keep_all_invariants() {
     for seed in seeds(12) {
         let mut script = script_of(seed);
         script.actions.insert(0, (0, Action::DeployAtomically));
-        match run::run(&script, None, false).violation {
+        let outcome = run::run(&script, None, env_number("BARGEE_SIM_SEED").is_some());
+        match outcome.violation {
             Some(found) if env_number("BARGEE_SIM_SURVEY").is_some() => {
-                println!("seed {seed}: {found}")
+                println!("{}\nseed {seed}: {found}", outcome.trace.join("\n"))
             }
             Some(found) => panic!("seed {seed}:\n{}", failure_report(seed, &script, found.checker)),
             None => {}

@@ -323,6 +323,8 @@ fn journal_write_uses_one_transaction_and_few_pages() {
         let mut record = full_record(n);
         (record.pre_resize_manifest, record.next, record.errors.exit) = (None, None, None);
         record.revision = Default::default();
+        record.undo_targets.clear();
+        record.release = None;
         record.retired.clear();
         record
     };

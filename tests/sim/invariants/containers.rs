@@ -218,6 +218,7 @@ impl World {
             || !works
             || run.was_paused
             || run.may_return_port
+            || run.is_in_release
             || !run.started_by_agent
             || !run.was_observed_stable(self.now)
             || replaced
@@ -244,6 +245,9 @@ impl World {
                 let run = status.container.id.as_ref().and_then(|id| self.engine.runs.get_mut(id));
                 if let Some(run) = run.filter(|run| run.exit.is_none()) {
                     run.may_return_port = has_ports && status.rollout.is_verifying;
+                    let record = self.store.durable.records.get(&status.uid);
+                    run.is_in_release = record.is_some_and(|record| record.release.is_some())
+                        && status.rollout.phase != bargee::domain::status::RolloutPhase::Complete;
                     if run.stop_requested_at.take().is_some() {
                         // The container keeps running although it was signaled to stop, so the
                         // agent must again observe it long enough to count as stable.

@@ -42,6 +42,8 @@ impl ReleaseFailure {
         let failed = member.and_then(Workload::failed_update);
         let (reason, retry) =
             failed.map_or((error, Retry::Never), |it| (it.reason.clone(), it.retry.clone()));
+        // A member that wants to be retried at once asks for that itself.
+        let retry = if retry == Retry::Now { Retry::Never } else { retry };
         Self { cause: cause.clone(), reason, retry }
     }
 }

@@ -68,7 +68,10 @@ fn applied_manifest_is_not_rejected_when_it_can_no_longer_be_resolved() {
 fn workloads_swap_ports_although_another_assignment_is_rejected() {
     let (mut world, mut cluster) = node_with(&[&with_port("a", 80), &with_port("b", 81)]);
     cluster.assign(&with_port("a", 81)).assign(&with_port("b", 80));
-    cluster.assign(&with_memory("large", 2_000)).send(&mut world);
+    // A workload of the same application would be part of the release.
+    let mut large = (*with_memory("large", 2_000)).clone();
+    large.key.application = DnsLabel::parse("other").unwrap();
+    cluster.assign(&Arc::new(large)).send(&mut world);
     assert_eq!(world.rejected(), ["large"]);
     assert_eq!([world.reported("a").generation, world.reported("b").generation], [2, 2]);
 }
