@@ -302,12 +302,7 @@ fn local_route(
         ["v1", "system", "controlplane", "restart"] => ("POST", restart_control_plane(query)?),
         ["v1", "system", "version"] => ("GET", Unary(Version)),
         ["v1", "system", "config"] => ("GET", Unary(Config)),
-        ["v1", "system", "confirm"] => {
-            let parse = |name: &str| serde_json::from_value(name.into()).ok();
-            let condition =
-                query.parse("condition", "a node condition such as EngineReplaced", parse)?;
-            ("POST", submit(Request::Confirm(condition)))
-        }
+        ["v1", "system", "confirm"] => ("POST", submit(confirm(query)?)),
         ["v1", "system", "quiesce"] => ("POST", submit(quiesce(query)?)),
         ["v1", "system", "resume"] => ("POST", submit(Request::Resume)),
         ["v1", "system", "adopt"] => ("POST", Unary(Adopt(query.text("name")))),
@@ -330,6 +325,12 @@ fn local_route(
         }
         _ => return Err(not_found(url)),
     })
+}
+
+fn confirm(query: &mut Query) -> ApiResult<Request> {
+    let parse = |name: &str| serde_json::from_value(name.into()).ok();
+    let condition = query.parse("condition", "a node condition such as EngineReplaced", parse)?;
+    Ok(Request::Confirm(condition))
 }
 
 fn not_found(url: &str) -> ApiError {
