@@ -243,14 +243,14 @@ impl Cluster {
         self.apply_text(format!("set the secret {name}"), secret(name, self.now_ms()), false)
     }
 
-    fn edit_node(self: &Arc<Self>, name: &NodeName, edit: NodeEdit) -> bool {
+    fn try_edit_node(self: &Arc<Self>, name: &NodeName, edit: NodeEdit) -> bool {
         let what = format!("edit {name}: {:?}, pinned {:?}", edit.labels, edit.pinned);
         let request = ClusterRequest::EditNode(name.clone(), NodeEdit { create: true, ..edit });
         self.execute(what, request).is_ok()
     }
 
     fn set_pinned(self: &Arc<Self>, node: &SimNode, is_pinned: bool) -> bool {
-        self.edit_node(&node.name, NodeEdit { pinned: Some(is_pinned), ..NodeEdit::default() })
+        self.try_edit_node(&node.name, NodeEdit { pinned: Some(is_pinned), ..NodeEdit::default() })
     }
 
     fn act_on_rollout(self: &Arc<Self>) {
@@ -339,7 +339,7 @@ impl Cluster {
         self.run_for(1_000);
         let labels = [("ring".to_owned(), Some("test".to_owned()))].into();
         let canary = NodeName::parse(CANARY).unwrap();
-        assert!(self.edit_node(&canary, NodeEdit { labels, ..NodeEdit::default() }));
+        assert!(self.try_edit_node(&canary, NodeEdit { labels, ..NodeEdit::default() }));
         assert!(self.set_secret("token") && self.set_secret("license"));
         assert!(self.deploy_release(WORKING_IMAGE));
         self.run_for(40_000);
