@@ -257,6 +257,22 @@ pub(super) fn replace_manifest(
     (workload, if replaces { Change::Replaced } else { Change::UpdatedInPlace })
 }
 
+/// Keeps a rollout paused after a request that edits its manifest instead of replacing it. The new
+/// generation still has the version that the operator is holding back.
+pub(super) fn keep_pause(
+    view: &ClusterView,
+    existing: &ParsedWorkload,
+    new: &mut ClusterWorkload,
+    proposal: &mut Proposal,
+) {
+    let key = &existing.manifest.key;
+    if existing.stored.rollout.paused && view.rollout(key).is_some() {
+        new.rollout.paused = true;
+        let warning = format!("the rollout of {key} is paused, so no node gets this change yet");
+        proposal.response.warnings.push(warning);
+    }
+}
+
 pub(super) fn active_workloads(view: &ClusterView) -> Workloads<'_> {
     let active = view.workloads().iter().filter(|(_, workload)| workload.stored.deletion.is_none());
     active.map(|(key, workload)| (key, (&workload.stored, &*workload.manifest))).collect()
@@ -367,7 +383,9 @@ pub(super) fn set_resources(
     }
     let intent = Some(JournalEvent::ReallocWorkload { workload: key.clone() });
     let mut proposal = Proposal { intent, ..Proposal::default() };
-    let (workload, change) = replace_manifest(existing, manifest, existing.stored.pinned.clone());
+    let (mut workload, change) =
+        replace_manifest(existing, manifest, existing.stored.pinned.clone());
+    keep_pause(view, existing, &mut workload, &mut proposal);
     proposal.set_workload(key, &workload, change)?;
     Ok(proposal)
 }

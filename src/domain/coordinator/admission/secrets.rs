@@ -92,9 +92,10 @@ fn rebind_others(
         let manifest = existing.manifest.bind_secrets(|secret| {
             versions.get(secret).or_else(|| refs().find(|it| it.0 == *secret)?.1).cloned()
         });
-        let (workload, change) =
+        let (mut workload, change) =
             apply::replace_manifest(existing, &manifest, stored.pinned.clone());
         if change != Change::Unchanged {
+            apply::keep_pause(view, existing, &mut workload, proposal);
             proposal.set_workload(key, &workload, change)?;
         }
     }

@@ -76,6 +76,18 @@ fn changed_secret_is_a_staged_update_that_undo_reverts() {
 }
 
 #[test]
+fn changed_secret_does_not_release_a_paused_version() {
+    let mut cluster = using_secret();
+    cluster.deploy_web(2, USES_SECRET);
+    cluster.request_rollout(RolloutAction::Pause).unwrap();
+    cluster.apply_texts(&[&secret("2")]);
+    cluster.sync_all();
+    cluster.assert_rollout("2111", Phase::Paused, Some(Reason::PausedByOperator));
+    cluster.request_rollout(RolloutAction::Resume).unwrap();
+    assert_eq!(cluster.generations(), "3111");
+}
+
+#[test]
 fn node_gets_only_the_secrets_of_its_assignments() {
     let mut cluster = Cluster::new(&NODES);
     cluster.apply_texts(&[&secret("1"), &render_secret(&key("other"), b"2")]);
