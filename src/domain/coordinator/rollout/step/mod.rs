@@ -125,7 +125,7 @@ impl<'a> Rollout<'a> {
 
     /// Returns the next step of a staged rollout, regardless of the instances that it must remove.
     fn next_update(self, survey: &Survey<'a>, is_overdue: bool) -> Step {
-        match self.state.batch.as_deref() {
+        let step = match self.state.batch.as_deref() {
             None => self.begin(survey),
             Some(batch @ Batch { failure: Some(failure), .. }) => {
                 self.after_failure(survey, batch, failure.cause)
@@ -134,7 +134,21 @@ impl<'a> Rollout<'a> {
                 self.begin(survey)
             }
             Some(batch) => self.judge_batch(survey, batch, is_overdue),
+        };
+        let is_untried = |key| self.view.workloads().get(key).is_some_and(|it| self.is_untried(it));
+        match &step {
+            Step::Complete(keys) if keys.iter().any(is_untried) => Step::Wait(Awaited::Node),
+            _ => step,
         }
+    }
+
+    /// Returns true if no node has been given a member's generation, and several would get it at
+    /// once when they return. The nodes that have verified the release run only other members.
+    fn is_untried(self, member: &ParsedWorkload) -> bool {
+        let all = || instances(self.view, member);
+        let is_away = |it: &PlacedInstance| !it.node.is_reachable() || it.node.is_unhealthy();
+        !all().any(|placed| placed.assignment().is_some_and(|it| has_latest(member, it)))
+            && all().filter(is_away).nth(1).is_some()
     }
 
     /// Returns true if the node's reports decide the next step.

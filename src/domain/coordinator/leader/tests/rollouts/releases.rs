@@ -85,6 +85,27 @@ fn members_share_the_smallest_batch_which_waits_for_all_of_them() {
 }
 
 #[test]
+fn release_is_not_complete_while_all_nodes_of_one_member_are_down() {
+    let on_a = "placement: {node: a}";
+    let in_shops = "placement: {selector: {site: shop}}, rollout: {batch: 1}";
+    let mut cluster = Cluster::new(&NODES);
+    for name in &NODES[1..] {
+        cluster.edit_settings(name, |it| it.labels = [("site".into(), "shop".into())].into());
+    }
+    cluster.deploy_all(&[("api", 1, on_a), ("web", 1, in_shops)]);
+    cluster.sync_all();
+    NODES[1..].iter().for_each(|name| cluster.take_down(name));
+    cluster.deploy_all(&[("api", 2, on_a), ("web", 2, in_shops)]);
+    cluster.sync("a");
+    cluster.assert_rollout("111", Phase::Progressing, Some(Reason::WaitingForNodes));
+    cluster.connect("c");
+    cluster.settle();
+    assert_eq!(cluster.generations(), "121");
+    cluster.sync("c");
+    cluster.assert_rollout("222", Phase::Complete, None);
+}
+
+#[test]
 fn failure_pause_resume_and_undo_apply_to_all_members() {
     let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
     cluster.report("a", "web", crashed());
