@@ -18,6 +18,25 @@ pub(crate) fn admits(view: &ClusterView, workload: &ParsedWorkload, name: &NodeN
             && !lacks_values(view, workload, name)
 }
 
+/// Returns true if the workload's release adds a member that the node can only get once it is up.
+/// The other members wait for that, because a node applies only one change as a unit.
+pub(super) fn awaits_added(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    name: &NodeName,
+    node: &NodeView,
+) -> bool {
+    !node.is_up()
+        && view.release_members(workload).into_iter().any(|member| {
+            is_added(member)
+                && member.stored.deletion.is_none()
+                && member.stored.replicas().is_none()
+                && scheduler::selects(member, name, node)
+                && view.assignment_on(&member.manifest.key, name).is_none()
+                && scheduler::has_selector(member)
+        })
+}
+
 /// Returns the node's instances whose resources a new instance of `workload` cannot use. An added
 /// workload can use those of the pruned ones, as a renamed service does with its host port.
 pub(crate) fn competitors<'a>(
@@ -113,8 +132,9 @@ pub(crate) fn pruning(
         } else if is_due(view, member, name) {
             has_release |= admits(view, member, name);
             is_final = false;
-        } else if is_added(member) && !node.is_up() && scheduler::selects(member, name, node) {
-            is_final = false;
+        } else if is_added(member) && scheduler::selects(member, name, node) {
+            // The node gets the replacement when it returns or is uncordoned.
+            is_final &= node.is_up() && (!node.is_cordoned() || member.stored.replicas().is_some());
         }
     }
     Some(match (is_final, has_release) {

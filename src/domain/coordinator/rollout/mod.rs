@@ -54,6 +54,9 @@ pub(super) fn target<'a>(
         return Target::Unchanged;
     }
     let rollout = view.rollout(&workload.manifest.key);
+    if rollout.is_none() && members::awaits_added(view, workload, placed.node_name, placed.node) {
+        return Target::Unchanged;
+    }
     let Some(rollout) = rollout.filter(|rollout| !rollout.is_in_batch(placed.node_name)) else {
         return Target::Latest;
     };

@@ -251,6 +251,34 @@ fn pruned_workload_stays_on_a_node_until_that_has_verified_the_release() {
 }
 
 #[test]
+fn node_that_was_down_gets_updated_added_and_pruned_members_in_one_change() {
+    let mut cluster = Cluster::new(&NODES);
+    cluster.deploy_all(&[("old", 1, ON_PORT), ("web", 1, ONE_BY_ONE)]);
+    cluster.sync_all();
+    cluster.take_down("d");
+    cluster.deploy_all(&[("new", 1, ON_PORT), ("web", 2, ONE_BY_ONE)]);
+    NODES[..3].iter().for_each(|name| cluster.sync(name));
+    assert_eq!(cluster.phase_of("web"), Phase::Complete);
+    assert_eq!(cluster.node_images()[3], "old:1 web:1");
+    let changes = cluster.head("d").changes.len();
+    cluster.connect("d");
+    cluster.settle();
+    assert_eq!(cluster.node_images()[3], "new:1 (old:1) web:2");
+    assert_eq!(cluster.head("d").changes.len(), changes + 1);
+}
+
+#[test]
+fn cordoned_node_keeps_a_renamed_service_until_it_can_get_the_new_one() {
+    let mut cluster = releasing(&[("old", 1, ON_PORT)], &[("web", 1, ON_PORT)]);
+    cluster.edit_settings("d", |node| node.bypass = true);
+    cluster.sync_all();
+    assert_eq!((cluster.phase_of("web"), &*cluster.node_images()[3]), (Phase::Complete, "old:1"));
+    cluster.edit_settings("d", |node| node.bypass = false);
+    cluster.settle();
+    assert_eq!(cluster.node_images()[3], "(old:1) web:1");
+}
+
+#[test]
 fn record_of_a_pruned_workload_is_deleted_once_no_undo_can_reach_it() {
     let web = |tag| ("web", tag, ONE_BY_ONE);
     let mut cluster = releasing(&[("api", 1, ONE_BY_ONE), web(1)], &[web(1)]);
