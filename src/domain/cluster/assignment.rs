@@ -47,6 +47,12 @@ pub fn placement_digest(placement: &Placement) -> String {
     Sha256::digest(&*encode(&placement)).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// Returns a short hash by which a node tells the leader which manifest and image it runs.
+pub fn version_digest(manifest: &str, image: Option<&Digest>) -> String {
+    let hash = Sha256::digest(&*encode(&(manifest, image)));
+    hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// One placement of a workload on a node.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(tag = "kind", rename_all = "camelCase")]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::DependencyGraph;
 use super::removal::needs_dependencies;
-use crate::domain::cluster::assignment::RemoteDependency;
+use crate::domain::cluster::assignment::{RemoteDependency, version_digest};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::record::Desired;
 use crate::domain::spec::Condition;
@@ -115,12 +115,17 @@ impl DependencyGraph {
         let is_outdated = record.current.is_some() && !workload.current_has_desired_spec();
         let updating =
             record.desired == Desired::Running && is_outdated && !workload.update_in_backoff();
+        let old = record.current.as_ref().filter(|_| is_outdated && record.next.is_none());
+        let old_version = old.and_then(|old| {
+            Some(version_digest(&old.manifest.as_ref()?.json, old.digest.as_ref()))
+        });
         let restart_pending = record.requests.restart.is_pending();
         Some(Box::new(ClusterInstanceStatus {
             assignment,
             met,
             active,
             updating,
+            old_version,
             update: workload.update_state(status, cx.now()),
             restart_pending,
             remote,

@@ -58,6 +58,7 @@ pub fn instance_reports(
             met,
             active: instance.active,
             updating: instance.updating,
+            old_version: instance.old_version.clone(),
             update: instance.update.clone(),
             unhealthy: workload.health == Some(Health::Unhealthy),
             awaits_window: workload.reason.awaits_window(),

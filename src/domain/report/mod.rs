@@ -124,6 +124,9 @@ pub struct InstanceStatus {
     pub active: bool,
     /// True if the applied generation needs a new container that has not started yet.
     pub updating: bool,
+    /// The `version_digest` of the instance's container, if the applied generation has none.
+    #[serde(skip_serializing_if = "details::is_default")]
+    pub old_version: Option<String>,
     /// Whether the applied generation works on the node.
     pub update: UpdateState,
     /// True if the container fails its health check.

@@ -155,6 +155,8 @@ pub struct ClusterInstanceStatus {
     pub active: bool,
     /// True if the workload's latest generation needs a new container that has not started yet.
     pub updating: bool,
+    /// The `version_digest` of the workload's container, if the latest generation has none.
+    pub old_version: Option<String>,
     /// Whether the workload's latest generation works on this node.
     pub update: UpdateState,
     /// True if a restart was requested and the container has not been stopped for it yet.

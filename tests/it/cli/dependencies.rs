@@ -114,6 +114,7 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
             met,
             active,
             updating,
+            old_version: None,
             update: Default::default(),
             restart_pending,
             remote,

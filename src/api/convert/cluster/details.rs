@@ -343,6 +343,7 @@ mod tests {
             met: Default::default(),
             active: true,
             updating: false,
+            old_version: None,
             update: Default::default(),
             restart_pending: false,
             remote: None,

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 
 use super::scheduler;
 use super::view::{ClusterView, PlacedInstance, Strategy};
-use crate::domain::cluster::assignment::{Assignment, placement_digest};
+use crate::domain::cluster::assignment::{Assignment, placement_digest, version_digest};
 use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::revision::Revision;
@@ -142,6 +142,18 @@ pub(super) fn is_kept(
 ) -> bool {
     workload.stored.rollout.rolled_back.is_some()
         && placed.assignment().is_some_and(|it| must_not_roll_back(view, workload, it))
+        && !still_runs(workload, placed)
+}
+
+/// Returns true if a node has not replaced the restored version, so that it has no update to keep.
+/// The report of a node that has yet to apply the rollback's other changes may be old.
+fn still_runs(restored: &ParsedWorkload, placed: PlacedInstance) -> bool {
+    let (stored, assigned) = (&restored.stored, placed.assignment().map(|it| it.generation));
+    let status = placed.trusted_status().filter(|it| Some(it.generation) == assigned);
+    let running = status.and_then(|status| status.old_version.as_ref());
+    placed.node.is_reachable()
+        && placed.node.is_up_to_date()
+        && running.is_some_and(|it| *it == version_digest(&stored.manifest, stored.digest()))
 }
 
 /// Returns true if an assignment has `update.onFailure: keep`, differs from `stable`, and belongs

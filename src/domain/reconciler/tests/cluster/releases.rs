@@ -1,6 +1,7 @@
 //! Tests how a node applies, soaks and undoes a cluster's release.
 
 use super::*;
+use crate::domain::cluster::assignment::version_digest;
 use crate::domain::reconciler::tests::releases::{member, member_with, running, with_snapshot};
 use crate::domain::report::UpdateState;
 
@@ -35,6 +36,18 @@ fn failure_during_the_soak_returns_all_and_a_fix_is_verified_only_after_it() {
     assert_eq!(updates(&world), [UpdateState::Verified, UpdateState::Verified]);
     world.exit("ui", 1);
     assert_eq!(running(&world), "api:2 ui:3");
+}
+
+#[test]
+fn member_reports_its_old_version_until_it_switches() {
+    let (mut world, mut cluster) = stable_node(&["api:1", "ui:1"].map(member));
+    world.engine.missing_images.push("ui:2".to_owned());
+    world.faults.hanging_calls.push("pull");
+    cluster.assign(&member("api:2")).assign(&member("ui:2")).send(&mut world);
+    let old = version_digest(&member("api:1").json, None);
+    assert_eq!(world.reported("api").old_version, Some(old));
+    world.release_responses();
+    assert_eq!(world.reported("api").old_version, None);
 }
 
 #[test]

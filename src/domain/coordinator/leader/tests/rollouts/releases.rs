@@ -1,6 +1,7 @@
 //! Releases of several workloads.
 
 use super::*;
+use crate::domain::cluster::assignment::version_digest;
 use crate::domain::cluster::desired::RolloutPolicy;
 use crate::domain::cluster::transaction::encode;
 use crate::domain::coordinator::admission::RolloutTarget;
@@ -157,6 +158,21 @@ fn automatic_rollback_leaves_a_member_with_keep_until_an_undo_or_its_next_batch(
             cluster.deploy_all(&[("api", 3, &keep), ("web", 1, ROLLING_BACK)]);
             assert_eq!(cluster.node_images(), ["api:2 web:1", "api:3 web:1", OLD, OLD]);
         }
+    }
+}
+
+#[test]
+fn automatic_rollback_reverts_a_member_with_keep_that_still_runs_the_stable_version() {
+    let keep = format!("{ONE_BY_ONE}, update: {{onFailure: keep}}");
+    for (is_stable, images) in [(true, OLD), (false, "api:2 web:1")] {
+        let mut cluster = updating(&keep, ROLLING_BACK);
+        let running = if is_stable { cluster.assignment("b", "api").manifest } else { "{}".into() };
+        cluster.commit_report("a", "api", crashed());
+        cluster.edit_instance_report("a", "api", |report| {
+            report.status.as_mut().unwrap().old_version = Some(version_digest(&running, None));
+        });
+        cluster.settle();
+        assert_eq!(cluster.node_images(), [images, OLD, OLD, OLD]);
     }
 }
 
