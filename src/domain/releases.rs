@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::{DnsLabel, Uid};
-use crate::domain::record::{Desired, MemberChange, ReleaseStage, Retry};
+use crate::domain::record::{Desired, ReleaseStage, Retry};
 use crate::domain::spec::Condition;
 use crate::domain::state::Cx;
 use crate::domain::status::WindowWait;
@@ -119,7 +119,7 @@ fn step_after_failure(cx: &Cx, members: &[&Workload]) -> Option<(Step, Vec<Uid>)
     let failures = || members.iter().filter_map(|it| it.failed_update());
     // A pruned member runs again, and may have a host port that the new version needs.
     let is_final = failures().any(|failed| failed.retry == Retry::Never)
-        || members.iter().any(|it| it.member_change() == Some(MemberChange::Pruned));
+        || members.iter().any(|it| it.is_pruned());
     let retry_at = members.iter().filter_map(|it| it.update_retry_at()).min();
     let step = if members.iter().any(|it| it.requests_release_retry()) {
         Step::Retry
@@ -137,11 +137,12 @@ fn uids<'a>(members: impl Iterator<Item = &'a &'a Workload>) -> Vec<Uid> {
     members.map(|member| member.uid().clone()).collect()
 }
 
-/// Returns true if the release depends on the member. It does not if the member is stopped, or only
-/// runs when another workload fails.
+/// Returns true if the release depends on the member. It does not if the member is stopped or
+/// pruned, or only runs when another workload fails.
 fn is_active(member: &Workload) -> bool {
     let mut unmet = member.dependencies().unmet.iter();
     member.record().desired == Desired::Running
+        && !member.is_pruned()
         && !unmet.any(|dependency| dependency.condition == Condition::Failed)
 }
 

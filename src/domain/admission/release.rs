@@ -44,6 +44,11 @@ pub(crate) fn group_into_releases(cx: &Cx, source: Source, changes: &mut Vec<Pen
         let member = |change| {
             Box::new(ReleaseMember { id: id.unwrap_or(1), change, stage: ReleaseStage::Preparing })
         };
+        // A pruned member keeps running, also across reboots, until the others are ready.
+        changes.retain(|change| {
+            !matches!(change, PendingChange::Action(uid, WorkloadAction::Stop)
+                if members.get(uid) == Some(&MemberChange::Pruned))
+        });
         for change in changes.iter_mut() {
             if let PendingChange::Insert(record) = change
                 && let Some(kind) = members.remove(&record.uid)

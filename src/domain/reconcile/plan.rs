@@ -139,9 +139,6 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
             }
         }
         (Desired::Deleted, _) => plan_removal(workload, inputs),
-        (Desired::Stopped, _) if workload.stays_until_release() && !workload.is_being_stopped() => {
-            Decision::Nothing
-        }
         (Desired::Stopped, _) => plan_stopped(workload, now),
         (Desired::Running, gate) => {
             let must_stop = gate == DependencyGate::StopForDependencyUpdate;

@@ -77,7 +77,7 @@ impl Reconciler {
         if !uids.is_empty() {
             let kind = CommitKind::ObservedState(uids.clone());
             self.journal.commit_records(&mut self.cx, kind, &uids, None);
-            // A failed release brings back the cluster workloads that it has pruned.
+            // The cluster workloads that a release prunes stop and start with its steps.
             self.sources.request_sync();
         }
     }

@@ -8,11 +8,13 @@ use crate::domain::workload::{InFlightKind, Slot, UpdateFailure, Workload};
 
 impl Workload {
     /// Returns the ports of the desired manifest, or none if the workload is stopped, is being
-    /// removed, or is a job that has finished.
+    /// removed or pruned, or is a job that has finished.
     pub fn claimed_ports(&self) -> &[Port] {
         let is_done = self.has_finished() && !self.needs_update();
-        let should_run =
-            self.record.desired == Desired::Running && !is_done && !self.is_stopped_by_release();
+        let should_run = self.record.desired == Desired::Running
+            && !is_done
+            && !self.is_stopped_by_release()
+            && !self.is_pruned();
         if should_run { &self.record.manifest.spec.ports } else { &[] }
     }
 

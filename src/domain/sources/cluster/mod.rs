@@ -184,6 +184,11 @@ impl ClusterSource {
         if !self.schedule.take_due(cx.now()) || self.has_left || !Feature::Cluster.is_enabled() {
             return None;
         }
+        let changes = plan::follow_releases(cx);
+        if !changes.is_empty() {
+            self.schedule.request();
+            return Some(change_set(cx, changes));
+        }
         let snapshot = self.snapshot.as_ref()?;
         self.status.is_synced = true;
         let checked = self.check_head(snapshot.head.as_ref());
@@ -223,9 +228,7 @@ impl ClusterSource {
             self.status.removed = gone;
             return None;
         }
-        let summary = format!("cluster: {}", summarize_changes(cx, &changes));
-        let requester = Requester::Source { source: Source::Cluster, summary };
-        Some(ChangeSet { changes, requester })
+        Some(change_set(cx, changes))
     }
 
     /// Returns the latest change in `head`, or `None` if nothing was ever assigned to the node.
@@ -279,4 +282,9 @@ impl ClusterSource {
 /// Queues the workloads with `stopAfterDisconnect` for reconciliation, which updates their leases.
 fn mark_lease_users(cx: &mut Cx) {
     cx.workloads.mark_if(|workload| workload.stop_after_disconnect().is_some());
+}
+
+fn change_set(cx: &Cx, changes: Vec<PendingChange>) -> ChangeSet {
+    let summary = format!("cluster: {}", summarize_changes(cx, &changes));
+    ChangeSet { changes, requester: Requester::Source { source: Source::Cluster, summary } }
 }

@@ -40,8 +40,6 @@ struct Candidate<'a> {
     existing: Option<&'a Workload>,
     changes: Vec<PendingChange>,
     rejection: Option<String>,
-    /// True if the snapshot has a new generation of any workload of the same application.
-    has_new_release: bool,
 }
 
 /// Plans the changes that bring the node's workloads in line with `snapshot`. Updates
@@ -63,13 +61,6 @@ pub(super) fn plan(
     }
     let assigned = snapshot.assignments.keys().filter_map(|instance| instances.get(instance));
     let mut taken_names: BTreeSet<&WorkloadKey> = assigned.map(|one| one.key()).collect();
-    let updated = snapshot.assignments.iter().filter(|(instance, parsed)| {
-        let applied = instances.get(instance).and_then(|one| one.record().assignment.as_ref());
-        let generation = parsed.stored.generation;
-        applied.is_none_or(|applied| applied.generation != generation)
-            && !lone_rejections.contains(&((*instance).clone(), generation))
-    });
-    let updated: BTreeSet<_> = updated.map(|(_, one)| &one.stored.workload.application).collect();
     let mut candidates = Vec::new();
     for (instance, parsed) in &snapshot.assignments {
         let assignment = &parsed.stored;
@@ -81,14 +72,8 @@ pub(super) fn plan(
             }
             None => find_adoptable(cx, snapshot, instance, &assignment.workload),
         };
-        let mut candidate = Candidate {
-            instance,
-            assignment,
-            existing: None,
-            changes: vec![],
-            rejection: None,
-            has_new_release: updated.contains(&assignment.workload.application),
-        };
+        let mut candidate =
+            Candidate { instance, assignment, existing: None, changes: vec![], rejection: None };
         match existing {
             Ok(existing) => candidate.propose(cx, existing, parsed),
             Err(message) => candidate.rejection = Some(message),
@@ -113,6 +98,28 @@ pub(super) fn plan(
         Some((candidate.instance.clone(), (workload.clone(), rejection)))
     });
     Plan { changes, rejections: rejections.collect(), gone }
+}
+
+/// Returns the changes that stop a pruned workload when its release switches, and start it again if
+/// that fails. They need no snapshot, because the update may have cut the node off.
+pub(super) fn follow_releases(cx: &Cx) -> Vec<PendingChange> {
+    let mut changes = Vec::new();
+    for workload in cx.workloads.iter() {
+        let record = workload.record();
+        let Some(applied) = record.assignment.as_ref().filter(|it| it.pruned) else { continue };
+        let has_failed = workload.release_failure().is_some();
+        let action = match (record.desired, workload.stays_until_release()) {
+            (Desired::Running, false) => WorkloadAction::Stop,
+            (Desired::Stopped, true) if has_failed && !applied.stopped_locally => {
+                WorkloadAction::Start
+            }
+            _ => continue,
+        };
+        changes.push(PendingChange::Action(record.uid.clone(), action));
+        // The action would otherwise count as a local request.
+        changes.push(PendingChange::Assign(record.uid.clone(), applied.clone(), record.one_off));
+    }
+    changes
 }
 
 /// Finds an application that has both rejected and accepted new generations, and rejects those too,
@@ -306,14 +313,10 @@ impl<'a> Candidate<'a> {
         let done = if old.instance == *self.instance { old.controls } else { wanted };
         let has_start = wanted.starts > done.starts;
         let stopped_locally = old.stopped_locally && !has_start;
-        // The update may have cut the node off, so it starts a pruned workload again by itself.
-        // The next release stops it again, and may need its host ports.
-        let is_back = !self.has_new_release
-            && workload.stays_until_release()
-            && workload.release_failure().is_some()
-            && old.pruned;
-        let should_run = (!wanted.stopped || is_back) && !stopped_locally;
         let is_stopped = record.desired == Desired::Stopped;
+        // `follow_releases` stops and starts a pruned member of a release.
+        let stays = workload.stays_until_release() && old.pruned && !is_stopped;
+        let should_run = (!wanted.stopped || stays) && !stopped_locally;
         let actions = [
             (!should_run && !is_stopped, WorkloadAction::Stop),
             (should_run && (has_start || is_stopped), WorkloadAction::Start),

@@ -49,6 +49,7 @@ impl Workload {
             None => {
                 (self.fallback() == Some(Fallback::Crashed) || self.is_in_open_release())
                     && has_run
+                    && !self.is_pruned()
                     && !self.update_in_backoff()
                     && self.is_up_to_date()
             }

@@ -60,8 +60,13 @@ impl Workload {
     }
 
     /// Returns what the workload's release does to it.
-    pub fn member_change(&self) -> Option<MemberChange> {
+    fn member_change(&self) -> Option<MemberChange> {
         self.release().map(|member| member.change)
+    }
+
+    /// Returns true if the workload's release replaces it with other workloads.
+    pub fn is_pruned(&self) -> bool {
+        self.member_change() == Some(MemberChange::Pruned)
     }
 
     /// Returns the workload because of which this one's release has failed.
@@ -133,6 +138,7 @@ impl Workload {
         let has_failed_to_start = self.record.backoff.failures > 0
             && (self.record.current.is_none() || self.current_has_desired_spec());
         self.is_in_open_release()
+            && !self.is_pruned()
             && (self.update_in_backoff() || self.kept_update().is_some() || has_failed_to_start)
     }
 
@@ -148,7 +154,7 @@ impl Workload {
 
     /// Returns true if the workload was pruned, but the release that replaces it is not running.
     pub fn stays_until_release(&self) -> bool {
-        self.member_change() == Some(MemberChange::Pruned) && !self.is_release_switching()
+        self.is_pruned() && !self.is_release_switching()
     }
 
     /// Returns why the failure of its release keeps the workload from starting, if it does.

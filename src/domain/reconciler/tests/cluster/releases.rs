@@ -90,6 +90,28 @@ fn pruned_member_runs_until_the_switch_and_gets_its_port_back_after_a_failure() 
 }
 
 #[test]
+fn pruned_member_is_restarted_while_it_waits_and_returns_without_a_coordinator() {
+    let on_port = |image| member_with(image, |spec| spec.ports = vec![tcp_port(80)]);
+    let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);
+    world.engine.missing_images.push("new:1".to_owned());
+    world.faults.hanging_calls.push("pull");
+    cluster.edit("old", |it| (it.pruned, it.controls.stopped) = (true, true));
+    cluster.assign(&on_port("new:1")).send(&mut world);
+    world.exit("old", 1);
+    world.advance(MINUTE);
+    assert_eq!(running(&world), "old:1");
+    world.cut_power();
+    world.engine.missing_images.push("new:1".to_owned());
+    world.crash_and_restart();
+    world.advance(MINUTE);
+    assert_eq!(running(&world), "old:1");
+    world.release_responses();
+    assert_eq!(running(&world), "new:1");
+    world.exit("new", 1);
+    assert_eq!(running(&world), "old:1");
+}
+
+#[test]
 fn undo_restores_the_snapshot_of_a_verified_update_until_the_rollout_completes() {
     let db = |image| member_with(image, with_snapshot);
     for (recreates, is_complete) in [(false, false), (true, false), (false, true)] {
