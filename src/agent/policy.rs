@@ -2,7 +2,8 @@
 //! checks again before it creates or starts a container, because a link may have changed, and a
 //! stored or adopted revision may be older than the policy.
 
-use std::path::PathBuf;
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::status_cache::StatusCache;
@@ -29,6 +30,17 @@ pub struct Policy {
     status_cache: Arc<StatusCache>,
 }
 
+/// A workload's use of a host path, without links.
+struct UsedPath {
+    target: PathBuf,
+    writes: bool,
+    workload: WorkloadKey,
+    is_deleted: bool,
+}
+
+/// The host paths of all workloads, which are resolved when a check first needs them.
+type UsedPaths = OnceCell<Vec<UsedPath>>;
+
 impl Policy {
     pub fn new(config: &Config, status_cache: Arc<StatusCache>) -> Self {
         let iofog_dir = config.data_dir.value.join("iofog");
@@ -38,10 +50,7 @@ impl Policy {
     /// Fails with a message if the policy forbids a workload that `source` supplies. A path whose
     /// file system hangs is left to the check before the start.
     pub fn admit(&self, manifest: &WorkloadManifest, source: Source) -> Result<(), String> {
-        match self.check(manifest, source) {
-            Err(error) if error.kind == EngineErrorKind::PolicyViolation => Err(error.message),
-            _ => Ok(()),
-        }
+        violation(self.check(manifest, source, &UsedPaths::new())).map_or(Ok(()), Err)
     }
 
     /// Like [`Self::admit`], for the documents of a deploy or of a file in the manifests directory.
@@ -73,7 +82,7 @@ impl Policy {
             _ => return Ok(()),
         };
         let source = self.find(&manifest.key).map_or(Source::Local, |status| status.source);
-        self.check(manifest, source)
+        self.check(manifest, source, &UsedPaths::new())
     }
 
     /// Fails if the policy forbids the running container `id`, because a command in it would have
@@ -81,25 +90,34 @@ impl Policy {
     pub fn check_exec(&self, id: &ContainerId) -> EngineResult<()> {
         let workloads = self.status_cache.workloads();
         let status = workloads.iter().find(|status| status.container.id.as_ref() == Some(id));
-        let Some(text) = status.and_then(|status| self.violation_of(status)) else { return Ok(()) };
+        let text = status.and_then(|status| self.violation_of(status, &UsedPaths::new()));
+        let Some(text) = text else { return Ok(()) };
         Err(EngineError::new(EngineErrorKind::PolicyViolation, "exec in", id.as_str(), text))
     }
 
     /// Describes each workload that the policy forbids, such as one that is older than the policy.
     pub fn violations(&self, workloads: &[Arc<WorkloadStatus>]) -> Vec<String> {
+        let used = UsedPaths::new();
         let describe = |status: &Arc<WorkloadStatus>| {
-            Some(format!("{}: {}", status.manifest.key, self.violation_of(status)?))
+            Some(format!("{}: {}", status.manifest.key, self.violation_of(status, &used)?))
         };
         workloads.iter().filter_map(describe).collect()
     }
 
     /// Checks the workload's manifest, and the older ones while its container has one of them.
-    fn violation_of(&self, status: &WorkloadStatus) -> Option<String> {
+    fn violation_of(&self, status: &WorkloadStatus, used: &UsedPaths) -> Option<String> {
         let older = status.rollout.rollback_manifests.iter().filter(|_| status.rollout.is_outdated);
-        older.chain([&status.manifest]).find_map(|it| self.admit(it, status.source).err())
+        older
+            .chain([&status.manifest])
+            .find_map(|it| violation(self.check(it, status.source, used)))
     }
 
-    fn check(&self, manifest: &WorkloadManifest, source: Source) -> EngineResult<()> {
+    fn check(
+        &self,
+        manifest: &WorkloadManifest,
+        source: Source,
+        used: &UsedPaths,
+    ) -> EngineResult<()> {
         if self.rules.is_empty() {
             return Ok(());
         }
@@ -108,7 +126,56 @@ impl Policy {
             let access = "joining a workload that is in the host's network namespace";
             return Err(refusal(Rule::HostNamespaces.violation(access)));
         }
-        self.check_paths(&HostAccess::of_workload(&manifest.spec), source)
+        let accesses = HostAccess::of_workload(&manifest.spec);
+        self.check_paths(&accesses, source)?;
+        self.check_not_nested(&manifest.key, &accesses, used)
+    }
+
+    /// Fails if one workload writes to a directory above a path of another. Its container could
+    /// replace that path with a link after this check and before the engine mounts it. A workload's
+    /// own containers never run while another of them starts.
+    fn check_not_nested(
+        &self,
+        key: &WorkloadKey,
+        accesses: &[HostAccess],
+        used: &UsedPaths,
+    ) -> EngineResult<()> {
+        if self.rules.host_paths.is_none() || accesses.is_empty() {
+            return Ok(());
+        }
+        let (used, remote) = (used.get_or_init(|| self.used_paths()), RemoteMounts::read());
+        for HostAccess { path, writes } in accesses {
+            let own = remote.resolve_local(Path::new(path));
+            let is_nested = |other: &&UsedPath| {
+                other.target != own.target()
+                    && (other.writes && own.target().starts_with(&other.target)
+                        || *writes && other.target.starts_with(own.target()))
+            };
+            let mut others = used.iter().filter(|it| it.workload != *key || it.is_deleted);
+            if let Some(UsedPath { target, workload, .. }) = others.find(is_nested) {
+                return Err(refusal(Rule::HostPaths.violation(format!(
+                    "{path} while {workload} uses {}, because the outer path is writable; use the \
+                     same path or separate ones",
+                    target.display()
+                ))));
+            }
+        }
+        Ok(())
+    }
+
+    fn used_paths(&self) -> Vec<UsedPath> {
+        let (remote, mut used) = (RemoteMounts::read(), Vec::new());
+        for status in self.status_cache.workloads() {
+            let manifests = status.rollout.rollback_manifests.iter().chain([&status.manifest]);
+            let accesses = manifests.flat_map(|manifest| HostAccess::of_workload(&manifest.spec));
+            used.extend(accesses.map(|HostAccess { path, writes }| UsedPath {
+                target: remote.resolve_local(Path::new(path)).target().to_owned(),
+                writes,
+                workload: status.manifest.key.clone(),
+                is_deleted: status.desired == Desired::Deleted,
+            }));
+        }
+        used
     }
 
     /// Returns true if `network: workload:NAME` leads to a workload with a revision that has
@@ -139,6 +206,7 @@ impl Policy {
 
     fn check_paths(&self, accesses: &[HostAccess], source: Source) -> EngineResult<()> {
         let Some(listed) = &self.rules.host_paths else { return Ok(()) };
+        let writable = writable_entries(listed);
         for access in accesses {
             let path = access.path;
             let resolved = ResolvedPath::with_timeout(path).map_err(|error| {
@@ -150,6 +218,11 @@ impl Policy {
                 let access = format!("{path}, whose symbolic links cannot be checked: {error}");
                 return Err(refusal(Rule::HostPaths.violation(access)));
             }
+            // A container can change such a link at any time.
+            writable.check_no_links(&resolved).map_err(|_| {
+                let access = format!("{path}, which has a symbolic link below a writable entry");
+                refusal(Rule::HostPaths.violation(access))
+            })?;
             let target = resolved.target();
             if access.check(target, listed).is_err() {
                 access.check(target, &self.resolve_entries(listed, source)).map_err(refusal)?;
@@ -161,9 +234,7 @@ impl Policy {
     /// Returns the paths that `listed` and the agent's own mounts for `source` lead to. Leaves out
     /// an entry with a link that a container could have created through another entry.
     fn resolve_entries(&self, listed: &[AllowedPath], source: Source) -> Vec<AllowedPath> {
-        let mut writable = WritableMounts::default();
-        let paths = listed.iter().filter(|entry| !entry.read_only);
-        writable.add("", paths.filter_map(|entry| entry.path.to_str()));
+        let writable = writable_entries(listed);
         let own = [CONFIG_DIR, MOUNTS_DIR].into_iter().filter(|_| source == Source::Managed);
         let own = own.map(|name| AllowedPath { path: self.iofog_dir.join(name), read_only: false });
         let remote = RemoteMounts::read();
@@ -174,6 +245,19 @@ impl Policy {
         };
         listed.iter().cloned().chain(own).filter_map(resolve).collect()
     }
+}
+
+fn writable_entries(listed: &[AllowedPath]) -> WritableMounts {
+    let mut writable = WritableMounts::default();
+    let paths = listed.iter().filter(|entry| !entry.read_only);
+    writable.add("", paths.filter_map(|entry| entry.path.to_str()));
+    writable
+}
+
+/// Returns the message of a check that the policy has failed, as opposed to a hanging file system.
+fn violation(result: EngineResult<()>) -> Option<String> {
+    let error = result.err().filter(|error| error.kind == EngineErrorKind::PolicyViolation)?;
+    Some(error.message)
 }
 
 fn refusal(cause: impl ToString) -> EngineError {
@@ -308,6 +392,7 @@ mod tests {
         {
             symlink(target, root.join(link)).unwrap();
         }
+        symlink("new", root.join("disk/inside")).unwrap();
         // A container can have created the link `data/out`, so that entry allows nothing.
         let listed = [("data", false), ("conf", true), ("data/out", true)];
         let listed =
@@ -322,6 +407,7 @@ mod tests {
             ("data/../data", "ro", false),
             ("data/out", "ro", false),
             ("data/loop", "ro", false),
+            ("data/inside", "ro", false),
         ] {
             let spec = format!("volumes: ['{}/{name}:/in:{mode}']", root.display());
             assert_eq!(allows(&policy, &spec), expected, "{name}:{mode}");
@@ -333,6 +419,28 @@ mod tests {
                 let registry = documents("Registry", "r", &format!("url: r.example, {field}"));
                 assert_eq!(policy.admit_all(&registry).is_ok(), expected, "{field}");
             }
+        }
+    }
+
+    #[test]
+    fn no_workload_may_write_above_the_path_of_another() {
+        let policy = strict(vec![AllowedPath { path: "/shop".into(), read_only: false }]);
+        let mounting = |name, volume: &str| workload(name, &format!("volumes: ['/shop/{volume}']"));
+        for (name, volume) in [("writer", "a/b:/in"), ("reader", "c/d:/in:ro")] {
+            let manifest = Arc::new(mounting(name, volume));
+            let status = Arc::new(WorkloadStatus { manifest, ..new_status() });
+            policy.status_cache.apply_effect(Effect::Publish(Uid::new(name), Some(status)));
+        }
+        for (name, volume, expected) in [
+            ("web", "a/b/below:/in:ro", false),
+            ("web", "c:/in", false),
+            ("web", "a/b:/in", true),
+            ("web", "a:/in:ro", true),
+            ("web", "c/d/below:/in", true),
+            ("writer", "a/b/below:/in", true),
+        ] {
+            let admitted = policy.admit(&mounting(name, volume), Source::Cluster);
+            assert_eq!(admitted.is_ok(), expected, "{name} {volume}");
         }
     }
 

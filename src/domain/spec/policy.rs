@@ -189,7 +189,8 @@ fn may_reach_host(mount: &Mount) -> bool {
 pub struct HostAccess<'a> {
     /// The path as the manifest spells it.
     pub path: &'a str,
-    writes: bool,
+    /// False if the path is only read.
+    pub writes: bool,
 }
 
 impl<'a> HostAccess<'a> {
