@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::domain::ids::{ContainerId, Source, WorkloadKey};
 use crate::domain::protocol::OperationKind;
 use crate::domain::record::Desired;
+use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::policy::{AllowedPath, DevicePolicy, HostAccess, Rule};
 use crate::domain::spec::{Network, Registry, WorkloadManifest};
@@ -68,7 +69,12 @@ impl Policy {
     }
 
     /// Fails if `op` prepares, creates or starts a container that the policy forbids.
-    pub fn check_operation(&self, op: &OperationKind) -> EngineResult<()> {
+    /// `reaches_host` inspects a volume, which keeps the settings that it was created with.
+    pub fn check_operation(
+        &self,
+        op: &OperationKind,
+        reaches_host: impl Fn(&str) -> EngineResult<bool>,
+    ) -> EngineResult<()> {
         let manifest = match op {
             _ if self.rules.is_empty() => return Ok(()),
             OperationKind::CheckPaths(manifest)
@@ -82,7 +88,15 @@ impl Policy {
             _ => return Ok(()),
         };
         let source = self.find(&manifest.key).map_or(Source::Local, |status| status.source);
-        self.check(manifest, source, &UsedPaths::new())
+        self.check(manifest, source, &UsedPaths::new())?;
+        let prefix = volume_prefix(&manifest.key.application);
+        for name in manifest.spec.mounts.iter().filter_map(|mount| mount.volume_name(&prefix)) {
+            if self.rules.host_paths.is_some() && reaches_host(&name)? {
+                let access = format!("the volume {name}, whose driver can mount any host path");
+                return Err(refusal(Rule::HostPaths.violation(access)));
+            }
+        }
+        Ok(())
     }
 
     /// Fails if the policy forbids the running container `id`, because a command in it would have
@@ -442,6 +456,20 @@ mod tests {
             let admitted = policy.admit(&mounting(name, volume), Source::Cluster);
             assert_eq!(admitted.is_ok(), expected, "{name} {volume}");
         }
+    }
+
+    #[test]
+    fn existing_volume_that_reaches_the_host_cannot_be_mounted_by_name() {
+        let check = |policy: &Policy, volume: &str| {
+            let manifest = workload("web", &format!("volumes: ['{volume}:/in']"));
+            let op = OperationKind::CheckPaths(Arc::new(manifest));
+            policy.check_operation(&op, |name| Ok(name.ends_with("bound"))).map_err(|it| it.kind)
+        };
+        let mut policy = strict(Vec::new());
+        assert_eq!(check(&policy, "bound"), Err(EngineErrorKind::PolicyViolation));
+        assert_eq!(check(&policy, "plain"), Ok(()));
+        policy.rules.host_paths = None;
+        assert_eq!(check(&policy, "bound"), Ok(()));
     }
 
     #[test]

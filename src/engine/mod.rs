@@ -567,6 +567,14 @@ impl Engine {
         dispatch!(self, client => client.volume_directory(name))
     }
 
+    /// Returns true if a named volume exists with driver settings that can mount a host path.
+    pub(crate) fn volume_may_reach_host(&self, name: &str) -> EngineResult<bool> {
+        match self {
+            Self::Docker(client) => client.volume_may_reach_host(name),
+            Self::Containerd(_) => Ok(false),
+        }
+    }
+
     /// Removes a volume and its contents. Succeeds if the volume does not exist. The caller
     /// must check that the volume is unused.
     ///

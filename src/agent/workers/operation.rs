@@ -62,7 +62,7 @@ fn run(context: &AgentContext, job: Job) -> Event {
             log_context::set("", format!("operation {}", id.0));
             let result = catch_panic("run an engine operation", || {
                 let engine = context.engine.get()?;
-                context.policy.check_operation(&kind)?;
+                context.policy.check_operation(&kind, |name| engine.volume_may_reach_host(name))?;
                 check_image_is_synced(context, engine, &kind)?;
                 check_other_writers(engine, &kind)?;
                 if matches!(kind, OperationKind::Remove(..) | OperationKind::RemoveNetwork(_)) {

@@ -1,6 +1,7 @@
 //! The `policy` in a device's configuration, which limits the access of workloads to the host.
 //! The caller resolves the symbolic links in host paths.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
@@ -131,7 +132,11 @@ impl DevicePolicy {
         if let Some(name) = names.find(|name| !is_listed(&self.devices, name)) {
             return Err(Rule::Devices.violation(format!("'{name}'")));
         }
-        match spec.mounts.iter().find(|mount| self.host_paths.is_some() && may_reach_host(mount)) {
+        let is_forbidden = |Mount { options, .. }: &&Mount| {
+            self.host_paths.is_some()
+                && may_reach_host(options.driver.as_deref(), &options.driver_options)
+        };
+        match spec.mounts.iter().find(is_forbidden) {
             Some(mount) => Err(Rule::HostPaths.violation(format!(
                 "the volume driver settings at {}, because they can mount any host path; use a \
                  bind mount instead",
@@ -172,16 +177,14 @@ fn loosens_confinement(option: &SecurityOpt) -> bool {
 /// Returns true for a volume with driver settings, unless it is a tmpfs or a network share.
 /// Checking the path of a bind would not be enough: the engine keeps the settings, so another
 /// manifest could mount the volume by name after the path has become a link.
-fn may_reach_host(mount: &Mount) -> bool {
-    let options = &mount.options.driver_options;
+pub fn may_reach_host(driver: Option<&str>, options: &BTreeMap<String, String>) -> bool {
     let is_harmless = |(name, value): (&String, &String)| match name.as_str() {
         "type" => matches!(value.as_str(), "tmpfs" | "nfs" | "nfs4" | "cifs"),
         "o" => !["bind", "move", "remount"].iter().any(|flag| value.contains(flag)),
         "device" => options.contains_key("type") && !value.starts_with('-'),
         _ => false,
     };
-    mount.options.driver.as_ref().is_some_and(|driver| driver != "local")
-        || !options.iter().all(is_harmless)
+    driver.is_some_and(|driver| driver != "local") || !options.iter().all(is_harmless)
 }
 
 /// A use of a host path by a container, the agent or the engine.

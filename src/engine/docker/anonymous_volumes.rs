@@ -28,7 +28,7 @@ use crate::domain::runtime::anonymous_volume::{
 };
 use crate::domain::runtime::container::label;
 use crate::domain::runtime::{ContainerSummary, EngineError, EngineResult};
-use crate::domain::spec::{Mount, MountSource, image_ref};
+use crate::domain::spec::{Mount, MountSource, image_ref, policy};
 
 /// The legacy volumes that container lists have shown. The maps are keyed by the name of the
 /// anonymous volume that each one stands in for.
@@ -216,6 +216,16 @@ impl Docker {
              from spec.update.snapshot";
         let unavailable = || EngineError::new(InvalidSpec, "copy volume", name, text);
         volume.directory().map(|path| Some(path.into())).ok_or_else(unavailable)
+    }
+
+    /// Returns true if the volume `name` exists with settings that can mount a host path.
+    pub(crate) fn volume_may_reach_host(&self, name: &str) -> EngineResult<bool> {
+        let volume = self.inspect_volume(name)?.filter(|volume| volume.name == name);
+        let Some(Volume { driver, options, .. }) = volume else { return Ok(false) };
+        // Podman adds options of its own, such as `UID`.
+        let mut options = options.unwrap_or_default();
+        options.retain(|name, _| matches!(name.as_str(), "type" | "o" | "device"));
+        Ok(policy::may_reach_host(driver.as_deref(), &options))
     }
 
     /// Creates aliases for the legacy volumes in `list`, the body of a container list response.

@@ -105,3 +105,20 @@ fn restored_image_gets_its_tag_back_unless_another_image_has_it() {
     writes.retain(|line| line.starts_with("POST"));
     assert_eq!(writes, ["POST /v1.41/images/new/tag?repo=gone&tag=1"]);
 }
+
+#[test]
+fn settings_of_an_existing_volume_say_whether_it_reaches_the_host() {
+    for (options, expected) in [
+        (json!({"type": "none", "o": "bind", "device": "/"}), true),
+        (json!({"o": "uid=1", "UID": "1"}), false),
+        (Value::Null, false),
+    ] {
+        let volume =
+            json!({"Name": "v", "Mountpoint": "/v", "Driver": "local", "Options": options});
+        let (_server, docker) = engine(LONG_TIMEOUTS, move |_, stream| {
+            send_response(stream, 200, &volume.to_string());
+            AfterResponse::Keep
+        });
+        assert_eq!(docker.volume_may_reach_host("v").unwrap(), expected, "{options}");
+    }
+}
