@@ -12,7 +12,8 @@ use crate::os::links::RemoteMounts;
 const SERVICE_ENVIRONMENT_FILE: &str = "/etc/default/bargee";
 
 /// The subdirectories of the data directory that hold the agent's state, not a container's data.
-const STATE_DIRECTORIES: [&str; 9] = [
+const STATE_DIRECTORIES: [&str; 10] = [
+    "audit",
     "catalog",
     "cluster",
     "configs",

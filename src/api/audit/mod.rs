@@ -30,7 +30,10 @@ use crate::util::text::truncate;
 /// How many denied requests of one user are recorded per [`DENIAL_PERIOD_MS`].
 const DENIALS_PER_PERIOD: u32 = 20;
 const DENIAL_PERIOD_MS: u64 = 3_600_000;
-const MAX_REQUEST_BYTES: usize = 256;
+/// Fits the longest workload name and its action, even if every byte is percent-encoded.
+const MAX_REQUEST_BYTES: usize = 512;
+/// The length of a DNS label. Every token is longer.
+const MAX_NAME_BYTES: usize = 63;
 /// How many changed objects an entry lists.
 const MAX_CHANGES: usize = 16;
 /// The user of a request that has no known token.
@@ -99,11 +102,10 @@ impl Attempt {
         client: &str,
         user: Option<String>,
     ) -> Self {
-        // A query that no route accepts, or a token in place of its name, may be a secret.
+        // A query that no route accepts may be a secret.
         let query = head.target.find('?').filter(|_| route.is_none());
-        let tokens = [api_token::PREFIX, JOIN_TOKEN_PREFIX].map(|it| head.target.find(it));
-        let end = tokens.into_iter().flatten().chain(query).min().unwrap_or(head.target.len());
-        let request = format!("{} {}", head.method, &head.target[..end]);
+        let target = &head.target[..query.unwrap_or(head.target.len())];
+        let request = format!("{} {}", head.method, mask_tokens(target));
         let entry = AuditEntry {
             at: clock::wall_ms(),
             user: user.unwrap_or_else(|| ANONYMOUS.to_owned()),
@@ -122,6 +124,21 @@ impl Attempt {
             is_for_cluster,
         }
     }
+}
+
+/// Hides each token that was given in place of its name. A name that only begins like a token
+/// stays, or it would hide what was done to its workload.
+fn mask_tokens(target: &str) -> String {
+    const DELIMITERS: [char; 5] = ['/', '?', '&', '=', '%'];
+    let mask = |part: &str| {
+        let text = part.trim_end_matches(DELIMITERS);
+        let start = [api_token::PREFIX, JOIN_TOKEN_PREFIX].iter().find_map(|it| text.find(it));
+        match start.filter(|start| text.len() - start > MAX_NAME_BYTES) {
+            Some(start) => format!("{}***{}", &text[..start], &part[text.len()..]),
+            None => part.to_owned(),
+        }
+    };
+    target.split_inclusive(DELIMITERS).map(mask).collect()
 }
 
 /// Returns true if a `POST` or `DELETE` of `route` is recorded even if it is allowed.
@@ -286,12 +303,22 @@ mod tests {
 
     #[test]
     fn misplaced_tokens_are_left_out() {
-        for line in [
-            "GET /v1/ms?token=secret",
-            "DELETE /v1/cluster/tokens/bargee1-secret",
-            "DELETE /v1/cluster/api-tokens/bargeeapi1-secret",
+        for start in [
+            "GET /v1/ms?token=",
+            "DELETE /v1/cluster/tokens/bargee1-",
+            "DELETE /v1/cluster/api-tokens/bargeeapi1-",
         ] {
-            assert!(!attempt(line, None).entry.request.contains("secret"), "{line}");
+            let line = format!("{start}{}", "secret".repeat(10));
+            assert!(!attempt(&line, None).entry.request.contains("secret"), "{line}");
+        }
+    }
+
+    #[test]
+    fn workload_name_cannot_hide_the_action() {
+        let longest = "%61".repeat(MAX_NAME_BYTES);
+        for name in ["bargee1-shop%2Fweb", &format!("{longest}%2F{longest}")] {
+            let line = format!("POST /v1/cluster/ms/{name}/exec/sessions");
+            assert_eq!(attempt(&line, None).entry.request, line);
         }
     }
 

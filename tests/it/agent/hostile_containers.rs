@@ -23,7 +23,7 @@ fn writable_mount_of_the_agents_files_is_rejected() {
     };
     let own = ["/", "config.yaml", "keys", "data", "data/lock", "alias", "etc/manifests.d/shop"];
     let state = ["data/snapshots", "data/configs/x", "data/iofog/mounts", "d/.bargee-snapshots/x"];
-    for name in own.into_iter().chain(state) {
+    for name in own.into_iter().chain(state).chain(["data/audit"]) {
         let (status, body) = apply(name, "", "");
         assert!(status >= 400 && body.contains("could take over"), "{name}: {body}");
     }
