@@ -86,6 +86,20 @@ pub fn for_deploy(view: &ClusterView, documents: &ClusterDocuments) -> Vec<TagLo
     lookups.collect()
 }
 
+/// Returns true if the lookups for `documents` could send a stored secret to a registry that the
+/// cluster does not send it to yet.
+pub fn redirects_secret(view: &ClusterView, documents: &ClusterDocuments) -> bool {
+    documents.registries.iter().any(|new| {
+        let Some((key, _)) = new.secret_ref() else { return false };
+        let is_same = |old: &ClusterRegistry| {
+            (&old.host, &old.ca, old.insecure) == (&new.host, &new.ca, new.insecure)
+                && old.secret_ref().is_some_and(|(known, _)| known == key)
+        };
+        documents.secrets.iter().all(|secret| secret.key != *key)
+            && !view.registries().values().any(is_same)
+    })
+}
+
 /// Returns the lookup for a poll of the workload's tag.
 pub(super) fn for_poll(view: &ClusterView, workload: &ParsedWorkload) -> Option<TagLookup> {
     let (stored, image) = (&workload.stored, tag_of(&workload.manifest)?);

@@ -19,6 +19,7 @@ use crate::domain::coordinator::admission::{
     ClusterApply, ClusterRequest, ClusterResponse, RunRequest,
 };
 use crate::domain::coordinator::secrets;
+use crate::domain::coordinator::tags::{ResolvedTags, redirects_secret};
 use crate::domain::ids::{Source, Uid};
 use crate::domain::record::OneOffRun;
 use crate::domain::spec::{Password, Registry, RegistryKind};
@@ -47,7 +48,11 @@ pub fn apply(
         true => coordinator.read(|view| secrets::preview(view, &documents))?,
         false => Vec::new(),
     };
-    let tags = coordinator.resolve_tags(&documents)?;
+    // A dry run is not audited, so it must not be a way to obtain a secret.
+    let tags = match dry_run && coordinator.read(|view| redirects_secret(view, &documents))? {
+        true => ResolvedTags::default(),
+        false => coordinator.resolve_tags(&documents)?,
+    };
     let request =
         ClusterApply { documents, tags: tags.clone(), dry_run, prune, start, allow_removal };
     let mut response = execute(coordinator, ClusterRequest::Apply(request))?;

@@ -4,7 +4,7 @@ use super::*;
 use crate::domain::cluster::desired::ClusterDocuments;
 use crate::domain::cluster::secret::decode_value;
 use crate::domain::coordinator::scheduler::{Mismatch, NotScheduled};
-use crate::domain::coordinator::tags::for_deploy;
+use crate::domain::coordinator::tags::{for_deploy, redirects_secret};
 use crate::domain::spec::{Password, Secret};
 use crate::limits::ROLLOUT_REVISIONS_KEPT;
 use crate::manifest::{parse_for_cluster, render_secret};
@@ -158,6 +158,16 @@ fn registry_password_reaches_the_tag_lookup_and_all_nodes_without_an_update() {
     assert_eq!(password(&cluster, ClusterDocuments::default()), Password::Text(Secret::new("2")));
     assert_eq!((&*cluster.generations(), &*cluster.values("secrets/")), ("2111", "2"));
     assert_eq!(cluster.delivered(), ["2"; 4]);
+}
+
+#[test]
+fn changed_registry_redirects_a_stored_secret() {
+    let mut cluster = Cluster::new(&[]);
+    cluster.apply_texts(&[REGISTRY, &secret("1")]);
+    let redirects = |texts: &[&str]| redirects_secret(&cluster.view, &documents(texts));
+    let moved = REGISTRY.replace("docker.io", "other.example");
+    assert!(redirects(&[&moved]) && redirects(&[&REGISTRY.replace("pw", "db")]));
+    assert!(!redirects(&[REGISTRY]) && !redirects(&[&moved, &secret("2")]));
 }
 
 #[test]
