@@ -83,6 +83,9 @@ class Link:
 
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "failed to create a network namespace")
+        # Docker would bring the interface up later, and that would make 127.0.0.1 a local address.
+        ip("link set lo up")
+        ip("address flush dev lo")
         self.device, _ = open_tun("wan")
 
         self.settings = dict(rtt=0, loss=0, kbit=0, buffer=1, down=False, download=False, address=0)
