@@ -105,7 +105,10 @@ impl Fleet {
             writes.extend([reports(&name, &node, false), reports(&name, &node, true)].concat());
             writes.extend([Entry::absent(&Key::Heartbeat(name.clone())), heartbeat(&name)]);
         }
-        writes.into_iter().map(|entry| self.write(vec![entry])).collect()
+        // The reports are in the order of the instances' random IDs.
+        let mut costs: Vec<_> = writes.into_iter().map(|entry| self.write(vec![entry])).collect();
+        costs.sort_unstable();
+        costs
     }
 
     /// Returns the number of workloads that are being rolled out together with `plain`.
