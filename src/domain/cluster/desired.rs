@@ -105,6 +105,12 @@ impl ClusterWorkload {
         self.rollout.release.map_or(MemberChange::Updated, |release| release.change)
     }
 
+    /// Returns true if the workload is no part of the last completed release before its own.
+    pub fn is_new_in_release(&self) -> bool {
+        let change = self.member_change();
+        change == MemberChange::Added || change == MemberChange::Pruned && self.rollout.never_stable
+    }
+
     /// Returns the number of replicas and their settings, if the workload has a fixed number.
     pub fn replicas(&self) -> Option<Replicas> {
         self.placement.as_ref()?.replicas()
@@ -427,6 +433,10 @@ pub struct RolloutControls {
     /// is rolled out alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Membership>,
+    /// True if the release prunes a workload that no completed release has had, so that neither an
+    /// undo nor a rollback brings it back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub never_stable: bool,
 }
 
 /// A workload's part in a release: the workloads of one application that one request has changed.

@@ -7,6 +7,7 @@ use crate::domain::cluster::desired::{
     ClusterWorkload, Deletion, MemberChange, Membership, ParsedWorkload, RolloutControls,
 };
 use crate::domain::cluster::keys::ObjectKey;
+use crate::domain::coordinator::rollout::members;
 use crate::domain::coordinator::view::{ClusterView, Strategy};
 use crate::domain::ids::{DnsLabel, WorkloadKey, format_names};
 use crate::domain::protocol::{Applied, Change, Rejection};
@@ -18,22 +19,24 @@ pub(super) fn unnumbered(change: MemberChange) -> Option<Membership> {
     Some(Membership { number: 0, change })
 }
 
-/// Returns the workload's record after a release has pruned it. A workload that no completed
-/// release has had is simply removed.
+/// Returns the workload's record after a release has pruned it.
 pub(super) fn prune(
     view: &ClusterView,
     key: &WorkloadKey,
     old: &ClusterWorkload,
 ) -> ClusterWorkload {
     let mut record = ClusterWorkload { deletion: Some(Deletion::default()), ..old.clone() };
-    record.rollout.release = unnumbered(MemberChange::Pruned).filter(|_| !is_new(view, key));
+    record.rollout.release = unnumbered(MemberChange::Pruned);
+    record.rollout.never_stable = is_new(view, key);
     record
 }
 
-/// Returns true if an unfinished release adds the workload.
+/// Returns true if no completed release has had the workload.
 fn is_new(view: &ClusterView, key: &WorkloadKey) -> bool {
-    let change = view.workloads().get(key).map(|it| it.stored.member_change());
-    change == Some(MemberChange::Added) && view.rollout(key).is_some()
+    view.workloads().get(key).is_some_and(|it| {
+        it.stored.is_new_in_release()
+            && (it.stored.deletion.is_some() || view.rollout(key).is_some())
+    })
 }
 
 /// Makes the workloads that `proposal` creates, prunes or gives a new generation members of a new
@@ -64,6 +67,7 @@ pub(super) fn group(view: &ClusterView, proposal: &mut Proposal) -> Result<(), R
         for (key, (mut record, change)) in members {
             record.rollout.release = (!is_first).then_some(Membership { number, change });
             record.rollout.paused = paused;
+            record.rollout.never_stable &= change == MemberChange::Pruned;
             proposal.put_workload(&key, &record)?;
         }
     }
@@ -83,8 +87,15 @@ fn classify(
             marked(MemberChange::Pruned).then_some(MemberChange::Pruned)
         }
         None => Some(MemberChange::Added),
+        Some(old) if old.stored.deletion.is_some() && is_new(view, key) => {
+            Some(MemberChange::Added)
+        }
         Some(old) if old.stored.generation == record.generation => None,
         _ if marked(MemberChange::Added) || is_new(view, key) => Some(MemberChange::Added),
+        // The nodes have lost the workload, or are about to, so it has nothing to return to.
+        Some(old) if old.stored.deletion.is_some() && !members::awaits_release(view, old) => {
+            Some(MemberChange::Added)
+        }
         _ => Some(MemberChange::Updated),
     }
 }

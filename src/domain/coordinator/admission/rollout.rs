@@ -155,13 +155,16 @@ fn undo(view: &ClusterView, members: &[&ParsedWorkload]) -> Result<Proposal, Rej
             MemberChange::Updated => {
                 restore(view, member, None, !is_unfinished && members.len() == 1)
             }
-            MemberChange::Added => Ok(Undone {
-                record: release::prune(view, key, &member.stored),
-                manifest,
-                change: Change::Removed,
-                message: format!("removing {key}, whose volumes are kept"),
-            }),
-            MemberChange::Pruned | MemberChange::Retired => bring_back(view, member, is_unfinished),
+            _ if member.stored.is_new_in_release() => {
+                let mut record = release::prune(view, key, &member.stored);
+                // All nodes return to the stable release at once, so nothing needs the workload.
+                if record.rollout.never_stable {
+                    record.rollout = RolloutControls::default();
+                }
+                let message = format!("removing {key}, whose volumes are kept");
+                Ok(Undone { record, manifest, change: Change::Removed, message })
+            }
+            _ => bring_back(view, member, is_unfinished),
         }
     });
     commit(view, undone.collect::<Result<_, _>>()?)

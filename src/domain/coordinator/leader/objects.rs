@@ -88,7 +88,7 @@ impl Leader {
 
 /// Returns the record that a pruned workload leaves behind, so that its release can be undone.
 fn retire(stored: &ClusterWorkload) -> Option<ClusterWorkload> {
-    let mut record = stored.clone();
+    let mut record = (!stored.rollout.never_stable).then(|| stored.clone())?;
     let release = record.rollout.release.as_mut().filter(|it| it.change == MemberChange::Pruned)?;
     release.change = MemberChange::Retired;
     Some(record)

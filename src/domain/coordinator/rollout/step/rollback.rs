@@ -25,7 +25,7 @@ impl Rollout<'_> {
             let (key, stored) = (&member.manifest.key, &member.stored);
             let rolled_back = Some(Failure { generation: stored.generation, ..failure.clone() });
             let (earlier, record) = match (stored.member_change(), stable_of(member)) {
-                (MemberChange::Added, _) => {
+                _ if stored.is_new_in_release() => {
                     let (deletion, rollout) = (Some(Deletion::default()), Default::default());
                     (None, ClusterWorkload { deletion, rollout, ..stored.clone() })
                 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::domain::cluster::assignment::version_digest;
-use crate::domain::cluster::desired::RolloutPolicy;
+use crate::domain::cluster::desired::{MemberChange, RolloutPolicy};
 use crate::domain::cluster::transaction::encode;
 use crate::domain::coordinator::admission::RolloutTarget;
 use crate::domain::coordinator::rollout::Outcome;
@@ -209,6 +209,33 @@ fn added_workload_follows_the_batches_and_an_undo_removes_it() {
     cluster.undo_application();
     assert_eq!(cluster.node_images(), ["web:1"; 4]);
     assert_eq!(cluster.record("api").unwrap().deletion, Some(Deletion::default()));
+}
+
+#[test]
+fn added_workload_that_the_next_release_prunes_leaves_in_batches_and_never_returns() {
+    let rolling_back = "placement: {selector: {}}, rollout: {batch: 1, onFailure: rollback}";
+    let web = |tag| ("web", tag, rolling_back);
+    for is_undone in [true, false] {
+        let mut cluster = releasing(&[web(1)], &[("api", 1, ONE_BY_ONE), web(2)]);
+        cluster.sync("a");
+        cluster.deploy_all(&[web(3)]);
+        assert_eq!(cluster.node_images()[..3], ["(api:1) web:3", "api:1 web:2", "web:1"]);
+        match is_undone {
+            true => cluster.undo_application(),
+            false => cluster.report("a", "web", crashed()),
+        }
+        assert_eq!(cluster.node_images(), ["web:1"; 4]);
+    }
+}
+
+#[test]
+fn workload_that_is_deployed_again_during_its_removal_follows_the_batches() {
+    let web = |tag| ("web", tag, ONE_BY_ONE);
+    let mut cluster = releasing(&[web(1)], &[("api", 1, ONE_BY_ONE), web(2)]);
+    cluster.undo_application();
+    cluster.deploy_all(&[("api", 2, ONE_BY_ONE), web(3)]);
+    assert_eq!(cluster.record("api").unwrap().member_change(), MemberChange::Added);
+    assert_eq!(cluster.node_images()[1..], ["web:1"; 3]);
 }
 
 #[test]
