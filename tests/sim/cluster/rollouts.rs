@@ -21,7 +21,7 @@ use bargee::manifest::parse_stored;
 
 use super::actors::SimNode;
 use super::connection::Connection;
-use super::operator::{key, parse, version};
+use super::operator::{key, manifest, parse, version};
 use super::{Cluster, Scenario};
 use crate::env_number;
 use crate::workloads::LATE_CRASH;
@@ -360,6 +360,24 @@ impl Cluster {
         });
         self.check_good_release_reaches_all_nodes();
     }
+}
+
+/// A node adds a member, gets another release before it has verified the first, and fails that.
+#[test]
+fn failed_release_stops_a_member_that_a_superseded_one_has_added() {
+    let cluster = Cluster::new(Scenario { has_batch: false, ..Scenario::new(0) });
+    cluster.run_for(1_000);
+    for (version, image, members) in
+        [(0, WORKING_IMAGE, 2), (1, WORKING_IMAGE, 3), (2, "brief:0", 3)]
+    {
+        let fields = "placement: {node: n0}, rollout: {soak: 5m}";
+        let names = [CORE[0], CORE[1], CACHE].into_iter().take(members);
+        let text: String = names.map(|name| manifest("sim", name, version, fields)).collect();
+        let text = text.replacen(WORKING_IMAGE, image, 1);
+        assert!(cluster.apply_text(format!("deploy {version}"), text, false));
+        cluster.run_for(40_000);
+    }
+    assert_eq!(running_versions(&cluster.nodes[0]), CORE.map(|name| (name.to_owned(), 0)));
 }
 
 /// Simulates consecutive seeds, selected by the `BARGEE_SIM_*` environment variables.

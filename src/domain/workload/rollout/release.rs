@@ -264,6 +264,10 @@ impl Workload {
             self.keep_failed_update(reason.clone(), context);
         } else if self.is_verifying_rollout() {
             self.roll_back();
+            // The previous container of a new member belongs to a superseded release.
+            if self.member_change() == Some(MemberChange::Created) {
+                self.remove_new_version();
+            }
         } else if self.has_nothing_to_return_to() {
             self.remove_new_version();
         }
