@@ -32,7 +32,6 @@ pub(super) fn route(
 ) -> ApiResult<(&'static str, Route)> {
     let unary = |route| Unary(UnaryRoute::Coordinator(route));
     let stream = |route| Streaming(StreamingRoute::CoordinatorStream(route));
-    let check_node = |node, fix| node_name(node).map(|node| stream(CheckNode { node, fix }));
     let check_pool = |pool, fix| pool_name(pool).map(|pool| stream(CheckPool { pool, fix }));
     Ok(match *segments {
         [] => ("GET", unary(Info)),
@@ -100,18 +99,7 @@ pub(super) fn route(
         ["secrets", name] => ("PUT, DELETE", unary(SetSecret(name.into()))),
         ["nodes"] => ("GET", unary(ListNodes(selector(query, "selector")?))),
         ["nodes:set"] => ("POST", unary(SetNodes(selector(query, "selector")?))),
-        ["nodes", node] if method == "DELETE" => {
-            ("DELETE", unary(RemoveNode { node: node_name(node)?, force: query.flag("force")? }))
-        }
-        ["nodes", node] => ("GET, DELETE", unary(ShowNode(node_name(node)?))),
-        ["nodes", node, "set"] => ("POST", unary(SetNode(node_name(node)?))),
-        ["nodes", node, "cordon"] => ("POST", unary(Cordon(node_name(node)?))),
-        ["nodes", node, "uncordon"] => ("POST", unary(Uncordon(node_name(node)?))),
-        ["nodes", node, "drain"] if method == "POST" => ("POST", unary(Drain(node_name(node)?))),
-        ["nodes", node, "drain"] => ("GET, POST", unary(ShowDrain(node_name(node)?))),
-        ["nodes", node, "resources"] => ("GET", check_node(node, false)?),
-        ["nodes", node, "resources:fix"] => ("POST", check_node(node, true)?),
-        ["nodes", node, "approve"] => ("POST", unary(Membership(Approve(Some(node_name(node)?))))),
+        ["nodes", node, ref action @ ..] => node_route(method, url, node, action, query)?,
         ["nodes:approve"] => ("POST", unary(Membership(Approve(None)))),
         ["tokens"] if method == "POST" => ("POST", unary(Membership(CreateToken))),
         ["tokens"] => ("GET, POST", unary(Membership(ListTokens))),
@@ -136,6 +124,34 @@ pub(super) fn route(
         ["restore"] => setup(SetupRoute::Restore),
         ["join"] => setup(SetupRoute::Join),
         ["leave"] => setup(SetupRoute::Leave),
+        _ => return Err(not_found(url)),
+    })
+}
+
+/// Returns the allowed methods and the route for the `segments` that follow the name of `node`.
+fn node_route(
+    method: &str,
+    url: &str,
+    node: &str,
+    segments: &[&str],
+    query: &mut Query,
+) -> ApiResult<(&'static str, Route)> {
+    let unary = |route| Unary(UnaryRoute::Coordinator(route));
+    let stream = |route| Streaming(StreamingRoute::CoordinatorStream(route));
+    let check_node = |node, fix| node_name(node).map(|node| stream(CheckNode { node, fix }));
+    Ok(match *segments {
+        [] if method == "DELETE" => {
+            ("DELETE", unary(RemoveNode { node: node_name(node)?, force: query.flag("force")? }))
+        }
+        [] => ("GET, DELETE", unary(ShowNode(node_name(node)?))),
+        ["set"] => ("POST", unary(SetNode(node_name(node)?))),
+        ["cordon"] => ("POST", unary(Cordon(node_name(node)?))),
+        ["uncordon"] => ("POST", unary(Uncordon(node_name(node)?))),
+        ["drain"] if method == "POST" => ("POST", unary(Drain(node_name(node)?))),
+        ["drain"] => ("GET, POST", unary(ShowDrain(node_name(node)?))),
+        ["resources"] => ("GET", check_node(node, false)?),
+        ["resources:fix"] => ("POST", check_node(node, true)?),
+        ["approve"] => ("POST", unary(Membership(Approve(Some(node_name(node)?))))),
         _ => return Err(not_found(url)),
     })
 }
