@@ -14,6 +14,7 @@ use crate::domain::time::Millis;
 
 /// A request from the API to the reconciler.
 #[derive(Clone, PartialEq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "requests are rare, and their queue is short")]
 pub enum Request {
     /// Apply a set of manifests atomically.
     Apply(Apply),

@@ -290,26 +290,30 @@ fn full_record(number: u64) -> WorkloadRecord {
             failures: 9,
             rejections: 11,
         },
-        errors: Errors {
-            current: "exitCode=1 \u{0}\u{7f} \"end\"".into(),
-            exit: Some(Box::new(exit())),
-            last: "läst".into(),
-            last_at_ms: 13,
-            failed_digest: Some(crate::domain::spec::Digest::of(b"failed")),
-            abandoned_digests: [crate::domain::spec::Digest::of(b"abandoned")].into(),
-            failed_update: Some(Box::new(FailedUpdate {
-                output: FailureOutput::Captured("one\ntwo".into()),
-                generation: 3,
-                reason: "no image".into(),
-                at_ms: 12,
-                attempts: 2,
-                retry: Retry::At(boot_scoped_instant()),
-                fallback: Fallback::Crashed,
-                maybe_shutdown: false,
-            })),
-        },
+        errors: full_errors(),
         engine_lost_since: Some(boot_scoped_instant()),
         ..minimal_record(number)
+    }
+}
+
+fn full_errors() -> Errors {
+    Errors {
+        current: "exitCode=1 \u{0}\u{7f} \"end\"".into(),
+        exit: Some(Box::new(exit())),
+        last: "läst".into(),
+        last_at_ms: 13,
+        failed_digest: Some(crate::domain::spec::Digest::of(b"failed")),
+        abandoned_digests: [crate::domain::spec::Digest::of(b"abandoned")].into(),
+        failed_update: Some(Box::new(FailedUpdate {
+            output: FailureOutput::Captured("one\ntwo".into()),
+            generation: 3,
+            reason: "no image".into(),
+            at_ms: 12,
+            attempts: 2,
+            retry: Retry::At(boot_scoped_instant()),
+            fallback: Fallback::Crashed,
+            maybe_shutdown: false,
+        })),
     }
 }
 

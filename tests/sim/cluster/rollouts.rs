@@ -208,7 +208,7 @@ impl Cluster {
             let image = if culprit == Some(*name) { image } else { WORKING_IMAGE };
             let (env, selector, needs) = match *name {
                 "backend" => (", TOKEN: {secret: token}", "", ""),
-                "frontend" if self.scenario.seed % 2 == 0 => ("", "", "backend: running"),
+                "frontend" if self.scenario.seed.is_multiple_of(2) => ("", "", "backend: running"),
                 PROBE => (", LICENSE: {secret: license}", "ring: test", ""),
                 _ => ("", "", ""),
             };
