@@ -4152,7 +4152,7 @@ components:
           maximum: 65535
           minimum: 0
         user:
-          description: "Who made the request: `token:NAME`, `file:` and the start of the SHA-256 of a token from a token file, `uid:` and the user ID of a client of the socket, `coordinator`, or `anonymous`."
+          description: "The requesting user: `token:NAME`, `file:` and the start of the SHA-256 of a token from a token file, `uid:` and the user ID of a client of the socket, `coordinator`, or `anonymous`."
           type: string
       additionalProperties: false
       required:

@@ -29,7 +29,7 @@ pub struct ApiTokenInfo {
 pub struct AuditEntry {
     /// When the request arrived, in Unix milliseconds.
     pub at: u64,
-    /// Who made the request: `token:NAME`, `file:` and the start of the SHA-256 of a token from a
+    /// The requesting user: `token:NAME`, `file:` and the start of the SHA-256 of a token from a
     /// token file, `uid:` and the user ID of a client of the socket, `coordinator`, or `anonymous`.
     pub user: String,
     /// The client's address, `socket`, `bargee ui` or `coordinator`.

@@ -37,7 +37,7 @@ pub(crate) enum Command {
         /// Name of the person or program that uses the token
         #[arg(value_parser = DnsLabel::parse)]
         name: DnsLabel,
-        /// What the token allows: admin, operator or read-only
+        /// Role of the token: admin, operator or read-only
         #[arg(long, value_parser = parse_role)]
         role: TokenRole,
         /// How long the token is valid [default: 90d]

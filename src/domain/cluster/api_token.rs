@@ -40,7 +40,7 @@ pub struct ApiToken {
     pub name: DnsLabel,
     /// The SHA-256 of the whole token, in hex.
     pub hash: String,
-    /// What the token's holder may do.
+    /// The role that the token grants.
     pub role: TokenRole,
     /// When the token was created, in milliseconds since the Unix epoch.
     pub created_ms: u64,

@@ -440,16 +440,16 @@ pub struct RolloutControls {
 }
 
 /// A workload's part in a release: the workloads of one application that one request has changed.
-/// They share one rollout.
+/// These workloads share one rollout.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Membership {
     /// Identifies the release in its application. A later release has a higher number.
     pub number: u64,
-    /// What the release does to the workload.
+    /// The release's change to the workload.
     pub change: MemberChange,
 }
 
-/// What a release does to one of its workloads.
+/// A release's change to one of its workloads.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberChange {

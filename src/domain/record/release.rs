@@ -8,13 +8,13 @@ use crate::domain::record::RollbackTarget;
 pub struct ReleaseMember {
     /// Identifies the release among those of the application on this device.
     pub id: u64,
-    /// What the release does to the workload.
+    /// The release's change to the workload.
     pub change: MemberChange,
     /// How far the release has come for the workload.
     pub stage: ReleaseStage,
 }
 
-/// What a release does to one of its members.
+/// A release's change to one of its members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MemberChange {
     /// The workload is new, and is stopped if the release fails.

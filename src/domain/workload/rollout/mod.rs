@@ -43,7 +43,7 @@ pub struct RolloutState {
     is_undone: bool,
     /// Whether `update.window` lets the update replace the container.
     pub(super) window: window::WindowState,
-    /// What the workload waits for, if it is a member of a release.
+    /// The state of the other members, if the workload is part of a release.
     release: release::ReleaseState,
     /// The progress of the steps for `update.snapshot`.
     snapshot: snapshot::SnapshotState,

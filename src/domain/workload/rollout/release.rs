@@ -15,7 +15,7 @@ use crate::domain::workload::{Slot, UpdateFailure, Workload};
 /// The wait of a member before the others have been looked at.
 static UNKNOWN_MEMBER: WindowWait = WindowWait::Release(None);
 
-/// What a member of a release knows about the other members.
+/// One member's view of the other members of its release.
 #[derive(Debug, Default)]
 pub(super) struct ReleaseState {
     /// The member that is not ready for its update.
@@ -29,7 +29,7 @@ pub(super) struct ReleaseState {
 pub struct ReleaseFailure {
     /// The member that failed first.
     pub cause: WorkloadKey,
-    /// That member's error.
+    /// The failed member's error.
     pub reason: Message,
     /// When the release is retried.
     pub retry: Retry,

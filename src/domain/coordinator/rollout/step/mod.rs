@@ -146,9 +146,10 @@ impl<'a> Rollout<'a> {
     /// once when they return. The nodes that have verified the release run only other members.
     fn is_untried(self, member: &ParsedWorkload) -> bool {
         let all = || instances(self.view, member);
-        let is_away = |it: &PlacedInstance| !it.node.is_reachable() || it.node.is_unhealthy();
+        let is_unavailable =
+            |it: &PlacedInstance| !it.node.is_reachable() || it.node.is_unhealthy();
         !all().any(|placed| placed.assignment().is_some_and(|it| has_latest(member, it)))
-            && all().filter(is_away).nth(1).is_some()
+            && all().filter(is_unavailable).nth(1).is_some()
     }
 
     /// Returns true if the node's reports decide the next step.
