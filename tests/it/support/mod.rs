@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
-use std::net::{Ipv4Addr, TcpListener};
-use std::os::fd::AsRawFd;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -17,6 +17,7 @@ use std::{fs, thread};
 use bargee::domain::ids::WorkloadKey;
 use bargee::domain::runtime::{PublishedPort, UserName};
 use bargee::os::clock;
+use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::socket::{Shutdown, shutdown};
 use serde::de::DeserializeOwned;
 
@@ -96,11 +97,23 @@ pub fn free_port() -> u16 {
         if let Ok(reservation) = UnixDatagram::bind_addr(&name)
             && let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
         {
+            let is_free = is_reachable(&listener);
             close_listener(listener);
-            std::mem::forget(reservation);
-            return port;
+            if is_free {
+                std::mem::forget(reservation);
+                return port;
+            }
         }
     }
+}
+
+/// Returns whether a connection to the listener's address arrives there. A port can be bound even
+/// if the firewall forwards it elsewhere, as it does after a test run was killed with its engines.
+fn is_reachable(listener: &TcpListener) -> bool {
+    const TIMEOUT_MS: u16 = 1000;
+    let timeout = Duration::from_millis(TIMEOUT_MS.into());
+    TcpStream::connect_timeout(&listener.local_addr().unwrap(), timeout).is_ok()
+        && poll(&mut [PollFd::new(listener.as_fd(), PollFlags::POLLIN)], TIMEOUT_MS) == Ok(1)
 }
 
 /// Closes a listening socket, so that it refuses connections and frees its port at once. Dropping
