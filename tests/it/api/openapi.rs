@@ -105,9 +105,12 @@ fn documented_operations_match_route_methods_and_parameters() {
 #[test]
 fn each_route_is_documented() {
     let paths: BTreeSet<_> = operations().into_iter().map(|operation| operation.path).collect();
+    let cluster = include_str!("../../../src/api/route/cluster.rs");
+    let (cluster, node) = cluster.split_once("\nfn node_route(").unwrap();
     let sources = [
         ("", include_str!("../../../src/api/route.rs")),
-        (r#""v1", "cluster", "#, include_str!("../../../src/api/route/cluster.rs")),
+        (r#""v1", "cluster", "#, cluster),
+        (r#""v1", "cluster", "nodes", node, "#, node),
     ];
     let mut arms = Vec::new();
     for (prefix, source) in sources {
