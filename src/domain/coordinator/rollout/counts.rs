@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeProgress, Skip, failure_message, instances, members, progress};
+use super::{NodeProgress, Skip, blocker, failure_message, instances, members, progress};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::coordinator::scheduler::{self, Mismatch, NodeLoad, NotScheduled};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
@@ -40,9 +40,9 @@ pub enum MissingReason {
     NeedsConfirm,
     /// The node waits for `bargee node approve`.
     PendingApproval,
-    /// The node has no instance, and is cordoned.
+    /// The node is cordoned, and needs a new instance of the workload or of another member.
     Cordoned,
-    /// The node has no instance, and lacks the resources, architecture or engine for one.
+    /// The node lacks the resources, architecture or engine for such an instance.
     DoesNotFit,
     /// See [`Skip::Pinned`].
     Pinned,
@@ -102,7 +102,7 @@ impl NodeStatus {
         use MissingReason::*;
         match (self.missing.as_ref().map(|missing| missing.reason), self.progress) {
             (Some(Down | NeedsConfirm | PendingApproval), _) => Group::Unreachable,
-            (Some(Cordoned | DoesNotFit), _) => Group::Unscheduled,
+            (Some(Cordoned | DoesNotFit), NodeProgress::Waiting) => Group::Unscheduled,
             (Some(_), _) => Group::Skipped,
             (None, NodeProgress::Failed) => Group::Failed,
             (None, NodeProgress::Updating) => Group::Updating,
@@ -221,7 +221,11 @@ fn obstacle(
         return Some(needs_confirm());
     }
     let load = NodeLoad::new(name, node, members::competitors(view, workload, node));
-    let mismatch = load.check(workload).err()?;
+    let Err(mismatch) = load.check(workload) else {
+        let skip =
+            blocker(view, workload, name).filter(|_| members::is_added_to(workload, name, node));
+        return skip.map(|skip| skipped(workload, node, skip));
+    };
     let reason = match mismatch {
         // The node joins the placement with the latest generation.
         Mismatch::Selector | Mismatch::DependencyUpdate | Mismatch::HasReplica => return None,
@@ -261,6 +265,13 @@ fn skipped(workload: &ParsedWorkload, node: &NodeView, skip: Skip) -> Missing {
         Skip::Kept => MissingReason::Kept.because("keeps the update (update.onFailure: keep)"),
         Skip::NodeUnhealthy => MissingReason::Unhealthy.because("cannot start containers"),
         Skip::AlreadyFailing => MissingReason::AlreadyFailing.because("was already failing"),
+        Skip::NoRoom(mismatch) => {
+            let reason = match mismatch {
+                Mismatch::Cordoned => MissingReason::Cordoned,
+                _ => MissingReason::DoesNotFit,
+            };
+            reason.because(format!("{} (the release adds a workload)", mismatch.predicate(1)))
+        }
         Skip::MissingNodeValue => {
             let keys: Vec<_> = node.missing_env(&workload.manifest).into_iter().cloned().collect();
             MissingReason::MissingNodeValue.because(match keys.is_empty() {

@@ -1,6 +1,6 @@
 //! Decides when a node gets the workloads that a release adds, and loses those that it prunes.
 
-use super::{NodeProgress, instance_on, is_released, lacks_values};
+use super::{NodeProgress, blocker, instance_on, is_released};
 use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
 use crate::domain::coordinator::scheduler::{self, NodeLoad};
@@ -11,11 +11,19 @@ fn is_added(workload: &ParsedWorkload) -> bool {
     workload.stored.member_change() == MemberChange::Added
 }
 
+/// Returns true if the workload's release adds it to the node. Replicas may go to any other node.
+pub(super) fn is_added_to(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
+    is_added(workload)
+        && workload.stored.deletion.is_none()
+        && workload.stored.replicas().is_none()
+        && scheduler::selects(workload, name, node)
+}
+
 /// Returns false if the workload is new in a release that the node does not get yet.
 pub(crate) fn admits(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) -> bool {
     !is_added(workload)
         || view.rollout(&workload.manifest.key).is_none_or(|rollout| rollout.is_in_batch(name))
-            && !lacks_values(view, workload, name)
+            && blocker(view, workload, name).is_none()
 }
 
 /// Returns true if the workload's release adds a member that the node can only get once it is up.
@@ -28,10 +36,7 @@ pub(super) fn awaits_added(
 ) -> bool {
     !node.is_up()
         && view.release_members(workload).into_iter().any(|member| {
-            is_added(member)
-                && member.stored.deletion.is_none()
-                && member.stored.replicas().is_none()
-                && scheduler::selects(member, name, node)
+            is_added_to(member, name, node)
                 && view.assignment_on(&member.manifest.key, name).is_none()
                 && scheduler::has_selector(member)
         })
@@ -68,7 +73,7 @@ pub(super) fn is_due(view: &ClusterView, workload: &ParsedWorkload, name: &NodeN
         |count| view.instances_of(key).filter(|it| it.assignment().is_some()).count() >= count;
     view.assignment_on(key, name).is_none()
         && NodeLoad::new(name, node, competitors(view, workload, node)).check(workload).is_ok()
-        && !lacks_values(view, workload, name)
+        && blocker(view, workload, name).is_none()
         && !workload.stored.replicas().is_some_and(|replicas| has_all(replicas.count as usize))
 }
 
@@ -119,7 +124,7 @@ pub(crate) fn pruning(
     }
     let placed = view.assignment_on(&workload.manifest.key, name);
     let is_stopped = placed.and_then(|placed| placed.assignment()).is_some_and(|it| it.pruned);
-    if !is_stopped && (node.is_pinned() || lacks_values(view, workload, name)) {
+    if !is_stopped && (node.is_pinned() || blocker(view, workload, name).is_some()) {
         return Some(Pruning::Keep);
     }
     let (mut has_release, mut is_final) = (is_stopped, !awaits_release(view, workload));

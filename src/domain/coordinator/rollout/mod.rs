@@ -4,10 +4,10 @@
 
 use std::cmp::Ordering;
 
-use super::scheduler;
+use super::scheduler::{self, Mismatch};
 use super::view::{ClusterView, PlacedInstance, Strategy};
 use crate::domain::cluster::assignment::{Assignment, placement_digest, version_digest};
-use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
+use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::revision::Revision;
 use crate::domain::ids::NodeName;
@@ -17,6 +17,7 @@ use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::truncate;
 
+mod blocker;
 mod counts;
 mod history;
 pub(super) mod members;
@@ -24,6 +25,7 @@ mod status;
 pub(super) mod step;
 
 pub use crate::domain::cluster::revision::{NodeFailure, Outcome};
+use blocker::blocker;
 pub use counts::{Counts, Missing, MissingReason, NodeStatus, missing};
 pub use history::{HistoryEntry, history};
 pub(super) use history::{exported_manifest, revisions};
@@ -113,25 +115,10 @@ pub(super) fn keeps_surplus(view: &ClusterView, workload: &ParsedWorkload) -> bo
 fn hold(view: &ClusterView, workload: &ParsedWorkload, placed: PlacedInstance) -> Option<Skip> {
     if placed.node.is_pinned() {
         Some(Skip::Pinned)
-    } else if lacks_values(view, workload, placed.node_name) {
-        Some(Skip::MissingNodeValue)
     } else {
-        is_kept(view, workload, placed).then_some(Skip::Kept)
+        blocker(view, workload, placed.node_name)
+            .or_else(|| is_kept(view, workload, placed).then_some(Skip::Kept))
     }
-}
-
-/// Returns true if the node lacks a `nodeEnv` value for any member of the workload's release that
-/// it should run. The node then gets none of the members.
-fn lacks_values(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) -> bool {
-    let Some(node) = view.nodes().get(name) else { return false };
-    view.members_with_node_env(workload).into_iter().any(|member| {
-        let stored = &member.stored;
-        let is_added = stored.member_change() == MemberChange::Added && stored.replicas().is_none();
-        stored.deletion.is_none()
-            && !node.missing_env(&member.manifest).is_empty()
-            && (instance_on(view, member, name).is_some()
-                || is_added && scheduler::selects(member, name, node))
-    })
 }
 
 /// Returns true if `update.onFailure: keep` exempts an instance from an automatic rollback.
@@ -326,6 +313,8 @@ pub enum Skip {
     Pinned,
     /// The node keeps its generation until it has the `nodeEnv` values that the release needs.
     MissingNodeValue,
+    /// The node keeps its generation until it can take the workloads that the release adds.
+    NoRoom(Mismatch),
     /// The node keeps a generation that was rolled back, because of `update.onFailure: keep`.
     Kept,
     /// The node cannot start containers. It gets the generation when the rollout is complete.

@@ -49,8 +49,8 @@ pub struct ClusterView {
     rollouts: BTreeMap<WorkloadKey, RolloutView>,
     /// The members of each release, by application and number.
     releases: Index<(DnsLabel, u64), WorkloadKey>,
-    /// The members of each release that use `nodeEnv`.
-    releases_with_node_env: Index<(DnsLabel, u64), WorkloadKey>,
+    /// The members of each release that use `nodeEnv` or are added, so that a node may be unfit.
+    releases_with_requirements: Index<(DnsLabel, u64), WorkloadKey>,
     /// The workloads that are [`MemberChange::Retired`]. They are not among `workloads`.
     retired: BTreeMap<WorkloadKey, ParsedWorkload>,
     registries: BTreeMap<DnsLabel, ClusterRegistry>,
@@ -85,7 +85,7 @@ impl ClusterView {
             workloads,
             rollouts: BTreeMap::new(),
             releases: BTreeMap::new(),
-            releases_with_node_env: BTreeMap::new(),
+            releases_with_requirements: BTreeMap::new(),
             retired: BTreeMap::new(),
             registries,
             secrets: BTreeMap::new(),
@@ -236,8 +236,14 @@ impl ClusterView {
         if let Some((application, number)) = workload.release_id() {
             let id = (application.clone(), number);
             set_member(&mut self.releases, id.clone(), key.clone(), is_member);
-            let uses_node_env = is_member && !workload.manifest.spec.node_env.is_empty();
-            set_member(&mut self.releases_with_node_env, id, key.clone(), uses_node_env);
+            let has_requirements = !workload.manifest.spec.node_env.is_empty()
+                || workload.stored.member_change() == MemberChange::Added;
+            set_member(
+                &mut self.releases_with_requirements,
+                id,
+                key.clone(),
+                is_member && has_requirements,
+            );
         }
         let node = match &workload.stored.placement {
             Some(Placement::Node(node)) => Some(node.clone()),

@@ -61,12 +61,13 @@ impl ClusterView {
         self.members_in(&self.releases, workload)
     }
 
-    /// Returns the [`Self::release_members`] that may use `nodeEnv`, without visiting the others.
-    pub fn members_with_node_env<'a>(
+    /// Returns the [`Self::release_members`] that may be added or use `nodeEnv`, without visiting
+    /// the others.
+    pub fn members_with_requirements<'a>(
         &'a self,
         workload: &'a ParsedWorkload,
     ) -> Vec<&'a ParsedWorkload> {
-        self.members_in(&self.releases_with_node_env, workload)
+        self.members_in(&self.releases_with_requirements, workload)
     }
 
     fn members_in<'a>(

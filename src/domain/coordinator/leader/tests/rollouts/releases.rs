@@ -5,7 +5,7 @@ use crate::domain::cluster::assignment::version_digest;
 use crate::domain::cluster::desired::{MemberChange, RolloutPolicy};
 use crate::domain::cluster::transaction::encode;
 use crate::domain::coordinator::admission::RolloutTarget;
-use crate::domain::coordinator::rollout::Outcome;
+use crate::domain::coordinator::rollout::{MissingReason, Outcome};
 
 const ON_PORT: &str = "placement: {selector: {}}, rollout: {batch: 1}, ports: ['80:80']";
 
@@ -350,6 +350,28 @@ fn node_that_lacks_a_value_for_one_member_gets_none_of_them() {
             (images.map(String::from), Phase::Complete)
         );
     }
+}
+
+#[test]
+fn node_that_cannot_take_the_added_members_gets_none_of_the_release() {
+    let big = format!("{ONE_BY_ONE}, resources: {{memoryReservation: 400Mi}}");
+    let mut cluster = Cluster::new(&NODES);
+    cluster.deploy_all(&[("web", 1, &big)]);
+    cluster.sync_all();
+    cluster.edit_settings("a", |node| node.bypass = true);
+    cluster.edit_report("b", |report| report.memory_bytes = 600 << 20);
+    // The other nodes have room only because the update of `web` frees its memory.
+    cluster.deploy_all(&[("api", 1, &big), ("db", 1, &big), ("web", 2, ONE_BY_ONE)]);
+    cluster.sync_all();
+    let all = "api:1 db:1 web:2";
+    assert_eq!(cluster.node_images(), ["web:1", "web:1", all, all]);
+    let RolloutStatus { phase, counts, nodes, .. } = cluster.rollout();
+    let reasons: Vec<_> = rollout::missing(&nodes).iter().map(|(_, it)| it.reason).collect();
+    assert_eq!((phase, counts.skipped), (Phase::Complete, 2));
+    assert_eq!(reasons, [MissingReason::Cordoned, MissingReason::DoesNotFit]);
+    cluster.edit_settings("a", |node| node.bypass = false);
+    cluster.settle();
+    assert_eq!(cluster.node_images()[0], all);
 }
 
 #[test]
