@@ -505,6 +505,23 @@ pub struct ClusterRegistry {
 }
 
 impl ClusterRegistry {
+    /// Returns a field that only an admin may set, unless `old`, the stored registry for the same
+    /// host, has the same value. These fields make nodes and coordinators read their own files, or
+    /// send their own logins to a server that they would not trust otherwise.
+    pub fn new_privileged_field(&self, old: Option<&Self>) -> Option<&'static str> {
+        let file = |registry: &Self| match &registry.login.as_ref()?.password {
+            ClusterPassword::File(path) => Some(path.clone()),
+            _ => None,
+        };
+        if file(self).is_some() && file(self) != old.and_then(file) {
+            Some("spec.password.file")
+        } else if self.ca.is_some() && old.is_none_or(|old| old.ca != self.ca) {
+            Some("spec.ca")
+        } else {
+            (self.insecure && old.is_none_or(|old| !old.insecure)).then_some("spec.insecure")
+        }
+    }
+
     /// Returns the name and the bound version of the secret that holds the password, if any.
     pub fn secret_ref(&self) -> Option<(&SecretKey, Option<&Token>)> {
         match &self.login.as_ref()?.password {

@@ -22,7 +22,7 @@ use crate::domain::coordinator::secrets;
 use crate::domain::coordinator::tags::{ResolvedTags, redirects_secret};
 use crate::domain::ids::{Source, Uid};
 use crate::domain::record::OneOffRun;
-use crate::domain::spec::{Password, Registry, RegistryKind};
+use crate::domain::spec::RegistryKind;
 use crate::manifest;
 use crate::os::random;
 
@@ -39,7 +39,7 @@ pub fn apply(
 ) -> ApiResult<Reply> {
     let ApplyOptions { dry_run, prune, start, .. } = options;
     let mut documents = parse(files, placement.as_ref())?;
-    check_permission(caller, &documents)?;
+    check_permission(coordinator, caller, &documents)?;
     for WorkloadDocument { policy, .. } in &mut documents.workloads {
         policy.rollout =
             manifest::override_rollout(&policy.rollout, rollout).map_err(ApiError::invalid)?;
@@ -89,19 +89,31 @@ pub fn apply(
 }
 
 /// Fails if `documents` need the admin role and `caller` lacks it.
-fn check_permission(caller: Role, documents: &ClusterDocuments) -> ApiResult<()> {
-    // A coordinator would send any of its files, such as its admin token, to the registry.
-    let mut logins = documents.registries.iter().filter_map(|it| Registry::from(it).login);
-    let text = if caller == Role::Admin {
+fn check_permission(
+    coordinator: &Coordinator,
+    caller: Role,
+    documents: &ClusterDocuments,
+) -> ApiResult<()> {
+    let forbidden = |text: String| Err(ApiError::new(Code::Forbidden, text));
+    if caller == Role::Admin {
         return Ok(());
-    } else if !documents.nodes.is_empty() {
-        "only an admin may change nodes; remove the `kind: Node` documents"
-    } else if logins.any(|login| matches!(login.password, Password::File(_))) {
-        "only an admin may read a registry's password from a file; use a secret instead"
-    } else {
-        return Ok(());
-    };
-    Err(ApiError::new(Code::Forbidden, text))
+    }
+    if !documents.nodes.is_empty() {
+        return forbidden(
+            "only an admin may change nodes; remove the `kind: Node` documents".into(),
+        );
+    }
+    let stored = coordinator.read(|view| view.registries().clone())?;
+    for registry in &documents.registries {
+        let (name, old) = (&registry.name, stored.values().find(|it| it.host == registry.host));
+        if let Some(field) = registry.new_privileged_field(old) {
+            return forbidden(format!(
+                "registry {name}: only an admin may set or change {field}; remove the field, or \
+                 ask an admin to deploy the Registry"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the details of the failure if any instance of the cluster workload `key` failed to

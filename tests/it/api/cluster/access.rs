@@ -58,18 +58,24 @@ fn operator_may_only_read_and_manage_the_workloads_of_the_cluster() {
 }
 
 #[test]
-fn operator_sees_manifests_but_cannot_deploy_nodes_or_read_the_coordinators_files() {
+fn operator_sees_manifests_but_cannot_deploy_nodes_or_use_the_files_and_logins_of_devices() {
     let cluster = Cluster::with_nodes(&["n1"]);
     let operator = bearer(&create(&cluster, "operator"));
     let deploy = |text: &str| cluster.send("POST", DEPLOY, &operator, text).head().status;
-    let document = |kind, spec| {
+    let document = |kind: &str, spec: String| {
         format!("{{apiVersion: bargee/v1, kind: {kind}, metadata: {{name: n1}}, spec: {spec}}}")
     };
-    assert_eq!(deploy(&document("Node", "{}")), 403);
-    assert_eq!(
-        deploy(&document("Registry", "{url: r.example, username: u, password: {file: /p}}")),
-        403
-    );
+    assert_eq!(deploy(&document("Node", "{}".into())), 403);
+    let registry =
+        |host: &str, fields: &str| document("Registry", format!("{{url: {host}, {fields}}}"));
+    for fields in ["username: u, password: {file: /p}", "ca: /a", "ca: /b", "insecure: true"] {
+        let text = registry("r.example", fields);
+        assert_eq!(deploy(&text), 403, "{fields}");
+        assert_eq!(cluster.call("POST", DEPLOY, &text).status, 200);
+        assert_eq!(deploy(&text), 200, "an admin's {fields} may stay");
+        assert_eq!(deploy(&registry("other.example", fields)), 403, "{fields}");
+    }
+    assert_eq!(deploy(&registry("other.example", "username: u, password: {secret: pw}")), 200);
     assert_eq!(deploy(&manifest("web", "")), 200);
     cluster.settle();
     let shown = cluster.send("GET", "/ms/web", &operator, "").read_response().json();
