@@ -85,8 +85,17 @@ struct State {
     /// The unused one-time codes of `bargee ui`, each with the access that it grants to a browser.
     login_codes: ExpiringTable<Principal>,
     sessions: ExpiringTable<Principal>,
-    active_requests: BTreeMap<u64, (Principal, Arc<Connection>)>,
+    active_requests: BTreeMap<u64, RequestState>,
     is_shut_down: bool,
+}
+
+/// A request in progress.
+#[derive(Debug)]
+struct RequestState {
+    principal: Principal,
+    connection: Arc<Connection>,
+    /// See [`Route::is_open_ended`].
+    is_open_ended: bool,
 }
 
 /// Keeps a request registered as in progress until dropped, so that revoking its token cancels it.
@@ -112,14 +121,15 @@ impl AccessControl {
     }
 
     /// Replaces the cluster's named tokens, like [`Self::set_tokens`]. An error says why they are
-    /// unknown: new requests with a named token then fail, but open streams continue.
+    /// unknown: new requests with a named token then fail, and its open-ended streams end, because
+    /// the token may have been removed.
     pub fn set_named_tokens(&self, tokens: Result<Vec<ApiToken>, String>) {
         let mut state = self.state.lock();
         state.named_tokens_error = tokens.as_ref().err().cloned();
         if let Ok(tokens) = tokens {
             state.named_tokens = tokens;
-            state.revoke_invalid();
         }
+        state.revoke_invalid();
     }
 
     /// Ends the requests and dashboard sessions whose token has expired. Returns the number of
@@ -145,20 +155,23 @@ impl AccessControl {
         &self,
         number: u64,
         principal: Principal,
+        route: Option<&Route>,
         connection: &Arc<Connection>,
     ) -> ActiveRequest<'_> {
+        let is_open_ended = route.is_some_and(Route::is_open_ended);
+        let request = RequestState { principal, connection: Arc::clone(connection), is_open_ended };
         let mut state = self.state.lock();
-        if !state.is_still_authorized(&principal) {
+        if !state.may_continue(&request) {
             connection.cancel.cancel();
         }
-        state.active_requests.insert(number, (principal, Arc::clone(connection)));
+        state.active_requests.insert(number, request);
         ActiveRequest { access: self, number }
     }
 
     /// Cancels request `number` because its client has disconnected.
     pub(super) fn on_client_disconnected(&self, number: u64) {
-        if let Some((_, connection)) = self.state.lock().active_requests.get(&number) {
-            connection.cancel.cancel();
+        if let Some(request) = self.state.lock().active_requests.get(&number) {
+            request.connection.cancel.cancel();
         }
     }
 
@@ -393,10 +406,18 @@ impl State {
             && principal.session.is_none_or(|key| self.sessions.contains(&key))
     }
 
+    /// While the named tokens are unknown, a request that ends by itself may finish. A final backup,
+    /// for example, makes them unknown.
+    fn may_continue(&self, request: &RequestState) -> bool {
+        let is_unverified = self.named_tokens_error.is_some()
+            && request.principal.token.is_some_and(|token| self.named_token(&token).is_some());
+        self.is_still_authorized(&request.principal) && !(is_unverified && request.is_open_ended)
+    }
+
     fn cancel_unauthorized(&self) {
-        for (principal, connection) in self.active_requests.values() {
-            if !self.is_still_authorized(principal) {
-                connection.cancel.cancel();
+        for request in self.active_requests.values() {
+            if !self.may_continue(request) {
+                request.connection.cancel.cancel();
             }
         }
     }

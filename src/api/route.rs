@@ -205,6 +205,24 @@ impl Route {
         matches!(self, Ui(UiRoute::Redirect | UiRoute::Asset(_) | UiRoute::LogIn))
     }
 
+    /// Returns true if the response can go on for as long as the client likes.
+    pub fn is_open_ended(&self) -> bool {
+        match self {
+            Streaming(CoordinatorStream(route)) => matches!(
+                route,
+                ClusterStream::Events(..)
+                    | ClusterStream::Logs(..)
+                    | ClusterStream::Output { .. }
+                    | ClusterStream::Exec(_)
+            ),
+            route => matches!(
+                route,
+                Streaming(Events(_) | Logs(_) | CombinedLogs(_) | Output { .. })
+                    | Streaming(Exec(_) | Attach(_))
+            ),
+        }
+    }
+
     /// Returns true if the request body is streamed to its consumer and therefore has no size
     /// limit.
     pub fn has_unlimited_body(&self) -> bool {

@@ -68,9 +68,10 @@ impl AdmittedRequest {
         log_context::set(&pending.peer, format!("request {}", self.number));
         let connection = Arc::clone(&pending.connection);
         let user = state.access.user(&self.principal, &connection);
-        let attempt = Attempt::new(&self.head, self.route.as_ref().ok(), &pending.peer, user);
+        let route = self.route.as_ref().ok();
+        let attempt = Attempt::new(&self.head, route, &pending.peer, user);
         let audit = Recorder::new(&state.audit, attempt);
-        let active = state.access.register_request(self.number, self.principal, &connection);
+        let active = state.access.register_request(self.number, self.principal, route, &connection);
         let RequestHead { method, target, .. } = &self.head;
         let result = catch_panic(method, target, || self.respond(state, &mut pending, &audit));
         pending.phase = match result {

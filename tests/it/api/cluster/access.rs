@@ -120,12 +120,29 @@ fn coordinator_without_its_store_accepts_no_named_token_until_it_is_back() {
     let cluster = Cluster::with_nodes(&[]);
     let admin = bearer(&create(&cluster, "admin"));
     let status = || send(cluster.server.address, "GET", "/v1/system/config", &admin).head().status;
+    let mut stream = cluster.send("GET", "/events?follow", &admin, "");
+    assert_eq!(stream.head().status, 200);
     cluster.client.set_unreachable(true);
     cluster.pass_seconds(60);
     assert_eq!(status(), 503);
+    // Another coordinator may remove the token meanwhile, so the stream must end.
+    stream.read_to_end();
     cluster.client.set_unreachable(false);
     cluster.pass_seconds(60);
     assert_eq!(status(), 200);
+}
+
+#[test]
+fn request_that_ends_by_itself_survives_the_loss_of_the_store() {
+    let server = serve(FakeBackend::new());
+    accept(&server, TokenRole::Admin, u64::MAX);
+    let mut request = Connection::tcp(server.address);
+    let head = "POST /v1/system/resume HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n";
+    request.send(format!("{head}Expect: 100-continue\r\n{}\r\n", bearer("secret")).as_bytes());
+    assert_eq!(request.head().status, 100);
+    server.access.set_named_tokens(Err("the store is unreachable".into()));
+    request.send(b"{}");
+    assert_eq!(request.head().status, 200);
 }
 
 #[test]
