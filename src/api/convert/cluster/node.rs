@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::api::backend::role::Role;
 use crate::api::wire::{self, ClusterCondition, ClusterResources};
 use crate::cluster::coordinator::Coordinator;
 use crate::domain::cluster::keys::Key;
@@ -22,8 +23,13 @@ pub fn node(
     name: &NodeName,
     node: &NodeView,
     now: BootInstant,
+    role: Role,
 ) -> wire::ClusterNode {
-    let settings = node.settings.clone().unwrap_or_default();
+    let mut settings = node.settings.clone().unwrap_or_default();
+    // The values end up in `env`, which only the roles that see manifests may read.
+    if role.for_cluster_workloads() != Role::Admin {
+        settings.env.values_mut().for_each(|value| "***".clone_into(value));
+    }
     let report = node.report.clone().unwrap_or_default();
     let heartbeat = node.heartbeat.clone().unwrap_or_default();
     let is_clock_off =

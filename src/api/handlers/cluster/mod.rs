@@ -97,8 +97,8 @@ pub fn unary(
         RemoveRegistry(name) => {
             submit(ClusterRequest::RemoveRegistry(registries::registry_name(&name)?))
         }
-        ListNodes(selector) => nodes::list(coordinator, selector.as_ref()),
-        ShowNode(name) => nodes::show(coordinator, &name),
+        ListNodes(selector) => nodes::list(coordinator, selector.as_ref(), role),
+        ShowNode(name) => nodes::show(coordinator, &name, role),
         SetNode(name) => {
             nodes::set(coordinator, &body, |edit| ClusterRequest::EditNode(name, edit))
         }

@@ -2,6 +2,7 @@
 
 use super::membership;
 use super::workloads::revision;
+use crate::api::backend::role::Role;
 use crate::api::cluster::ClusterOptions;
 use crate::api::convert::cluster::node::{conditions, confirmation, drained_instances, node};
 use crate::api::error::{ApiError, ApiResult, Code};
@@ -37,20 +38,25 @@ pub fn cluster_info(options: &ClusterOptions, coordinator: &Coordinator) -> ApiR
     Ok(Reply::ok(&info))
 }
 
-pub fn list(coordinator: &Coordinator, selector: Option<&NodeSelector>) -> ApiResult<Reply> {
+pub fn list(
+    coordinator: &Coordinator,
+    selector: Option<&NodeSelector>,
+    role: Role,
+) -> ApiResult<Reply> {
     let now = coordinator.now();
     let nodes: Vec<_> = coordinator.read(|view| {
         let nodes = view.nodes().iter().filter(|(_, one)| {
             selector.is_none_or(|selector| selector.matches(one.settings.as_ref()))
         });
-        nodes.map(|(name, one)| (name.clone(), node(view, name, one, now.instant))).collect()
+        nodes.map(|(name, one)| (name.clone(), node(view, name, one, now.instant, role))).collect()
     })?;
     Ok(Reply::list(nodes.into_iter().map(|(name, one)| with_last_heard(coordinator, &name, one))))
 }
 
-pub fn show(coordinator: &Coordinator, name: &NodeName) -> ApiResult<Reply> {
+pub fn show(coordinator: &Coordinator, name: &NodeName, role: Role) -> ApiResult<Reply> {
     let now = coordinator.now().instant;
-    let found = coordinator.read(|view| Some(node(view, name, view.nodes().get(name)?, now)))?;
+    let found =
+        coordinator.read(|view| Some(node(view, name, view.nodes().get(name)?, now, role)))?;
     let found = found.ok_or_else(|| node_not_found(name))?;
     Ok(Reply::ok(&with_last_heard(coordinator, name, found)))
 }

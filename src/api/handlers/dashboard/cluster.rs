@@ -37,8 +37,11 @@ pub fn nodes(coordinator: &Coordinator, query: &ListQuery, viewer: Viewer) -> Ap
             }
         }
         let nodes = view.nodes().iter().map(|(name, node)| {
-            let node =
-                with_last_heard(coordinator, name, convert_node::node(view, name, node, now));
+            let node = with_last_heard(
+                coordinator,
+                name,
+                convert_node::node(view, name, node, now, viewer.role),
+            );
             (node, applications.remove(name).unwrap_or_default())
         });
         (nodes.collect(), conditions)
@@ -86,7 +89,11 @@ pub fn node(
         own.clone().for_each(|one| add_version(&mut applications, one));
         let entries = own.map(|one| Entry::of_workload(&instance(view, one, Role::ReadOnly), one));
         let instances = Listing::new(entries, query).map(|one| row(view, one, viewer));
-        let node = with_last_heard(coordinator, name, convert_node::node(view, name, node, now));
+        let node = with_last_heard(
+            coordinator,
+            name,
+            convert_node::node(view, name, node, now, viewer.role),
+        );
         Some(dashboard::nodes::one(&node, &applications, &instances, &events, viewer))
     })?;
     page.ok_or_else(|| ApiError::not_found(format!("node {name} not found")))

@@ -83,6 +83,18 @@ fn operator_sees_manifests_but_cannot_deploy_nodes_or_use_the_files_and_logins_o
 }
 
 #[test]
+fn only_the_roles_that_see_manifests_see_the_values_of_nodes() {
+    for (role, shown) in [("read-only", "***"), ("operator", "17")] {
+        let cluster = Cluster::with_nodes(&["n1"]);
+        assert_eq!(cluster.call("POST", "/nodes/n1/set", r#"{"env": {"ID": "17"}}"#).status, 200);
+        let token = bearer(&create(&cluster, role));
+        let get = |path| cluster.send("GET", path, &token, "").read_response().json();
+        assert_eq!(get("/nodes/n1")["env"], json!({"ID": shown}));
+        assert_eq!(get("/nodes")["items"][0]["env"], json!({"ID": shown}));
+    }
+}
+
+#[test]
 fn removing_a_token_ends_its_streams_and_sessions() {
     let cluster = Cluster::with_nodes(&[]);
     let (token, terminal) = (create(&cluster, "read-only"), Terminal::of(&cluster.server));
