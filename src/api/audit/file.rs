@@ -1,5 +1,6 @@
-//! The audit log on the device: one JSON object per line, in a file that is rotated once.
+//! The audit log on the device: one JSON object per line, in files that are rotated once.
 
+use std::cmp::Reverse;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -7,6 +8,9 @@ use std::path::{Path, PathBuf};
 
 use crate::api::wire::AuditEntry;
 use crate::os::atomic_file;
+
+/// The unit in which a file takes up space.
+const BLOCK_BYTES: u64 = 4 << 10;
 
 /// Appends `entry` to the file at `path`. First rotates a file that has reached `max_bytes`.
 pub fn append(path: &Path, max_bytes: u64, entry: &AuditEntry) -> io::Result<()> {
@@ -20,18 +24,45 @@ pub fn append(path: &Path, max_bytes: u64, entry: &AuditEntry) -> io::Result<()>
     file.write_all(format!("{separator}{}\n", serde_json::to_string(entry)?).as_bytes())
 }
 
-/// Returns the entries of the file at `path` and of its predecessor, without damaged lines.
-pub fn read(path: &Path) -> io::Result<Vec<AuditEntry>> {
+/// Deletes the least recently written files in `directory`, except `kept`, until the others fit in
+/// `max_bytes`.
+pub fn trim(directory: &Path, max_bytes: u64, kept: &Path) -> io::Result<()> {
+    let mut total_bytes = 0;
+    for (path, bytes) in list(directory)?.into_iter().rev() {
+        total_bytes += bytes.next_multiple_of(BLOCK_BYTES);
+        if total_bytes > max_bytes && path != kept {
+            fs::remove_file(path)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the entries of all files in `directory`, without damaged lines.
+pub fn read(directory: &Path) -> io::Result<Vec<AuditEntry>> {
     let mut entries = Vec::new();
-    for path in [rotated(path), path.to_owned()] {
-        let bytes = match fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            result => result?,
-        };
+    for (path, _) in list(directory)? {
+        let bytes = fs::read(path)?;
         let lines = bytes.split(|byte| *byte == b'\n');
         entries.extend(lines.filter_map(|line| serde_json::from_slice::<AuditEntry>(line).ok()));
     }
     Ok(entries)
+}
+
+/// Returns the path and size of each file in `directory`, least recently written first.
+fn list(directory: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        result => result?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        let metadata = fs::metadata(&path)?;
+        // A rotated file can have the same time as its successor, whose name is shorter.
+        files.push((metadata.modified()?, Reverse(path), metadata.len()));
+    }
+    files.sort();
+    Ok(files.into_iter().map(|(_, Reverse(path), bytes)| (path, bytes)).collect())
 }
 
 /// Returns true if a power cut or a full disk has interrupted the last write.
@@ -60,6 +91,12 @@ mod tests {
         (1..=3).for_each(|at| add(at, 1));
         OpenOptions::new().append(true).open(&path).unwrap().write_all(b"{\"at\":").unwrap();
         add(4, u64::MAX);
-        assert_eq!(read(&path).unwrap().iter().map(|it| it.at).collect::<Vec<_>>(), [2, 3, 4]);
+        let directory = path.parent().unwrap();
+        let times = || read(directory).unwrap().iter().map(|it| it.at).collect::<Vec<_>>();
+        assert_eq!(times(), [2, 3, 4]);
+        trim(directory, 2 * BLOCK_BYTES, &path).unwrap();
+        assert_eq!(times(), [2, 3, 4]);
+        trim(directory, 0, &path).unwrap();
+        assert_eq!(times(), [3, 4]);
     }
 }

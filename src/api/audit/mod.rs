@@ -1,8 +1,8 @@
 //! The audit log: who asked for which change, when, and with what result.
 //!
 //! Every entry goes to a file in the data directory. A coordinator also writes those for cluster
-//! routes to the cluster store. Denied requests are limited in rate and kept apart, so that a flood
-//! can neither evict the other entries nor wear out the flash.
+//! routes to the cluster store. Each user's entries are bounded separately, so a flood pushes out
+//! its sender's own. Denied requests are also limited in rate, because anyone can send them.
 
 mod file;
 
@@ -11,12 +11,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::Value;
 
 use super::auth::permissions::required_role;
 use super::backend::role::Role;
 use super::http::head::RequestHead;
-use super::route::coordinator::ClusterRoute;
+use super::http::query;
+use super::route::coordinator::{ClusterRoute, ClusterStream};
 use super::route::ui::UiRoute;
 use super::route::{Route, StreamingRoute, UnaryRoute};
 use super::wire::AuditEntry;
@@ -25,13 +27,18 @@ use crate::domain::cluster::api_token;
 use crate::domain::cluster::membership::TOKEN_PREFIX as JOIN_TOKEN_PREFIX;
 use crate::domain::cluster::transaction::encode;
 use crate::os::clock;
-use crate::util::text::truncate;
+use crate::util::text::{tail, truncate};
 
 /// How many denied requests of one user are recorded per [`DENIAL_PERIOD_MS`].
 const DENIALS_PER_PERIOD: u32 = 20;
 const DENIAL_PERIOD_MS: u64 = 3_600_000;
-/// Fits the longest workload name and its action, even if every byte is percent-encoded.
-const MAX_REQUEST_BYTES: usize = 512;
+/// The bound on a URL that matches no route.
+const MAX_UNKNOWN_PATH_BYTES: usize = 256;
+/// The bound on a segment of a path or a value of a query. Fits the longest `application%2Fname`.
+const MAX_PART_BYTES: usize = 144;
+/// The bounds on the entries of all users together.
+const DIRECTORY_BYTES: u64 = 4 << 20;
+const CLUSTER_ENTRIES: usize = 5_000;
 /// The length of a DNS label. Every token is longer.
 const MAX_NAME_BYTES: usize = 63;
 /// How many changed objects an entry lists.
@@ -39,8 +46,8 @@ const MAX_CHANGES: usize = 16;
 /// The user of a request that has no known token.
 const ANONYMOUS: &str = "anonymous";
 
-/// A part of the audit log, which drops its oldest entries independently of the others.
-#[derive(Clone, Copy)]
+/// A part of one user's audit log, which drops its oldest entries independently of the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Section {
     name: &'static str,
     /// The size at which the file on the device is rotated.
@@ -49,10 +56,12 @@ struct Section {
     cluster_entries: usize,
 }
 
-const REQUESTS: Section =
-    Section { name: "requests", file_bytes: 256 << 10, cluster_entries: 2_000 };
-const DENIED: Section = Section { name: "denied", file_bytes: 32 << 10, cluster_entries: 200 };
-const UNKNOWN: Section = Section { name: "anonymous", file_bytes: 32 << 10, cluster_entries: 200 };
+const CHANGES: Section = Section { name: "changes", file_bytes: 128 << 10, cluster_entries: 1_000 };
+/// The requests that read a container's output.
+const READS: Section = Section { name: "reads", file_bytes: 32 << 10, cluster_entries: 200 };
+/// The dry runs of deploys, which tell whether a secret has a guessed value.
+const DRY_RUNS: Section = Section { name: "dry-runs", ..READS };
+const DENIED: Section = Section { name: "denied", ..READS };
 
 /// The agent's audit log.
 pub struct AuditLog {
@@ -90,7 +99,8 @@ impl DenialBudget {
 /// A request whose result is not known yet.
 pub struct Attempt {
     entry: AuditEntry,
-    is_change: bool,
+    /// Where the request is recorded if it is allowed.
+    section: Option<Section>,
     is_for_cluster: bool,
 }
 
@@ -102,15 +112,16 @@ impl Attempt {
         client: &str,
         user: Option<String>,
     ) -> Self {
-        // A query that no route accepts may be a secret.
-        let query = head.target.find('?').filter(|_| route.is_none());
-        let target = &head.target[..query.unwrap_or(head.target.len())];
-        let request = format!("{} {}", head.method, mask_tokens(target));
+        let target = route.and_then(|_| normalize(&head.target)).unwrap_or_else(|| {
+            // A query that no route accepts may be a secret.
+            let path = mask_tokens(head.target.split('?').next().unwrap_or_default());
+            truncate(&path, MAX_UNKNOWN_PATH_BYTES).to_owned()
+        });
         let entry = AuditEntry {
             at: clock::wall_ms(),
             user: user.unwrap_or_else(|| ANONYMOUS.to_owned()),
             client: client.to_owned(),
-            request: truncate(&request, MAX_REQUEST_BYTES).to_owned(),
+            request: format!("{} {target}", truncate(&head.method, MAX_PART_BYTES)),
             ..AuditEntry::default()
         };
         let is_for_cluster = matches!(
@@ -118,12 +129,32 @@ impl Attempt {
             Some(Route::Unary(UnaryRoute::Coordinator(_)))
                 | Some(Route::Streaming(StreamingRoute::CoordinatorStream(_)))
         );
-        Self {
-            entry,
-            is_change: head.method != "GET" && route.is_some_and(is_change),
-            is_for_cluster,
-        }
+        let section = route.and_then(|route| section_of(&head.method, route));
+        Self { entry, section, is_for_cluster }
     }
+}
+
+/// Returns the URL of a valid route without needless escapes and separators. Each part is shortened
+/// on its own, so that padding one cannot hide another.
+fn normalize(target: &str) -> Option<String> {
+    const RESERVED: &AsciiSet =
+        &CONTROLS.add(b' ').add(b'%').add(b'/').add(b'?').add(b'&').add(b'+').add(b'#');
+    let shorten = |part: &String| {
+        let part = mask_tokens(&utf8_percent_encode(part, RESERVED).to_string());
+        if part.len() <= MAX_PART_BYTES {
+            return part;
+        }
+        // The end stays, because a number can be padded with leading zeros.
+        format!("{}...{}", truncate(&part, MAX_PART_BYTES / 2), tail(&part, MAX_PART_BYTES / 2))
+    };
+    let (segments, query) = query::split(target).ok()?;
+    let mut url = format!("/{}", segments.iter().map(shorten).collect::<Vec<_>>().join("/"));
+    for (index, (name, value)) in query.into_remaining().iter().enumerate() {
+        let (start, equals) =
+            (if index == 0 { "?" } else { "&" }, if value.is_empty() { "" } else { "=" });
+        url.extend([start, name.as_str(), equals, shorten(value).as_str()]);
+    }
+    Some(url)
 }
 
 /// Hides each token that was given in place of its name. A name that only begins like a token
@@ -141,15 +172,22 @@ fn mask_tokens(target: &str) -> String {
     target.split_inclusive(DELIMITERS).map(mask).collect()
 }
 
-/// Returns true if a `POST` or `DELETE` of `route` is recorded even if it is allowed.
-fn is_change(route: &Route) -> bool {
+/// Returns the section for a request that is allowed, or `None` if it is not recorded.
+fn section_of(method: &str, route: &Route) -> Option<Section> {
+    use StreamingRoute::{CombinedLogs, CoordinatorStream, Logs, Output};
     match route {
         Route::Unary(UnaryRoute::Apply(options))
-        | Route::Unary(UnaryRoute::Coordinator(ClusterRoute::Apply { options, .. })) => {
-            !options.dry_run
+        | Route::Unary(UnaryRoute::Coordinator(ClusterRoute::Apply { options, .. }))
+            if options.dry_run =>
+        {
+            Some(DRY_RUNS)
         }
-        Route::Ui(UiRoute::Connect(_)) => false,
-        route => required_role(route) > Role::ReadOnly,
+        Route::Streaming(Logs(_) | CombinedLogs(_) | Output { .. })
+        | Route::Streaming(CoordinatorStream(
+            ClusterStream::Logs(..) | ClusterStream::Output { .. },
+        )) => Some(READS),
+        Route::Ui(UiRoute::Connect(_)) => None,
+        route => (method != "GET" && required_role(route) > Role::ReadOnly).then_some(CHANGES),
     }
 }
 
@@ -174,13 +212,11 @@ impl AuditLog {
             let mut denials = self.denials.lock();
             entry.skipped =
                 denials.entry(entry.user.clone()).or_default().spend(clock::boot_ms())?;
-            if entry.user == ANONYMOUS { UNKNOWN } else { DENIED }
-        } else if attempt.is_change {
-            entry.changes = changes(body);
-            REQUESTS
+            DENIED
         } else {
-            return None;
+            attempt.section?
         };
+        entry.changes = changes(body, section == DRY_RUNS);
         Some(Record { attempt, section })
     }
 
@@ -188,15 +224,18 @@ impl AuditLog {
     /// a full disk must not keep an admin from repairing the device.
     pub fn write(&self, Record { attempt, section }: Record) {
         let Attempt { mut entry, is_for_cluster, .. } = attempt;
+        let name = format!("{}.{}", section.name, entry.user.replace(':', "-"));
         let directory = self.directory.lock();
-        if let Err(error) = file::append(&section.path(&directory), section.file_bytes, &entry) {
+        let path = directory.join(format!("{name}.log"));
+        let written = file::append(&path, section.file_bytes, &entry);
+        if let Err(error) = written.and_then(|()| file::trim(&directory, DIRECTORY_BYTES, &path)) {
             log::warn!("failed to add to the audit log in {}: {error}", directory.display());
         }
         drop(directory);
         if let Some(coordinator) = self.coordinator.as_ref().filter(|_| is_for_cluster) {
             entry.coordinator = coordinator.status().address;
-            let Section { name, cluster_entries, .. } = section;
-            if let Err(error) = coordinator.append_audit(name, cluster_entries, encode(&entry)) {
+            let (kept, entry) = (section.cluster_entries, encode(&entry));
+            if let Err(error) = coordinator.append_audit(&name, kept, CLUSTER_ENTRIES, entry) {
                 log::warn!("cluster: an audit entry is only in this agent's log: {error}");
             }
         }
@@ -204,18 +243,9 @@ impl AuditLog {
 
     /// Returns the entries on this device, oldest first.
     pub fn read(&self) -> io::Result<Vec<AuditEntry>> {
-        let (directory, mut entries) = (self.directory.lock(), Vec::new());
-        for section in [REQUESTS, DENIED, UNKNOWN] {
-            entries.extend(file::read(&section.path(&directory))?);
-        }
+        let mut entries = file::read(&self.directory.lock())?;
         entries.sort_by_key(|entry| entry.at);
         Ok(entries)
-    }
-}
-
-impl Section {
-    fn path(self, directory: &Path) -> PathBuf {
-        directory.join(format!("{}.log", self.name))
     }
 }
 
@@ -251,12 +281,16 @@ impl<'a> Recorder<'a> {
 }
 
 /// Returns the objects that the response to a deploy lists as changed, because its URL names none.
-fn changes(body: &[u8]) -> Vec<String> {
+/// For a dry run, returns the secrets that it has compared.
+fn changes(body: &[u8], is_dry_run: bool) -> Vec<String> {
     let Ok(Value::Object(lists)) = serde_json::from_slice(body) else { return Vec::new() };
     let mut changes = Vec::new();
     for (kind, list) in &lists {
         changes.extend(list.as_array().into_iter().flatten().filter_map(|item| {
-            let change = item["change"].as_str().filter(|change| *change != "unchanged")?;
+            let change = match is_dry_run {
+                true => (kind == "secrets").then_some("compared")?,
+                false => item["change"].as_str().filter(|change| *change != "unchanged")?,
+            };
             let name = item["key"].as_str().or(item["name"].as_str())?;
             Some(if kind == "items" {
                 format!("{name} {change}")
@@ -286,19 +320,31 @@ mod tests {
     }
 
     #[test]
-    fn changes_backups_and_exec_are_recorded_but_reads_and_dry_runs_are_not() {
-        for (line, is_recorded) in [
-            ("POST /v1/ms/web/stop", true),
-            ("POST /v1/ms/web/exec/sessions", true),
-            ("POST /v1/cluster/backup", true),
-            ("POST /v1/cluster/deploy/microservices:apply", true),
-            ("POST /v1/cluster/deploy/microservices:apply?dryRun", false),
-            ("GET /v1/ms/web/logs", false),
-            ("POST /ui/session", false),
-            ("POST /v1/nothing", false),
+    fn changes_dry_runs_and_reads_of_output_are_recorded() {
+        for (line, section) in [
+            ("POST /v1/ms/web/stop", Some(CHANGES)),
+            ("POST /v1/ms/web/exec/sessions", Some(CHANGES)),
+            ("POST /v1/cluster/backup", Some(CHANGES)),
+            ("POST /v1/cluster/deploy/microservices:apply", Some(CHANGES)),
+            ("POST /v1/cluster/deploy/microservices:apply?dryRun", Some(DRY_RUNS)),
+            ("GET /v1/ms/web/logs", Some(READS)),
+            ("GET /v1/cluster/ms/web/output", Some(READS)),
+            ("GET /v1/ms/web", None),
+            ("POST /ui/session", None),
+            ("POST /v1/nothing", None),
         ] {
-            assert_eq!(attempt(line, None).is_change, is_recorded, "{line}");
+            assert_eq!(attempt(line, None).section, section, "{line}");
         }
+    }
+
+    #[test]
+    fn dry_run_lists_the_secrets_that_it_compared_and_no_changes() {
+        let body = br#"{"items": [{"key": "shop/web", "change": "replaced"}],
+                        "secrets": [{"name": "shop/pw", "change": "unchanged"}]}"#;
+        let log = AuditLog::new(Path::new("/unused"), None);
+        let diff = attempt("POST /v1/cluster/deploy/microservices:apply?dryRun", None);
+        let changes = log.record_of(diff, 200, body).unwrap().attempt.entry.changes;
+        assert_eq!(changes, ["secrets/shop/pw compared"]);
     }
 
     #[test]
@@ -314,12 +360,31 @@ mod tests {
     }
 
     #[test]
-    fn workload_name_cannot_hide_the_action() {
-        let longest = "%61".repeat(MAX_NAME_BYTES);
-        for name in ["bargee1-shop%2Fweb", &format!("{longest}%2F{longest}")] {
-            let line = format!("POST /v1/cluster/ms/{name}/exec/sessions");
-            assert_eq!(attempt(&line, None).entry.request, line);
+    fn padding_hides_neither_the_action_nor_the_options() {
+        let recorded = |line: String| attempt(&line, None).entry.request;
+        let [longest, escaped] = ["a", "%61"].map(|letter| letter.repeat(MAX_NAME_BYTES));
+        for (sent, name) in [("bargee1-shop", "bargee1-shop"), (&*escaped, &*longest)] {
+            let padding = "&".repeat(2_000);
+            assert_eq!(
+                recorded(format!("DELETE /v1/cluster/ms/{sent}%2F{escaped}?{padding}%66orce")),
+                format!("DELETE /v1/cluster/ms/{name}%2F{longest}?force")
+            );
         }
+        let zeros = "0".repeat(2_000);
+        let undo = recorded(format!("POST /v1/cluster/ms/a/rollout:undo?to={zeros}7&allowRemoval"));
+        assert!(undo.ends_with("07&allowRemoval") && undo.len() < 256, "{undo}");
+    }
+
+    #[test]
+    fn flood_of_changes_pushes_out_only_its_senders_entries() {
+        let directory = tempfile::tempdir().unwrap();
+        let log = AuditLog::new(directory.path(), None);
+        let line = format!("POST /v1/ms/{}/stop", "a".repeat(MAX_PART_BYTES));
+        let stop = |user| log.write(log.record_of(attempt(&line, Some(user)), 200, b"").unwrap());
+        stop("token:alice");
+        (0..2_000).for_each(|_| stop("token:mallory"));
+        let entries = log.read().unwrap();
+        assert!(entries.len() < 2_000 && entries.iter().any(|it| it.user == "token:alice"));
     }
 
     #[test]

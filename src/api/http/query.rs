@@ -53,6 +53,11 @@ impl Query {
         Ok(Self { remaining, allowed_names: Vec::new() })
     }
 
+    /// Returns the names and values of the parameters that have not been consumed.
+    pub fn into_remaining(self) -> Vec<(String, String)> {
+        self.remaining
+    }
+
     /// Consumes the query parameter `name` and returns its value. An empty value counts as absent.
     pub fn text(&mut self, name: &'static str) -> Option<String> {
         self.allowed_names.push(name);

@@ -34,11 +34,12 @@ pub struct AuditEntry {
     pub user: String,
     /// The client's address, `socket`, `bargee ui` or `coordinator`.
     pub client: String,
-    /// The request's method and URL, truncated to 256 bytes. Its body is never recorded.
+    /// The request's method and URL, with long parts shortened. Its body is never recorded.
     pub request: String,
     /// The HTTP status of the response. 401 and 403 mean that the request was denied.
     pub status: u16,
-    /// The first objects that a deploy has changed, such as `shop/web replaced`.
+    /// The first objects that a deploy has changed, such as `shop/web replaced`, or the secrets
+    /// that a dry run has compared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
     /// How many denied requests of this user were not recorded before this one.

@@ -21,23 +21,28 @@ impl Coordinator {
         state.publish_api_tokens();
     }
 
-    /// Adds `entry` to a section of the cluster's audit log, and deletes the oldest entries of that
-    /// section beyond the newest `kept`.
+    /// Adds `entry` to a section of the cluster's audit log. Deletes the oldest entries of that
+    /// section beyond the newest `kept`, or else those of the whole log beyond `kept_in_all`.
     pub fn append_audit(
         &self,
         section: &str,
         kept: usize,
+        kept_in_all: usize,
         entry: Value,
     ) -> Result<(), ClusterError> {
         let _in_flight = self.begin_request()?;
         let prefix = format!("{AUDIT_PREFIX}{section}/");
         let (mut writes, last) = self.read(|view| {
-            let keys: Vec<_> = view.entries(&prefix).map(|(key, _)| key).collect();
+            let mut all: Vec<_> = view.entries(AUDIT_PREFIX).map(|(key, _)| key.as_str()).collect();
+            // The number in a key has a fixed width.
+            all.sort_by_cached_key(|&key| key.rsplit('/').nth(1));
+            let own: Vec<_> = all.iter().copied().filter(|key| key.starts_with(&prefix)).collect();
+            let (keys, kept) = if own.len() >= kept { (&own, kept) } else { (&all, kept_in_all) };
             let excess =
                 (keys.len() + 1).saturating_sub(kept).min(limits::CLUSTER_MEMBERSHIP_BATCH);
             let old =
                 keys.iter().take(excess).map(|key| Entry { key: key.to_string(), value: None });
-            (old.collect::<Vec<_>>(), keys.last().and_then(|key| Key::parse(key)))
+            (old.collect::<Vec<_>>(), all.last().and_then(|key| Key::parse(key)))
         })?;
         // A clock that is behind must not make the new entry the first to be deleted.
         let next = if let Some(Key::Audit(_, last, _)) = last { last.saturating_add(1) } else { 0 };

@@ -48,7 +48,7 @@ pub fn apply(
         true => coordinator.read(|view| secrets::preview(view, &documents))?,
         false => Vec::new(),
     };
-    // A dry run is not audited, so it must not be a way to obtain a secret.
+    // A dry run leaves no Registry behind, so the audit log would not show where a secret went.
     let tags = match dry_run && coordinator.read(|view| redirects_secret(view, &documents))? {
         true => ResolvedTags::default(),
         false => coordinator.resolve_tags(&documents)?,

@@ -44,9 +44,11 @@ fn token_reaches_every_coordinator_and_no_restore_revives_it() {
 fn audit_log_keeps_the_newest_entries_of_each_section_from_all_coordinators() {
     let (cluster, _, a) = initialized();
     let b = cluster.start("b");
-    a.handle.append_audit("other", 2, encode(&0)).unwrap();
+    a.handle.append_audit("other", 2, 3, encode(&0)).unwrap();
     for (number, coordinator) in (1..).zip([&a, &b, &a, &b]) {
-        coordinator.handle.append_audit("requests", 2, encode(&number)).unwrap();
+        coordinator.handle.append_audit("requests", 2, 3, encode(&number)).unwrap();
     }
     assert_eq!(a.handle.audit_entries().unwrap(), [0, 3, 4].map(|number| encode(&number)));
+    a.handle.append_audit("third", 2, 3, encode(&5)).unwrap();
+    assert_eq!(a.handle.audit_entries().unwrap(), [3, 4, 5].map(|number| encode(&number)));
 }
