@@ -1,14 +1,15 @@
 //! Prepares the container output that the agent keeps: the last log lines of a failed update, and
 //! the output of health checks. The workload's secret values are redacted from both.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 
 use crate::agent::AgentContext;
 use crate::agent::panic::catch_panic;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::redact::{last_lines, with_secret_files};
-use crate::domain::runtime::{EngineResult, HealthResult, health};
-use crate::domain::spec::{ConfigContent, Spec};
+use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, HealthResult, health};
+use crate::domain::spec::{ConfigContent, WorkloadManifest};
+use crate::domain::status::WorkloadStatus;
 use crate::engine::LogOptions;
 use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, SECRET_BYTES};
 
@@ -17,27 +18,49 @@ use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, S
 /// that secret.
 const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
 
-/// Returns the last lines of the container's log, with the secrets of `spec` redacted.
-pub fn read(context: &AgentContext, id: &ContainerId, spec: &Spec) -> EngineResult<String> {
+/// Returns the last lines of the container's log, with its secrets redacted. The container may be
+/// from an older revision than `manifest`, with other versions of the secrets.
+pub fn read(
+    context: &AgentContext,
+    id: &ContainerId,
+    manifest: &WorkloadManifest,
+) -> EngineResult<String> {
     let engine = context.engine.get()?;
     let environment = engine.environment(id)?;
     let tail = Some(FAILED_OUTPUT_LINES as u64);
     let log = engine.logs(id, LogOptions { follow: false, tail })?;
-    let files = secret_files(context, [spec]);
-    Ok(last_lines(&read_tail(log), &with_secret_files(environment.secrets(Some(spec)), &files)))
+    let workloads = context.status_cache.workloads();
+    let named = workloads.iter().filter(|status| status.manifest.key == manifest.key);
+    let files = secret_files(context, named.flat_map(|it| revisions(it)).chain([manifest]))?;
+    let secrets = with_secret_files(environment.secrets(Some(&manifest.spec)), &files);
+    Ok(last_lines(&read_tail(log), &secrets))
 }
 
-/// Returns the contents of the secrets that `specs` mount as files.
+/// Returns the manifests that the workload's containers may have.
+fn revisions(status: &WorkloadStatus) -> impl Iterator<Item = &WorkloadManifest> {
+    status.rollout.rollback_manifests.iter().chain([&status.manifest]).map(|it| &**it)
+}
+
+/// Returns the contents of the secrets that `manifests` mount as files. Fails if one is on the
+/// device but cannot be read, because output could then not be redacted.
 fn secret_files<'a>(
     context: &AgentContext,
-    specs: impl IntoIterator<Item = &'a Spec>,
-) -> Vec<String> {
-    let configs = specs.into_iter().flat_map(|spec| &spec.configs);
-    let values = configs.filter_map(|config| match &config.content {
-        ConfigContent::Secret(secret) => context.secret_store.resolve(secret).ok(),
-        ConfigContent::Text(_) => None,
-    });
-    values.map(|value| String::from_utf8_lossy(value.reveal()).into_owned()).collect()
+    manifests: impl Iterator<Item = &'a WorkloadManifest>,
+) -> EngineResult<Vec<String>> {
+    let mut files = Vec::new();
+    for config in manifests.flat_map(|manifest| &manifest.spec.configs) {
+        let ConfigContent::Secret(secret) = &config.content else { continue };
+        let Some(version) = &secret.version else { continue };
+        match context.secret_store.get(version) {
+            Ok(value) => files.push(String::from_utf8_lossy(value.reveal()).into_owned()),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => {
+                let (kind, name) = (EngineErrorKind::Transient, secret.name.as_str());
+                return Err(EngineError::new(kind, "read secret", name, error.to_string()));
+            }
+        }
+    }
+    Ok(files)
 }
 
 /// Redacts secrets from the health check output of container `id` of workload `uid`. If the engine
@@ -54,11 +77,12 @@ pub fn redact_health_output(
     }
     let status = context.status_cache.workload(uid);
     let spec = status.as_ref().map(|status| &status.manifest.spec);
-    let manifests = status.iter().flat_map(|status| &status.rollout.rollback_manifests);
-    let files = secret_files(context, manifests.map(|manifest| &manifest.spec).chain(spec));
-    let read = || context.engine.get()?.environment(id);
-    health.last_failure = match catch_panic("read the container's environment", read) {
-        Ok(environment) => health::redact_secrets(
+    let read = || {
+        let files = secret_files(context, status.iter().flat_map(|it| revisions(it)))?;
+        Ok((context.engine.get()?.environment(id)?, files))
+    };
+    health.last_failure = match catch_panic("read the container's secrets", read) {
+        Ok((environment, files)) => health::redact_secrets(
             &health.last_failure,
             &with_secret_files(environment.secrets(spec), &files),
         ),

@@ -372,7 +372,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             engine.signal(id, signal.as_str()).map(|()| OperationResult::Signaled)
         }
         OperationKind::ReadOutput(id, manifest) => {
-            failure_output::read(context, id, &manifest.spec).map(OperationResult::Output)
+            failure_output::read(context, id, manifest).map(OperationResult::Output)
         }
         OperationKind::Remove(container) => {
             let stays = |uid: &Uid| {

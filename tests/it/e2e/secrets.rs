@@ -111,6 +111,24 @@ fn bad_value_is_rolled_back_and_no_value_is_shown() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
+fn earlier_value_of_a_secret_file_is_redacted_from_kept_output() {
+    let agent = Agent::on(shared());
+    set(&agent, "key", "hunter-one");
+    // Every revision prints the first value, as if it had saved it in a volume.
+    let line = "echo hunter-one; case $(cat /run/key) in *bad) exit 1;; esac; \
+                trap 'exit 0' TERM; sleep 100000 & wait";
+    let web = Manifest::shell("web", line)
+        .with("configs", json!([{"target": "/run/key", "secret": "key"}]));
+    agent.deploy_with(&["--wait"], &[web]).expect(0, &["deploy"]);
+    set(&agent, "key", "hunter-bad");
+    let web = agent.until("web", "rolled back with its output", |web| {
+        web.failed_update.as_ref().is_some_and(|failed| !failed.output.is_empty())
+    });
+    assert_eq!(web.failed_update.unwrap().output, ["***"]);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn registry_password_comes_from_a_secret_in_the_manifests_directory() {
     let registry = Registry::start_with_unique_repository();
     registry.require_login("me:hunter2");
