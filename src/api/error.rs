@@ -138,7 +138,8 @@ impl ApiError {
     /// Logs that handling a request panicked, and creates the 500 error for it.
     pub fn bug(method: &str, target: &str) -> Self {
         let message = format!("internal error in bargee while handling {method} {target}");
-        log::error!("API: panic: {message}");
+        // The URL stays out of error reports, because a client may have put a secret in it.
+        log::warn!("API: panic: {message}");
         Self::new(Code::Internal, message)
     }
 

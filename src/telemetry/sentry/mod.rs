@@ -64,7 +64,15 @@ struct Report {
 pub fn log_panics() {
     let default_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        log::error!(target: FATAL, "bug: {panic}");
+        // A formatted message can quote a secret, as that of a bad string index does. Only errors
+        // are reported.
+        if panic.payload().is::<&str>() {
+            log::error!(target: FATAL, "bug: {panic}");
+        } else {
+            log::warn!("bug: {panic}");
+            let location = panic.location().map(ToString::to_string).unwrap_or_default();
+            log::error!(target: FATAL, "bug: panicked at {location}");
+        }
         default_hook(panic);
     }));
 }

@@ -203,6 +203,11 @@ fn panic_is_reported_with_stack_caller_and_task() {
     let panic = &event["exception"]["values"][0];
     assert!(panic["value"].as_str().unwrap().ends_with("on purpose"), "{panic}");
     assert!(panic["stacktrace"].to_string().contains("has_a_bug"), "{panic}");
+
+    let secret = String::from("hunter2");
+    bargee::os::thread::spawn("doomed", move || secret[..99].len()).unwrap().join().unwrap_err();
+    let event = next_report(&sink).to_string();
+    assert!(event.contains("telemetry.rs") && !event.contains("hunter2"), "{event}");
 }
 
 #[test]
