@@ -18,6 +18,7 @@ mod workloads;
 
 use std::time::Duration;
 
+use super::secrets::secret_key;
 use super::{audit, events, registries};
 use crate::api::backend::role::Role;
 use crate::api::cluster::ClusterOptions;
@@ -91,7 +92,7 @@ pub fn unary(
         ListSecrets => secrets::list(coordinator),
         SetSecret(name) => secrets::set(coordinator, &name, body),
         RemoveSecret { name, force } => {
-            submit(ClusterRequest::RemoveSecret { key: secrets::key(&name)?, force })
+            submit(ClusterRequest::RemoveSecret { key: secret_key(&name)?, force })
         }
         ListRegistries => deploy::list_registries(coordinator),
         RemoveRegistry(name) => {

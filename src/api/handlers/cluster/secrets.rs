@@ -2,6 +2,7 @@
 
 use super::deploy;
 use crate::api::error::{ApiError, ApiResult};
+use crate::api::handlers::secrets::secret_key;
 use crate::api::http::response::Reply;
 use crate::api::wire;
 use crate::cluster::coordinator::Coordinator;
@@ -9,8 +10,7 @@ use crate::domain::cluster::desired::ClusterDocuments;
 use crate::domain::coordinator::admission::{ClusterApply, ClusterRequest};
 use crate::domain::coordinator::secrets;
 use crate::domain::ids::Source;
-use crate::domain::spec::{SecretDocument, SecretKey, SecretValue};
-use crate::manifest;
+use crate::domain::spec::{SecretDocument, SecretValue};
 
 pub fn list(coordinator: &Coordinator) -> ApiResult<Reply> {
     let (all, mut users) =
@@ -27,14 +27,8 @@ pub fn list(coordinator: &Coordinator) -> ApiResult<Reply> {
 /// Sets the secret `name` to `value`, and updates the workloads and registries that use it.
 pub fn set(coordinator: &Coordinator, name: &str, value: Vec<u8>) -> ApiResult<Reply> {
     let value = SecretValue::new(value).map_err(ApiError::invalid)?;
-    let secrets = vec![SecretDocument { key: key(name)?, value }];
+    let secrets = vec![SecretDocument { key: secret_key(name)?, value }];
     let documents = ClusterDocuments { secrets, ..ClusterDocuments::default() };
     let request = ClusterRequest::Apply(ClusterApply { documents, ..ClusterApply::default() });
     Ok(Reply::ok(&deploy::execute(coordinator, request)?))
-}
-
-/// Parses the name of a secret in a request.
-pub fn key(name: &str) -> ApiResult<SecretKey> {
-    let invalid = |rule| ApiError::invalid(format!("secret '{name}': {rule}"));
-    manifest::parse_secret_key(name).map_err(invalid)
 }
