@@ -75,18 +75,13 @@ impl Policy {
         op: &OperationKind,
         reaches_host: impl Fn(&str) -> EngineResult<bool>,
     ) -> EngineResult<()> {
-        let manifest = match op {
-            _ if self.rules.is_empty() => return Ok(()),
-            OperationKind::CheckPaths(manifest)
-            | OperationKind::Preflight(manifest, ..)
-            | OperationKind::FindRepoDigest(manifest, ..)
-            | OperationKind::Start(_, Some(manifest), _) => manifest,
-            OperationKind::Create(request) => &request.manifest,
-            OperationKind::Start(_, None, _) => {
-                return Err(refusal("the device's policy forbids a container without a manifest"));
-            }
-            _ => return Ok(()),
-        };
+        if self.rules.is_empty() {
+            return Ok(());
+        }
+        if matches!(op, OperationKind::Start(_, None, _)) {
+            return Err(refusal("the device's policy forbids a container without a manifest"));
+        }
+        let Some(manifest) = op.manifest_to_run() else { return Ok(()) };
         let source = self.find(&manifest.key).map_or(Source::Local, |status| status.source);
         self.check(manifest, source, &UsedPaths::new())?;
         let prefix = volume_prefix(&manifest.key.application);

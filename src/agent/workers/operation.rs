@@ -199,15 +199,7 @@ fn check_image_is_synced(
 /// Fails with `DataInUse` if `op` prepares or starts a container whose data another tool's container
 /// writes to. The check before a create lets an update fail while the old container still runs.
 fn check_other_writers(engine: &Engine, op: &OperationKind) -> EngineResult<()> {
-    let manifest = match op {
-        OperationKind::CheckPaths(manifest)
-        | OperationKind::Preflight(manifest, ..)
-        | OperationKind::FindRepoDigest(manifest, ..)
-        | OperationKind::Start(_, Some(manifest), _) => manifest,
-        OperationKind::Create(request) => &request.manifest,
-        _ => return Ok(()),
-    };
-    other_writers::check(engine, &[manifest])
+    op.manifest_to_run().map_or(Ok(()), |manifest| other_writers::check(engine, &[manifest]))
 }
 
 /// Checks that a container can be created from `spec` and that `ports` are free. Returns the

@@ -74,6 +74,18 @@ pub enum OperationKind {
 }
 
 impl OperationKind {
+    /// Returns the manifest of the container that this operation prepares, creates or starts.
+    pub fn manifest_to_run(&self) -> Option<&WorkloadManifest> {
+        match self {
+            Self::CheckPaths(manifest)
+            | Self::Preflight(manifest, ..)
+            | Self::FindRepoDigest(manifest, ..)
+            | Self::Start(_, Some(manifest), _) => Some(manifest),
+            Self::Create(request) => Some(&request.manifest),
+            _ => None,
+        }
+    }
+
     /// Returns the resource limits that this operation applies to a container, if any.
     pub fn resource_update(&self) -> Option<&ResourceUpdate> {
         match self {
