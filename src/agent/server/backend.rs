@@ -295,7 +295,7 @@ impl Commands for AgentBackend {
             overcommit,
             host_listeners,
             image_choice: image_choice.clone(),
-            found: found.clone(),
+            found: Box::new(found.clone()),
         };
         let changes = self.send_apply(Request::Apply(apply));
         if !secret_changes.is_empty() {

@@ -14,7 +14,6 @@ use crate::domain::time::Millis;
 
 /// A request from the API to the reconciler.
 #[derive(Clone, PartialEq, Debug)]
-#[expect(clippy::large_enum_variant, reason = "requests are rare, and their queue is short")]
 pub enum Request {
     /// Apply a set of manifests atomically.
     Apply(Apply),
@@ -106,7 +105,7 @@ pub struct Apply {
     /// Which image a workload gets if its tag has moved.
     pub image_choice: ImageChoice,
     /// The state of the engine's images and containers when the request arrived.
-    pub found: Found,
+    pub found: Box<Found>,
 }
 
 /// Which image an apply deploys under a tag that a workload already runs.

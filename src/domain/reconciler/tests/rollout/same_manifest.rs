@@ -212,7 +212,7 @@ fn deploy_replaces_a_container_with_outdated_labels() {
     deploy(&mut world, &[&web_manifest(1)]);
     let (old, uid) = (world.container_id("web"), world.status_of("web").uid.clone());
     let outdated_labels = [(uid, labeled("on").labels.clone())].into();
-    deploy_with(&mut world, |apply| apply.found = Found { outdated_labels, ..Found::default() });
+    deploy_with(&mut world, |apply| *apply.found = Found { outdated_labels, ..Found::default() });
     assert_ne!(world.container_id("web"), old);
 }
 

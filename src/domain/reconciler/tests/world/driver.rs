@@ -68,7 +68,7 @@ impl World {
             secrets: Vec::new(),
             host_listeners: Vec::new(),
             image_choice: Default::default(),
-            found: Found { image_ids: self.engine.tags.clone(), ..Found::default() },
+            found: Box::new(Found { image_ids: self.engine.tags.clone(), ..Found::default() }),
         })
     }
 
