@@ -9,12 +9,11 @@ use super::workload::decode::label;
 use super::workload::render::{self, Object};
 use super::{enums, placement, schema};
 use crate::domain::cluster::desired::{
-    ClusterDocuments, ClusterLogin, ClusterPassword, ClusterRegistry, NodeSettings,
-    WorkloadDocument, check_heartbeat, check_label,
+    ClusterDocuments, ClusterRegistry, NodeSettings, WorkloadDocument, check_heartbeat, check_label,
 };
 use crate::domain::cluster::node_env;
 use crate::domain::ids::NodeName;
-use crate::domain::spec::{CaCertificate, Login, Password, Registry, WorkloadManifest};
+use crate::domain::spec::{CaCertificate, Password, Registry, WorkloadManifest};
 use crate::domain::time::Millis;
 use crate::util::text::quoted;
 use crate::yaml::field::{Field, Members};
@@ -104,17 +103,8 @@ pub(super) fn labels(field: &Field) -> Option<BTreeMap<String, String>> {
     entries.collect::<Vec<_>>().into_iter().collect()
 }
 
-/// Converts a registry to the form kept in the cluster store. Panics on an inline password, which
-/// parsing for a cluster rejects.
+/// Converts a registry to the form kept in the cluster store.
 pub fn registry(Registry { name, host, login, ca, insecure, .. }: Registry) -> ClusterRegistry {
-    let login = login.map(|Login { username, password }| {
-        let password = match password {
-            Password::File(path) => ClusterPassword::File(path),
-            Password::Secret(name, version) => ClusterPassword::Secret { name, version },
-            Password::Text(_) => unreachable!("an inline password is rejected in a cluster"),
-        };
-        ClusterLogin { username, password }
-    });
     ClusterRegistry { name, host, login, ca: ca.map(CaCertificate::into_text), insecure }
 }
 
@@ -133,9 +123,10 @@ pub fn export(documents: &ClusterDocuments) -> String {
     });
     let registries = documents.registries.iter().map(|registry| {
         let login = registry.login.as_ref();
-        let password = login.map(|login| match &login.password {
-            ClusterPassword::File(path) => json!({"file": path}),
-            ClusterPassword::Secret { name, .. } => json!({"secret": name}),
+        let password = login.and_then(|login| match &login.password {
+            Password::File(path) => Some(json!({"file": path})),
+            Password::Secret { name, .. } => Some(json!({"secret": name})),
+            Password::Text(_) => None,
         });
         let spec = Object::default()
             .with("url", &registry.host)

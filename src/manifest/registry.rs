@@ -176,7 +176,7 @@ fn password(field: &Field, context: &ParseContext) -> Option<Password> {
         }
         let expected = "the name of a secret, such as shop/registry-password";
         let key = |text: &str| parse_secret_key(text).map_err(|_| format!("must be {expected}"));
-        return secret.parse(expected, key).map(|key| Password::Secret(key, None));
+        return secret.parse(expected, key).map(|name| Password::Secret { name, version: None });
     }
     if context.is_cluster {
         let message = "an inline password would show in exports; store it with `bargee secret set \

@@ -483,7 +483,7 @@ fn read_password(password: &Password) -> Result<String> {
     let path = match password {
         Password::Text(secret) => return Ok(secret.reveal().to_owned()),
         Password::File(path) => path,
-        Password::Secret(key, _) => {
+        Password::Secret { name: key, .. } => {
             let message = format!("the password is in secret {key}, which only the agent can read");
             return Err(error::pull(PullErrorReason::Auth, message));
         }

@@ -216,11 +216,11 @@ pub fn read_password(
 ) -> Result<Secret, String> {
     match password {
         Password::Text(text) => Ok(text.clone()),
-        Password::Secret(key, None) => Err(format!(
+        Password::Secret { name: key, version: None } => Err(format!(
             "secret {key}, the password of registry {name}, does not exist; create it with \
              `bargee secret set {key}`"
         )),
-        Password::Secret(key, Some(version)) => {
+        Password::Secret { name: key, version: Some(version) } => {
             let value = secrets.get(version).map_err(|error| error.to_string());
             let text = value.and_then(|value| {
                 value.reveal_text().map(Secret::new).ok_or_else(|| "it is not text".to_owned())

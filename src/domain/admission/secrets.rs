@@ -74,7 +74,7 @@ pub(crate) fn bind_registries<'a>(
     all: &LocalSecrets,
 ) {
     for registry in registries.into_iter().filter(|registry| uses_local_secrets(registry.source)) {
-        registry.bind_secret(|key| current_version(all, key));
+        registry.login.iter_mut().for_each(|it| it.bind_secret(|key| current_version(all, key)));
     }
 }
 

@@ -496,8 +496,8 @@ pub struct ClusterRegistry {
     pub name: DnsLabel,
     /// The registry host as it appears in image references.
     pub host: String,
-    /// The registry credentials, or `None` for anonymous pulls.
-    pub login: Option<ClusterLogin>,
+    /// The registry credentials, or `None` for anonymous pulls. The password is never inline.
+    pub login: Option<Login>,
     /// Path on the node of the CA certificate that signs the registry's certificate.
     pub ca: Option<String>,
     /// If true, the registry's certificate is not verified and plain HTTP is allowed.
@@ -510,7 +510,7 @@ impl ClusterRegistry {
     /// send their own logins to a server that they would not trust otherwise.
     pub fn new_privileged_field(&self, old: Option<&Self>) -> Option<&'static str> {
         let file = |registry: &Self| match &registry.login.as_ref()?.password {
-            ClusterPassword::File(path) => Some(path.clone()),
+            Password::File(path) => Some(path.clone()),
             _ => None,
         };
         if file(self).is_some() && file(self) != old.and_then(file) {
@@ -522,64 +522,18 @@ impl ClusterRegistry {
         }
     }
 
-    /// Returns the name and the bound version of the secret that holds the password, if any.
+    /// See [`Login::secret_ref`].
     pub fn secret_ref(&self) -> Option<(&SecretKey, Option<&Token>)> {
-        match &self.login.as_ref()?.password {
-            ClusterPassword::Secret { name, version } => Some((name, version.as_ref())),
-            ClusterPassword::File(_) => None,
-        }
-    }
-
-    /// Binds the secret that holds the password, if any, to the version that `lookup` returns.
-    pub fn bind_secret(&mut self, lookup: impl Fn(&SecretKey) -> Option<Token>) {
-        if let Some(login) = &mut self.login
-            && let ClusterPassword::Secret { name, version } = &mut login.password
-        {
-            *version = lookup(name);
-        }
+        self.login.as_ref()?.secret_ref()
     }
 }
 
 impl From<&ClusterRegistry> for Registry {
     fn from(registry: &ClusterRegistry) -> Self {
         let ClusterRegistry { name, host, login, ca, insecure } = registry.clone();
-        let login = login.map(|login| Login {
-            username: login.username,
-            password: match login.password {
-                ClusterPassword::File(path) => Password::File(path),
-                ClusterPassword::Secret { name, version } => Password::Secret(name, version),
-            },
-        });
         let ca = ca.map(CaCertificate::File);
         Self { login, ca, insecure, source: Source::Cluster, ..Self::new(name, host) }
     }
-}
-
-/// The credentials for a registry of the cluster.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-#[serde(rename_all = "camelCase")]
-pub struct ClusterLogin {
-    /// The account name at the registry.
-    pub username: String,
-    /// Where the password is.
-    #[serde(flatten)]
-    pub password: ClusterPassword,
-}
-
-/// Where nodes and coordinators find the password of a registry.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum ClusterPassword {
-    /// In the file with this path, on each of them.
-    #[serde(rename = "passwordFile")]
-    File(String),
-    /// In a secret of the cluster.
-    #[serde(rename = "passwordSecret")]
-    Secret {
-        /// The secret's `application/name`.
-        name: SecretKey,
-        /// The version that the registry is bound to, or `None` if the secret does not exist.
-        version: Option<Token>,
-    },
 }
 
 /// The settings that operators make for a node. A node cannot change them.

@@ -119,12 +119,12 @@ fn with_password(
 ) -> Registry {
     let mut registry = Registry::from(registry);
     if let Some(login) = &mut registry.login
-        && let Password::Secret(key, _) = login.password.clone()
+        && let Password::Secret { name: key, .. } = login.password.clone()
     {
         let new = new.iter().find(|document| document.key == key).map(|it| it.value.clone());
         let value = new.or_else(|| secrets::current_value(view, &key));
         let text = value.and_then(|value| value.reveal_text().map(Secret::new));
-        login.password = text.map_or(Password::Secret(key, None), Password::Text);
+        login.password = text.map_or(Password::Secret { name: key, version: None }, Password::Text);
     }
     registry
 }

@@ -169,24 +169,34 @@ impl CaCertificate {
 pub(crate) const PEM_CERTIFICATE_HEADER: &str = "-----BEGIN CERTIFICATE-----";
 
 /// Credentials for a registry.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct Login {
     /// The account name that is sent to an OCI registry. Empty for Hugging Face, which takes only
     /// the password, as a bearer token.
     pub username: String,
     /// The registry password, or a token that is used as the password.
+    #[serde(flatten)]
     pub password: Password,
 }
 
 /// A registry password, given inline, as the path of a file or as the name of a secret.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum Password {
-    /// The registry password as written in the manifest.
-    Text(Secret),
     /// Path of a host file that contains the password. The file is read again for each pull.
+    #[serde(rename = "passwordFile")]
     File(String),
-    /// The secret that holds the password, and the version that it is bound to if it exists.
-    Secret(SecretKey, Option<Token>),
+    /// The secret that holds the password.
+    #[serde(rename = "passwordSecret")]
+    Secret {
+        /// The secret's `application/name`.
+        name: SecretKey,
+        /// The version that the registry is bound to, or `None` if the secret does not exist.
+        version: Option<Token>,
+    },
+    /// The registry password as written in the manifest. Serializing it fails, so that it cannot
+    /// reach a cluster's store.
+    #[serde(skip)]
+    Text(Secret),
 }
 
 /// A secret string that is hidden from `Debug` output.

@@ -190,19 +190,26 @@ fn bind_json(json: &str, spec: &Spec) -> String {
     json
 }
 
-impl Registry {
+impl Login {
     /// Returns the full name and the bound version of the secret that holds the password, if any.
     pub fn secret_ref(&self) -> Option<(&SecretKey, Option<&Token>)> {
-        match &self.login.as_ref()?.password {
-            Password::Secret(key, version) => Some((key, version.as_ref())),
+        match &self.password {
+            Password::Secret { name, version } => Some((name, version.as_ref())),
             Password::Text(_) | Password::File(_) => None,
         }
     }
 
     /// Binds the secret that holds the password, if any, to the version that `lookup` returns.
     pub fn bind_secret(&mut self, lookup: impl Fn(&SecretKey) -> Option<Token>) {
-        if let Some(Login { password: Password::Secret(key, version), .. }) = &mut self.login {
-            *version = lookup(key);
+        if let Password::Secret { name, version } = &mut self.password {
+            *version = lookup(name);
         }
+    }
+}
+
+impl Registry {
+    /// See [`Login::secret_ref`].
+    pub fn secret_ref(&self) -> Option<(&SecretKey, Option<&Token>)> {
+        self.login.as_ref()?.secret_ref()
     }
 }

@@ -40,7 +40,7 @@ impl RegistryRow {
     fn from_domain(registry: &Registry) -> Self {
         let login = registry.login.as_ref();
         let (password, password_file) = match login.map(|login| &login.password) {
-            None | Some(Password::Secret(..)) => (None, None),
+            None | Some(Password::Secret { .. }) => (None, None),
             Some(Password::Text(text)) => (Some(text.reveal().into()), None),
             Some(Password::File(path)) => (None, Some(path.clone())),
         };
@@ -64,7 +64,7 @@ impl RegistryRow {
             (Some(text), _) => Some(Password::Text(Secret::new(text))),
             (None, path) => path.map(Password::File),
         };
-        let secret = self.password_secret.map(|(key, version)| Password::Secret(key, version));
+        let secret = self.password_secret.map(|(name, version)| Password::Secret { name, version });
         let login = self.username.zip(password.or(secret));
         Ok(Registry {
             name: DnsLabel::parse(&self.name).map_err(|rule| format!("name {rule}"))?,

@@ -47,7 +47,7 @@ pub(super) fn bind_and_apply(
         missing.extend(document.manifest.secret_refs().filter(|it| it.1.is_none()).map(|it| it.0));
     }
     for registry in &mut bound.documents.registries {
-        registry.bind_secret(lookup);
+        registry.login.iter_mut().for_each(|login| login.bind_secret(lookup));
         missing.extend(registry.secret_ref().filter(|it| it.1.is_none()).map(|it| it.0.clone()));
     }
     let mut proposal = apply::apply(view, &bound, inputs)?;
@@ -104,7 +104,7 @@ fn rebind_others(
         let Some(version) = versions.get(secret).filter(|it| Some(*it) != bound) else { continue };
         if proposal.response.registries.iter().all(|applied| applied.name != *name) {
             let mut registry = registry.clone();
-            registry.bind_secret(|_| Some(version.clone()));
+            registry.login.iter_mut().for_each(|it| it.bind_secret(|_| Some(version.clone())));
             proposal.put(ObjectKey::Registry(name.clone()), &registry)?;
             let applied = AppliedRegistry { name: name.clone(), change: Change::UpdatedInPlace };
             proposal.response.registries.push(applied);

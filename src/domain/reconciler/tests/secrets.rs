@@ -156,7 +156,10 @@ fn workload_waits_for_a_value_that_is_not_on_disk() {
 #[test]
 fn registry_password_follows_its_secret() {
     let mut world = World::new();
-    let login = Some(Login { username: "me".to_owned(), password: Password::Secret(key(), None) });
+    let login = Some(Login {
+        username: "me".to_owned(),
+        password: Password::Secret { name: key(), version: None },
+    });
     let registries = vec![Registry { login, ..Registry::new(key().name, "r.example") }];
     let Request::Apply(apply) = world.build_apply(&[]) else { unreachable!() };
     world.send_request(Request::Apply(Apply { registries, ..apply }));
