@@ -10,6 +10,7 @@ use crate::domain::coordinator::rollout::{
     skip,
 };
 use crate::domain::coordinator::scheduler;
+use crate::domain::coordinator::view::NodeView;
 use crate::domain::ids::NodeName;
 use crate::domain::report::UpdateState;
 use crate::limits;
@@ -50,26 +51,24 @@ impl<'a> Rollout<'a> {
         let all = survey.keys().copied().filter(|name| is_untried(name));
         let mut all: Vec<_> = all.filter_map(|name| self.candidate(name)).collect();
         all.sort_unstable();
+        let unproven = self.unproven(survey, &batch);
         // A fix must reach a fleet in which no node is healthy, and still do so in batches.
-        batch.includes_failing |= all.iter().all(|it| it.health == Health::Failing)
-            && survey.values().all(|it| *it != NodeProgress::Updated);
-        let mut chosen = Vec::new();
-        if batch.stage == 0 && self.state.has_canary {
-            for selector in self.canaries() {
-                let matching = all.iter().filter(|it| self.matches(selector, it.name));
-                let (failing, healthy): (Vec<&Candidate>, Vec<_>) =
-                    matching.partition(|it| it.health == Health::Failing);
-                let usable = if healthy.is_empty() { failing } else { healthy };
-                if usable.is_empty() {
-                    return Some(Step::Wait(Awaited::Canary));
-                }
-                chosen.extend(usable.into_iter().map(|it| it.name));
-            }
+        let is_failing = |it: &Candidate| it.health == Health::Failing;
+        batch.includes_failing |= all.iter().all(is_failing)
+            && survey.values().all(|it| *it != NodeProgress::Updated)
+            || unproven.iter().any(|member| {
+                let mut hosts = all.iter().filter(|it| self.awaits(member, it.name)).peekable();
+                hosts.peek().is_some() && hosts.all(is_failing)
+            });
+        let mut chosen = if batch.stage == 0 && self.state.has_canary {
+            let Some(canaries) = self.choose_canaries(&all) else {
+                return Some(Step::Wait(Awaited::Canary));
+            };
+            canaries
         } else {
-            let usable =
-                all.iter().filter(|it| it.health != Health::Failing || batch.includes_failing);
-            chosen.extend(usable.take(self.size(survey, batch.stage)).map(|it| it.name));
-        }
+            let usable = all.iter().filter(|it| !is_failing(it) || batch.includes_failing);
+            self.choose(survey, batch.stage, usable.map(|it| it.name), &unproven)
+        };
         if chosen.is_empty() {
             return None;
         }
@@ -81,6 +80,62 @@ impl<'a> Rollout<'a> {
         }
         batch.nodes = bounded(chosen);
         Some(Step::Release(Box::new(batch)))
+    }
+
+    /// Returns the canaries among `all`, or `None` if a selector has none that can be updated, or a
+    /// member runs on canaries of which none can.
+    fn choose_canaries(self, all: &[Candidate<'a>]) -> Option<Vec<&'a NodeName>> {
+        let mut chosen = BTreeSet::new();
+        for selector in self.canaries() {
+            let mut is_matched = false;
+            for member in self.members() {
+                let is_host =
+                    |name: &NodeName| self.matches(selector, name) && self.hosts(member, name);
+                let (failing, healthy): (Vec<&Candidate>, Vec<_>) = all
+                    .iter()
+                    .filter(|it| is_host(it.name))
+                    .partition(|it| it.health == Health::Failing);
+                let usable = if healthy.is_empty() { failing } else { healthy };
+                if usable.is_empty() && self.view.nodes().keys().any(is_host) {
+                    return None;
+                }
+                is_matched |= !usable.is_empty();
+                chosen.extend(usable.into_iter().map(|it| it.name));
+            }
+            if !is_matched {
+                return None;
+            }
+        }
+        Some(chosen.into_iter().collect())
+    }
+
+    /// Returns as many of `usable` as a batch has at this stage. An `unproven` member gets no more
+    /// nodes than the first size allows, however far the other members have come.
+    fn choose(
+        self,
+        survey: &Survey<'a>,
+        stage: u32,
+        usable: impl Iterator<Item = &'a NodeName>,
+        unproven: &[&ParsedWorkload],
+    ) -> Vec<&'a NodeName> {
+        let mut room = vec![self.size(survey, 0); unproven.len()];
+        let fitting = usable.filter(|name| {
+            let own = unproven.iter().zip(&mut room).filter(|(it, _)| self.awaits(it, name));
+            let own: Vec<_> = own.map(|(_, left)| left).collect();
+            let fits = own.iter().all(|left| **left > 0);
+            own.into_iter().for_each(|left| *left -= usize::from(fits));
+            fits
+        });
+        fitting.take(self.size(survey, stage)).collect()
+    }
+
+    /// Returns true if the node runs the member, or would get it with the release once it is up.
+    fn hosts(self, member: &ParsedWorkload, name: &NodeName) -> bool {
+        let is_expected =
+            |node: &NodeView| !node.is_up() && members::is_added_to(member, name, node);
+        instance_on(self.view, member, name).is_some()
+            || members::is_due(self.view, member, name)
+            || self.view.nodes().get(name).is_some_and(is_expected)
     }
 
     /// Returns the smallest size that a member asks for at this stage.
@@ -148,10 +203,12 @@ impl<'a> Rollout<'a> {
 
     /// Returns true if the node can be in the next batch, and would run the release.
     pub(super) fn could_verify(self, name: &NodeName) -> bool {
-        let is_canary_stage =
-            self.state.has_canary && self.state.batch.as_ref().is_none_or(|it| it.stage == 0);
         self.candidate(name).is_some_and(|it| !it.is_stopped)
-            && (!is_canary_stage || self.is_canary(name))
+            && (!self.is_canary_stage() || self.is_canary(name))
+    }
+
+    pub(super) fn is_canary_stage(self) -> bool {
+        self.state.has_canary && self.state.batch.as_ref().is_none_or(|it| it.stage == 0)
     }
 
     pub(super) fn is_canary(self, name: &NodeName) -> bool {

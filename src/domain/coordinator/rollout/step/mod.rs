@@ -17,6 +17,7 @@ use crate::limits;
 use crate::util::text::truncate;
 
 mod batch;
+mod evidence;
 mod removal;
 mod rollback;
 
@@ -303,9 +304,9 @@ impl<'a> Rollout<'a> {
         }
         let timed_out = culprits.iter().copied().filter(|it| survey[it] != NodeProgress::Failed);
         let next = Batch { timed_out: batch::bounded(timed_out), ..batch.successor() };
-        let is_verified = survey.values().any(|it| *it == NodeProgress::Updated);
+        let is_verified = self.is_verified(survey);
         let complete_or = |step| if is_verified { self.complete() } else { step };
-        if any(NodeProgress::Updated) {
+        if self.has_passed(survey) {
             let next = Batch { stage: batch.stage + 1, ..next };
             self.fill(survey, next).unwrap_or_else(|| self.complete())
         } else if any(NodeProgress::Failed) || !late.is_empty() {
@@ -335,7 +336,7 @@ impl<'a> Rollout<'a> {
         let unreachable = self.batch_nodes(survey, NodeProgress::Unreachable);
         if !updating.is_empty() {
             (FailureCause::DeadlineExceeded, updating)
-        } else if !unreachable.is_empty() && !self.any(survey, NodeProgress::Updated) {
+        } else if !unreachable.is_empty() && !self.has_passed(survey) {
             (FailureCause::NodesUnreachable, unreachable)
         } else {
             (FailureCause::NodeFailed, BTreeSet::new())
@@ -357,11 +358,7 @@ impl<'a> Rollout<'a> {
             return Step::Halt;
         }
         match self.judge_batch(survey, batch, true) {
-            step @ (Step::Release(_) | Step::Complete(_))
-                if self.any(survey, NodeProgress::Updated) =>
-            {
-                step
-            }
+            step @ (Step::Release(_) | Step::Complete(_)) if self.has_passed(survey) => step,
             _ => Step::Wait(Awaited::LateNodes),
         }
     }

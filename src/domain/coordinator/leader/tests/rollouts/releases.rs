@@ -106,6 +106,64 @@ fn release_is_not_complete_while_all_nodes_of_one_member_are_down() {
     cluster.assert_rollout("222", Phase::Complete, None);
 }
 
+/// Returns a cluster that has verified `api` on `a`, and `web` on the other nodes, with these
+/// rollout `options`. `a` and `d` have the label `ring: test`. Also returns the next release.
+fn apart(options: &str) -> (Cluster, impl Fn(&mut Cluster)) {
+    let mut cluster = Cluster::new(&NODES);
+    for name in NODES {
+        let site = if name == "a" { "office" } else { "shop" };
+        let ring = if ["a", "d"].contains(&name) { "test" } else { "main" };
+        let labels = [("site".into(), site.into()), ("ring".into(), ring.into())];
+        cluster.edit_settings(name, |it| it.labels = labels.into());
+    }
+    let api = format!("placement: {{node: a}}, rollout: {{{options}}}");
+    let web = format!("placement: {{selector: {{site: shop}}}}, rollout: {{{options}}}");
+    cluster.deploy_all(&[("api", 1, &api), ("web", 1, &web)]);
+    cluster.sync_all();
+    (cluster, move |it: &mut Cluster| it.deploy_all(&[("api", 2, &api), ("web", 2, &web)]))
+}
+
+#[test]
+fn each_member_starts_with_the_first_batch_size() {
+    for is_failing in [false, true] {
+        let (mut cluster, deploy) = apart("batch: [1, 100%]");
+        if is_failing {
+            NODES[1..].iter().for_each(|name| cluster.report(name, "web", crashed()));
+        }
+        deploy(&mut cluster);
+        cluster.sync("a");
+        assert_eq!(cluster.generations(), "211");
+        cluster.sync("b");
+        assert_eq!(cluster.generations(), "222");
+    }
+}
+
+#[test]
+fn canary_of_one_member_does_not_stand_in_for_that_of_another() {
+    let (mut cluster, deploy) = apart("canary: {ring: test}");
+    cluster.take_down("d");
+    deploy(&mut cluster);
+    cluster.assert_rollout("111", Phase::Progressing, Some(Reason::WaitingForCanary));
+    cluster.connect("d");
+    cluster.sync("a");
+    cluster.take_down("d");
+    cluster.wait_minutes(10);
+    cluster.assert_rollout("112", Phase::Paused, Some(Reason::NodesUnreachable));
+}
+
+#[test]
+fn node_that_joins_the_canaries_for_a_dependency_does_not_stand_in_for_them() {
+    let options = "rollout: {canary: {ring: test}, maxFailures: 1}";
+    let web = format!("placement: {{selector: {{}}}}, {options}, dependsOn: {{db: running}}");
+    let db = format!("placement: {{node: d}}, {options}");
+    let mut cluster = releasing(&[("web", 1, ONE_BY_ONE)], &[("db", 1, &db), ("web", 2, &web)]);
+    cluster.edit_settings("a", |it| it.labels = [("ring".into(), "test".into())].into());
+    cluster.sync("d");
+    cluster.take_down("a");
+    cluster.wait_minutes(10);
+    cluster.assert_rollout("2112", Phase::Paused, Some(Reason::NodesUnreachable));
+}
+
 #[test]
 fn failure_pause_resume_and_undo_apply_to_all_members() {
     let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
