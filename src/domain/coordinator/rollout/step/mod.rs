@@ -139,8 +139,26 @@ impl<'a> Rollout<'a> {
         let is_untried = |key| self.view.workloads().get(key).is_some_and(|it| self.is_untried(it));
         match &step {
             Step::Complete(keys) if keys.iter().any(is_untried) => Step::Wait(Awaited::Node),
+            Step::Wait(Awaited::Node | Awaited::Canary) if self.selects_no_node() => {
+                self.complete()
+            }
             _ => step,
         }
+    }
+
+    /// Returns true if there is no node to wait for. Labels may be missing until the cluster store
+    /// is confirmed.
+    fn selects_no_node(self) -> bool {
+        let is_nowhere = |member: &'a ParsedWorkload| {
+            scheduler::has_selector(member)
+                && instances(self.view, member).next().is_none()
+                && !self
+                    .view
+                    .nodes()
+                    .iter()
+                    .any(|(name, node)| scheduler::selects(member, name, node))
+        };
+        !self.view.is_unconfirmed() && self.members().all(is_nowhere)
     }
 
     /// Returns true if no node has been given a member's generation, and several would get it at

@@ -117,6 +117,17 @@ fn dropped_instances_leave_in_batches_that_can_be_paused_and_undone() {
 }
 
 #[test]
+fn rollout_to_no_node_completes_and_can_be_undone() {
+    let mut cluster = two_sites(OSLO);
+    cluster.deploy_web(2, TYPO);
+    cluster.sync_all();
+    cluster.assert_rollout("", Phase::Complete, None);
+    cluster.request_rollout(UNDO).unwrap();
+    (0..2).for_each(|_| cluster.sync_all());
+    cluster.assert_rollout("3333", Phase::Complete, None);
+}
+
+#[test]
 fn old_instances_leave_after_the_new_ones_are_verified_and_undo_brings_them_back() {
     let mut cluster = two_sites(OSLO);
     cluster.deploy_web(2, &OSLO.replace("oslo", "bergen"));
@@ -193,7 +204,7 @@ fn narrowing_to_one_named_node_is_staged() {
 fn record_keeps_only_the_placements_of_its_revisions() {
     let mut cluster = two_sites(OSLO);
     for number in 0..30 {
-        cluster.deploy_web(1, &format!("placement: {{selector: {{site: s{number}}}}}"));
+        cluster.deploy_web(1, &format!("placement: {{replicas: {}}}", number + 6));
     }
     let kept = cluster.record("web").unwrap().earlier_placements.len();
     assert_eq!(kept, crate::limits::ROLLOUT_REVISIONS_KEPT);
