@@ -124,7 +124,7 @@ fn is_being_removed(summary: &InstanceSummary, node: Option<&NodeView>) -> bool 
             || node.settings.as_ref().is_some_and(|node| node.remove_unassigned.contains(id))
     });
     let is_unwanted = |record: &ParsedWorkload| {
-        let place = summary.node.zip(node);
+        let place = summary.node.zip(node).filter(|(_, node)| !node.is_pinned());
         record.stored.deletion.is_some()
             || place.is_some_and(|(name, node)| scheduler::excludes(record, name, node))
     };

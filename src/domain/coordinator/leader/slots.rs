@@ -31,6 +31,8 @@ pub(super) enum Role {
     Down,
     /// The instance stays.
     Up,
+    /// The instance stays even if there are too many, because its node is pinned.
+    Pinned,
 }
 
 /// An instance that takes a slot. Slots are ordered from the least to the most useful.
@@ -73,6 +75,7 @@ impl Slot {
             Some(_) if node.is_draining() && !is_verifying(view, workload, placed) => {
                 Role::Draining
             }
+            _ if node.is_pinned() => Role::Pinned,
             _ if node.is_up() => Role::Up,
             _ => Role::Down,
         };
@@ -179,7 +182,8 @@ impl<T> Slots<T> {
             }
             false => (found, self.wanted()),
         };
-        let surplus = self.staying.split_off(self.count.min(self.staying.len()));
+        let pinned = self.staying.iter().filter(|(slot, _)| slot.role == Role::Pinned).count();
+        let surplus = self.staying.split_off(self.count.max(pinned).min(self.staying.len()));
         let mut remove: Vec<T> = surplus.into_iter().map(|(_, instance)| instance).collect();
         let not_ready = self.staying.iter().filter(|(slot, _)| !slot.is_ready).count();
         let mut awaits_readiness = false;

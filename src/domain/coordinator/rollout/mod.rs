@@ -78,7 +78,8 @@ pub(super) fn target<'a>(
 }
 
 /// Returns true if a new placement has dropped an instance's node, and the instance stays until a
-/// batch removes it. The assignment's hash tells that apart from a change of the node's labels.
+/// batch removes it or the node is unpinned. The assignment's hash tells that apart from a change
+/// of the node's labels.
 pub(super) fn awaits_removal(
     view: &ClusterView,
     workload: &ParsedWorkload,
@@ -87,7 +88,7 @@ pub(super) fn awaits_removal(
     let is_replaced = |hash: &String| {
         workload.stored.placement.as_ref().is_some_and(|new| placement_digest(new) != *hash)
     };
-    view.staged_rollout(&workload.manifest.key).is_some()
+    (view.staged_rollout(&workload.manifest.key).is_some() || placed.node.is_pinned())
         && !scheduler::selects(workload, placed.node_name, placed.node)
         && placed.assignment().and_then(|it| it.placement.as_ref()).is_some_and(is_replaced)
         && !placed.node.settings.as_ref().is_some_and(|node| node.withdrawn.contains(placed.id))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::counts::{self, Counts, NodeStatus};
 use super::history::{revisions, stable_generation};
 use super::step::{Awaited, Rollout, Step, open_failure};
-use super::{NodeProgress, instances, progress};
+use super::{NodeProgress, awaits_removal, instances, progress};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::revision::{Failure, FailureCause, NodeFailure};
 use crate::domain::coordinator::scheduler::NotScheduled;
@@ -181,11 +181,12 @@ pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
     if let Some((awaited, text)) = rollout.filter(|_| may_wait).and_then(wait) {
         (reason, message) = (Some(awaited), format!("generation {generation} waits for {text}"));
     }
-    if let Some(dropped @ 1..) = rollout.map(|rollout| rollout.dropped(workload).count()) {
-        message += &format!("; {} to remove", count_of(dropped, "instance", "instances"));
-    }
     if phase == Phase::Complete {
         message += &describe_reach(&nodes, counts);
+    }
+    let dropped = view.instances_of(key).filter(|it| awaits_removal(view, workload, *it)).count();
+    if dropped > 0 {
+        message += &format!("; {} to remove", count_of(dropped, "instance", "instances"));
     }
     if let Some(cause) = &unplaced {
         message += &match workload.stored.replicas().map(|replicas| replicas.count) {

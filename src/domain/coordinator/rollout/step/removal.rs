@@ -45,7 +45,8 @@ impl<'a> Rollout<'a> {
             _ => false,
         };
         let done = || self.members().filter(|member| is_done(member));
-        let dropped: Vec<_> = done().flat_map(|member| self.dropped(member)).collect();
+        let dropped = done().flat_map(|member| self.dropped(member));
+        let dropped: Vec<_> = dropped.filter(|placed| !placed.node.is_pinned()).collect();
         let has_removed = current.is_some_and(|batch| !batch.removals.is_empty());
         if (has_removed || !dropped.is_empty()) && done().any(|it| self.awaits_replacement(it)) {
             return Step::Wait(Awaited::Node);
@@ -70,13 +71,13 @@ impl<'a> Rollout<'a> {
     }
 
     /// Returns the member's instances on the nodes that its placement no longer includes.
-    pub fn dropped(self, member: &'a ParsedWorkload) -> impl Iterator<Item = PlacedInstance<'a>> {
+    fn dropped(self, member: &'a ParsedWorkload) -> impl Iterator<Item = PlacedInstance<'a>> {
         let all = self.view.instances_of(&member.manifest.key);
         all.filter(move |placed| awaits_removal(self.view, member, *placed))
     }
 
     /// Returns the member's replicas beyond its new count, the least useful first. Those on nodes
-    /// that are being drained leave anyway.
+    /// that are being drained leave anyway, and those on pinned nodes stay.
     fn surplus(self, member: &'a ParsedWorkload) -> Vec<PlacedInstance<'a>> {
         let replicas = member.stored.replicas().filter(|_| keeps_surplus(self.view, member));
         let Some(replicas) = replicas else { return Vec::new() };
@@ -85,9 +86,11 @@ impl<'a> Rollout<'a> {
         all.sort_by_key(|placed| {
             let status = placed.trusted_status();
             let runs = status.is_some_and(|status| status.met.contains(&Condition::Running));
-            (placed.node.is_up(), !is_failing(*placed), runs, Reverse(placed.node_name))
+            let node = placed.node;
+            (node.is_pinned(), node.is_up(), !is_failing(*placed), runs, Reverse(placed.node_name))
         });
         all.truncate(all.len().saturating_sub(replicas.count as usize));
+        all.retain(|placed| !placed.node.is_pinned());
         all
     }
 

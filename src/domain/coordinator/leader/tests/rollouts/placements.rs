@@ -128,6 +128,26 @@ fn rollout_to_no_node_completes_and_can_be_undone() {
 }
 
 #[test]
+fn pinned_node_keeps_an_instance_that_a_new_placement_drops() {
+    let fewer = "placement: {selector: {site: oslo}, replicas: 1}";
+    for (spec, pinned, unpinned) in
+        [(&*OSLO.replace("oslo", "bergen"), "cdef", "ef"), (fewer, "cd", "c")]
+    {
+        let mut cluster = two_sites(OSLO);
+        let pin = |cluster: &mut Cluster, name, is_pinned| {
+            cluster.edit_settings(name, |it| it.pinned = is_pinned);
+            (0..3).for_each(|_| cluster.sync_all());
+        };
+        ["c", "d"].iter().for_each(|name| pin(&mut cluster, *name, true));
+        cluster.deploy_web(1, spec);
+        (0..3).for_each(|_| cluster.sync_all());
+        assert_eq!(cluster.web_hosts(), pinned);
+        ["d", "c"].iter().for_each(|name| pin(&mut cluster, *name, false));
+        assert_eq!((&*cluster.web_hosts(), cluster.rollout().phase), (unpinned, Phase::Complete));
+    }
+}
+
+#[test]
 fn old_instances_leave_after_the_new_ones_are_verified_and_undo_brings_them_back() {
     let mut cluster = two_sites(OSLO);
     cluster.deploy_web(2, &OSLO.replace("oslo", "bergen"));
