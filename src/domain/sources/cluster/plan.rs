@@ -13,7 +13,7 @@ use crate::domain::cluster::desired::Deletion;
 use crate::domain::ids::{DnsLabel, InstanceId, Source, Uid, WorkloadKey};
 use crate::domain::protocol::{Change, WorkloadAction};
 use crate::domain::record::{
-    AppliedAssignment, Desired, DesiredRevision, OneOffRun, WorkloadRecord,
+    AppliedAssignment, ContainerRecord, Desired, DesiredRevision, OneOffRun, WorkloadRecord,
 };
 use crate::domain::report::AssignmentRejection;
 use crate::domain::resources::ResourceManager;
@@ -150,6 +150,16 @@ fn hold_incomplete_release(
     Some(application)
 }
 
+/// Returns the change after which `container`, running `manifest`, is the desired revision.
+fn return_to(
+    record: &WorkloadRecord,
+    container: &ContainerRecord,
+    manifest: &Arc<WorkloadManifest>,
+) -> PendingChange {
+    let revision = DesiredRevision::of(container, manifest);
+    PendingChange::UpdateSpec(record.uid.clone(), Arc::clone(manifest), revision)
+}
+
 fn instance_of(workload: &Workload) -> Option<&InstanceId> {
     Some(&workload.record().assignment.as_ref()?.instance)
 }
@@ -243,29 +253,7 @@ impl<'a> Candidate<'a> {
                 ));
             }
             (Ok(manifest), None) => self.changes.push(self.insert(cx, manifest)),
-            (Ok(manifest), Some(workload)) => {
-                // As in the manifests directory, a changed secret file takes effect only with the
-                // next change to the manifest.
-                let comparable = manifest.with_secret_digests_from(&workload.record().manifest);
-                let is_changed = classify_change(workload, &comparable).1 != Change::Unchanged;
-                let record = workload.record();
-                let manifest = Arc::clone(if is_changed { manifest } else { &record.manifest });
-                match record.revision_for_digest(&manifest, self.assignment.digest.as_ref()) {
-                    Some(revision) => {
-                        let uid = record.uid.clone();
-                        self.changes.push(PendingChange::UpdateSpec(uid, manifest, revision));
-                    }
-                    None if is_changed => {
-                        self.changes.push(PendingChange::update(workload, manifest))
-                    }
-                    // A new generation with the same manifest is part of a new release.
-                    None if self.is_new() && workload.update_in_backoff() => {
-                        self.changes.push(PendingChange::RetryUpdate(record.uid.clone()))
-                    }
-                    None => {}
-                }
-                self.plan_controls(workload, self.assignment.generation, self.one_off());
-            }
+            (Ok(manifest), Some(workload)) => self.update(workload, manifest),
             // A secret file that is unreadable now does not matter if the node has already applied
             // this manifest.
             (Err(_), Some(workload))
@@ -275,6 +263,39 @@ impl<'a> Candidate<'a> {
             }
             (Err(message), _) => self.reject_manifest(message.clone()),
         }
+    }
+
+    /// Plans the changes that apply the assignment of `manifest` to an existing workload.
+    fn update(&mut self, workload: &Workload, manifest: &Arc<WorkloadManifest>) {
+        // As in the manifests directory, a changed secret file takes effect only with the next
+        // change to the manifest.
+        let record = workload.record();
+        let comparable = manifest.with_secret_digests_from(&record.manifest);
+        let is_changed = classify_change(workload, &comparable).1 != Change::Unchanged;
+        let manifest = Arc::clone(if is_changed { manifest } else { &record.manifest });
+        let update = match record.revision_for_digest(&manifest, self.assignment.digest.as_ref()) {
+            Some(revision) => {
+                Some(PendingChange::UpdateSpec(record.uid.clone(), manifest, revision))
+            }
+            None => is_changed.then(|| PendingChange::update(workload, manifest)),
+        };
+        // A new generation with the same manifest is part of a new release.
+        let retry = (self.is_new() && workload.update_in_backoff())
+            .then(|| PendingChange::RetryUpdate(record.uid.clone()));
+        self.changes.extend(update.or_else(|| self.cancel_rebuild(record)).or(retry));
+        self.plan_controls(workload, self.assignment.generation, self.one_off());
+    }
+
+    /// Returns the change that gives up an unfinished rebuild, if an undo has lowered its counter.
+    fn cancel_rebuild(&self, record: &WorkloadRecord) -> Option<PendingChange> {
+        let applied = record.assignment.as_ref().filter(|it| it.instance == *self.instance)?;
+        let previous = record.previous.iter().map(|previous| &previous.container);
+        let old =
+            record.current.iter().chain(previous).find(|old| {
+                old.can_run(&record.manifest) && old.digest == self.assignment.digest
+            })?;
+        (self.assignment.controls.rebuilds < applied.controls.rebuilds)
+            .then(|| return_to(record, old, &record.manifest))
     }
 
     /// Rejects the assigned manifest and keeps the current one. Start and stop requests still

@@ -98,6 +98,21 @@ fn generation_that_waits_for_a_dependency_or_is_stopped_is_not_verified() {
 }
 
 #[test]
+fn undo_ends_a_rebuild_that_has_failed_or_is_not_verified() {
+    for crashes in [true, false] {
+        let (mut world, mut cluster) = verified(&plain("web"));
+        cluster.assign(&plain("web")).control("web", |it| it.rebuilds = 2).send(&mut world);
+        if crashes {
+            world.exit("web", 1);
+            assert!(has_failed(&world));
+        }
+        cluster.assign(&plain("web")).control("web", |it| it.rebuilds = 0).send(&mut world);
+        world.advance(3_600_000);
+        assert_eq!((update(&world), world.call_count("start")), (UpdateState::Verified, 3));
+    }
+}
+
+#[test]
 fn restart_and_rebuild_are_verified_like_a_new_container() {
     let requests: [fn(&mut Controls); 2] = [|it| it.restarts += 1, |it| it.rebuilds += 1];
     for request in requests {
